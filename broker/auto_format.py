@@ -105,7 +105,7 @@ async def _wait_for_cluster_id(
                     image=lambda: None,
                     listeners=tuple,
                     certificates=certificates,
-                    of_the_role=tuple,
+                    role_metrics=tuple,
                     readiness=lambda: {"format": _WAITING},
                     stop=stop,
                 )

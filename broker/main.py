@@ -198,7 +198,7 @@ class _Broker:
                     image=lambda: self._machine.image,
                     listeners=lambda: self._listeners,
                     certificates=self._certificates,
-                    of_the_role=lambda: broker_samples(self._lifecycle.lifecycle, now_ms()),
+                    role_metrics=lambda: broker_samples(self._lifecycle.lifecycle, now_ms()),
                     readiness=lambda: broker_checks(
                         self._lifecycle.lifecycle.state,
                         self._machine.image.cluster.broker(self._config.node_id),

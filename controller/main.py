@@ -490,7 +490,7 @@ async def _serve_metrics(
             image=lambda: services.machine.image,
             listeners=lambda: services.listeners,
             certificates=certificates,
-            of_the_role=samples,
+            role_metrics=samples,
             readiness=lambda: services.parts.node.readiness() | services.mixed.readiness(),
             stop=stop,
         )

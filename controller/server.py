@@ -48,7 +48,7 @@ from quorate.metadata.server.log_levels import LOG_LEVELS
 from quorate.metadata.server.queries.api_versions import api_versions_response
 from quorate.metadata.server.queries.cluster import BROKERS
 from quorate.metadata.server.queries.configs import DescribingNode
-from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE, ImageReads, ReadContext
+from quorate.metadata.server.queries.image_reads import IMAGE_ONLY_READS, ImageReads, ReadContext
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from quorate.metadata.server.quorum_service import QuorumService
@@ -86,7 +86,7 @@ NOT_CONTROLLER, but stay with one that denies them.
 _READS_WITHOUT_CONTROLLER_ID: Final = (
     configs.DescribeConfigsRequest,
     tokens.DescribeDelegationTokenRequest,
-    *SAME_EVERYWHERE,
+    *IMAGE_ONLY_READS,
 )
 """Reads whose response does not name the active controller: a client could not recognise a stale one."""
 
@@ -412,7 +412,7 @@ class ControllerServer:
     def _read_now(self, call: Call) -> None:
         reason = self._why_incomplete(call)
         if reason is not None and _would_report_absence(call.request):
-            call.reject_for_now(reason)
+            call.reject_as_retriable(reason)
         else:
             self._reads.serve(call, self._machine.image)
 

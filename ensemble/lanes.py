@@ -27,7 +27,7 @@ from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.accepting import RateLimitedWarnings
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
-    LONGEST_TRANSFER_MS,
+    MAX_TRANSFER_MS,
     ClientSecurity,
     Connection,
     Failure,
@@ -234,7 +234,7 @@ class ForwardLinks:
 
         # A fixed timeout would end every attempt to send a large request over a slow link.
         timeout_ms = self._timeout_ms * (1 + len(request.data) // _MIB)
-        connection.send(request, on_response, timeout_ms=timeout_ms, longest_ms=LONGEST_TRANSFER_MS)
+        connection.send(request, on_response, timeout_ms=timeout_ms, longest_ms=MAX_TRANSFER_MS)
 
 
 def _kind_of(forward: Forward) -> _Kind:

@@ -595,7 +595,7 @@ async def _serve_metrics(
             image=lambda: None,
             listeners=lambda: listeners,
             certificates=_Certificates(config.certificates),
-            of_the_role=partial(member_samples, running.member, running.ports),
+            role_metrics=partial(member_samples, running.member, running.ports),
             readiness=partial(
                 readiness,
                 running.node,

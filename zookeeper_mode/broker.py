@@ -107,7 +107,7 @@ class _Monitoring:
         self._certificates = certificates
 
     async def start(self, nursery: trio.Nursery, stop: trio.Event) -> None:
-        await self._certificates.start(nursery, self._image, of_all_brokers=True)
+        await self._certificates.start(nursery, self._image, reports_for_all_brokers=True)
         if self.bound is not None:
             await nursery.start(
                 partial(
@@ -116,7 +116,7 @@ class _Monitoring:
                     image=self._image,
                     certificates=self._certificates,
                     listeners=lambda: self.broker.listeners if self.broker else (),
-                    of_the_role=lambda: self.broker.controller.samples() if self.broker else (),
+                    role_metrics=lambda: self.broker.controller.samples() if self.broker else (),
                     readiness=self._checks,
                     stop=stop,
                 )

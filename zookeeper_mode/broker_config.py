@@ -15,7 +15,7 @@ from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.network import addresses
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.settings import (
-    BETWEEN_BROKERS,
+    INTER_BROKER_KEYS,
     ClientSettings,
     SecurityValues,
     broker_client_settings,
@@ -78,7 +78,7 @@ class ZooKeeperBrokerConfig(BrokerConfig):
     """How ZooKeeper is reached: addresses and chroot, timeouts, credentials, TLS."""
 
     @classmethod
-    def check_place(cls, reader: Reader, host_name: str | None) -> None:
+    def check_deployment(cls, reader: Reader, host_name: str | None) -> None:
         zookeeper.check_zookeeper_mode_settings(reader, host_name)
 
     @classmethod
@@ -98,4 +98,4 @@ class ZooKeeperBrokerConfig(BrokerConfig):
 
     @classmethod
     def used_keys(cls) -> frozenset[str]:
-        return super().used_keys() | BETWEEN_BROKERS | KEYS
+        return super().used_keys() | INTER_BROKER_KEYS | KEYS

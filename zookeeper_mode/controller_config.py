@@ -12,7 +12,7 @@ import attrs
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.network import addresses
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.security.settings import BETWEEN_BROKERS, ClientSettings
+from quorate.metadata.network.security.settings import INTER_BROKER_KEYS, ClientSettings
 from quorate.metadata.server.config.node import directory
 from quorate.metadata.server.config.settings import Reader, setting
 from quorate.zookeeper_mode import settings as zookeeper
@@ -35,7 +35,7 @@ class ZooKeeperControllerConfig(ControllerConfig):
     inter_broker_protocol: str = setting("security.inter.broker.protocol")
 
     @classmethod
-    def check_place(cls, reader: Reader, host_name: str | None) -> None:
+    def check_deployment(cls, reader: Reader, host_name: str | None) -> None:
         zookeeper.check_zookeeper_mode_settings(reader, host_name)
 
     @classmethod
@@ -44,4 +44,4 @@ class ZooKeeperControllerConfig(ControllerConfig):
 
     @classmethod
     def used_keys(cls) -> frozenset[str]:
-        return super().used_keys() | BETWEEN_BROKERS
+        return super().used_keys() | INTER_BROKER_KEYS

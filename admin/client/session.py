@@ -69,7 +69,7 @@ class Session(Access):
 
     async def read(self, request: Any) -> Any:
         """Sends a request to any node, and returns its response. Warns if that node knows no active controller."""
-        response, leaderless = await self.client.read_where_led(request, self.timeout_ms)
+        response, leaderless = await self.client.read_from_node_with_leader(request, self.timeout_ms)
         if leaderless:
             self.reporter.warn([f"{leaderless} {_LEADERLESS}"])
         return response

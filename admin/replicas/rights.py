@@ -8,7 +8,7 @@ from quorate.admin.replicas.view import Move
 from quorate.admin.text.wording import first_names
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.protocol.cluster import (
-    NOT_ASKED,
+    AUTHORIZED_OPERATIONS_OMITTED,
     DescribeClusterRequest,
     MetadataRequest,
     MetadataRequestTopic,
@@ -45,4 +45,4 @@ async def read_rights_warnings(session: Session, moves: Sequence[Move], *, is_th
 
 
 def _lacks(authorized: int, operation: Operation) -> bool:
-    return authorized != NOT_ASKED and not authorized & (1 << operation)
+    return authorized != AUTHORIZED_OPERATIONS_OMITTED and not authorized & (1 << operation)

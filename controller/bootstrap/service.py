@@ -21,7 +21,7 @@ from quorate.metadata.raft.core.election_state import NOT_BEGUN
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.authorizer_loading import load_hook
 from quorate.metadata.server.queries.api_versions import api_versions_response
-from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
+from quorate.metadata.server.queries.image_reads import IMAGE_ONLY_READS
 
 NOT_BOOTSTRAPPED: Final = "this controller has no log yet, and is waiting for the other controllers"
 """The error message before bootstrap. It has no details, because the client may be unauthorized."""
@@ -29,7 +29,7 @@ NOT_BOOTSTRAPPED: Final = "this controller has no log yet, and is waiting for th
 _REQUESTS: Final[tuple[Any, ...]] = (
     *raft.RAFT_REQUESTS,
     *HANDLERS,
-    *SAME_EVERYWHERE,
+    *IMAGE_ONLY_READS,
     DescribeBootstrapRequest,
     cluster.DescribeClusterRequest,
     cluster.MetadataRequest,
@@ -77,7 +77,7 @@ class WaitingService:
         elif type(request) in HANDLERS:
             call.reject(ErrorCode.not_controller, NOT_BOOTSTRAPPED)
         else:
-            call.reject_for_now(NOT_BOOTSTRAPPED)
+            call.reject_as_retriable(NOT_BOOTSTRAPPED)
 
     def _describe(self, call: Call) -> None:
         if not self._authorizer.authorize(call, self._describe):

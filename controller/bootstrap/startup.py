@@ -137,7 +137,7 @@ async def _serving(
                     image=lambda: None,
                     listeners=lambda: listeners,
                     certificates=certificates,
-                    of_the_role=tuple,
+                    role_metrics=tuple,
                     readiness=lambda: {"bootstrap": NOT_BOOTSTRAPPED},
                     stop=stop,
                 )

@@ -64,7 +64,7 @@ from quorate.metadata.records.features import (
     UNREGISTERED_CONTROLLERS_SINCE,
 )
 from quorate.metadata.server.shared_ids import (
-    controller_with,
+    controller_sharing_id,
     describe_id_taken_by_broker,
     describe_shared_id,
     first_address,
@@ -316,7 +316,7 @@ def _check_controllers(
 
     Kafka brokers log any error code and retry. They exit after `initial.broker.registration.timeout.ms`.
     """
-    controller = controller_with(
+    controller = controller_sharing_id(
         request.broker_id,
         request.log_dirs,
         context.image.cluster,

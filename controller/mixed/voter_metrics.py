@@ -120,4 +120,4 @@ def reported_samples(report: DescribeQuorumResponsePartitionData, led_s: float) 
         silence_s = led_s
         if voter.last_fetch_timestamp >= 0:  # the leader's own entry has its clock
             silence_s = max(0, leader.last_caught_up_timestamp - voter.last_fetch_timestamp) / 1000
-        yield quorum_metrics.REPLICA_SILENCE.of(silence_s, *labels)
+        yield quorum_metrics.REPLICA_FETCH_AGE.of(silence_s, *labels)

@@ -49,7 +49,7 @@ class QuorumPortSecurity:
             ListenerSettings(name=LISTENER, sasl=sasl),
             NO_USERS,
             wall_ms=wall_ms,
-            more_mechanisms={settings.admission.mechanism: partial(settings.admission.begin, hosts)},
+            extra_mechanisms={settings.admission.mechanism: partial(settings.admission.begin, hosts)},
             # Kerberos reads the keytab, and locks the replay cache.
             checks_in_thread=settings.admission.mechanism == GSSAPI,
         )

@@ -89,7 +89,7 @@ class LiveLog:
     def forget_leader(self) -> None:
         """Makes the next read ask other nodes who leads, since a deposed leader may still name itself."""
         if self._leader is not None:
-            self._session.client.ask_last(self._leader.address)
+            self._session.client.deprioritize(self._leader.address)
         self._leader = None
 
     def follow(self, leader: Leader) -> None:
@@ -144,7 +144,7 @@ class LiveLog:
         """Reads from a leader only if it belongs to the same cluster as the records read so far."""
         if self.identity is None:
             if leader.cluster_id:
-                self._session.client.stay_with(leader.cluster_id)
+                self._session.client.pin_to_cluster(leader.cluster_id)
             await self._read(leader)
             return
         if leader.cluster_id != self.identity.cluster_id:

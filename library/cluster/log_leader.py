@@ -187,7 +187,7 @@ async def find_leader(session: Access) -> Leader:
         raise LeaderAddressUnknown(partition.leader_id)
     versions = await _call(session, address, API_VERSIONS)
     voters = tuple(_address_of(session, response, voter.replica_id) for voter in partition.current_voters)
-    session.client.fall_back_on(filter(None, voters))
+    session.client.set_fallback_addresses(filter(None, voters))
     return Leader(
         session=session,
         address=address,

@@ -42,7 +42,7 @@ class Source:
         self._log = LiveLog(access, not_after=None if stored is None else stored.end.offset)
         self._identity = None if stored is None else stored.log
         if stored is not None and stored.log.cluster_id:
-            access.client.stay_with(stored.log.cluster_id)
+            access.client.pin_to_cluster(stored.log.cluster_id)
         self._warn_at = 0.0
         self._round_began_at: float | None = None
         """When the current round of fetches began. A round ends at the high watermark of its first response."""
@@ -121,7 +121,7 @@ class Source:
         while True:
             await trio.sleep(_SUSPECT_AFTER_S)
             with contextlib.suppress(*READ_FAILURES):
-                if await self._access.client.return_to_left_cluster():
+                if await self._access.client.return_to_previous_cluster():
                     self._log.forget_leader()
 
     async def _follow_successor(self, former: Leader) -> None:

@@ -19,7 +19,7 @@ from quorate.metadata.acls.permissions import WILDCARD, Acl, Permission
 ParsedHost: TypeAlias = IPv4Address | IPv6Address | tuple[int, int, int]
 """An address, or a network: (4 or 6, length of the prefix, the prefix)."""
 
-_LENGTH: Final = re.compile(r"[0-9]{1,3}")
+_PREFIX_LENGTH: Final = re.compile(r"[0-9]{1,3}")
 _LEADING_ZEROS: Final = re.compile(r"\b0+(?=[0-9])")
 
 
@@ -30,11 +30,11 @@ def parse_host(host: str) -> ParsedHost | None:
     """
     text, slash, length = host.partition("/")
     if not slash:
-        return _address(text)
-    address = _parsed(text if ":" in text else _LEADING_ZEROS.sub("", text))
+        return _parse_unmapped_ip(text)
+    address = _parse_ip(text if ":" in text else _LEADING_ZEROS.sub("", text))
     if address is None or _is_mapped(address) or "%" in text:
         return None
-    if not _LENGTH.fullmatch(length) or int(length) > address.max_prefixlen:
+    if not _PREFIX_LENGTH.fullmatch(length) or int(length) > address.max_prefixlen:
         return None
     return address.version, int(length), int(address) >> address.max_prefixlen - int(length)
 
@@ -77,12 +77,12 @@ class HostIndex:
             for acl in acls:
                 parsed = parse_host(acl.host) if "/" in acl.host or ":" in acl.host else None
                 if parsed is not None:
-                    hosts = _counted(hosts, parsed, acl.host, increment)
+                    hosts = _adjust_count(hosts, parsed, acl.host, increment)
         return self if hosts is self._hosts else HostIndex(hosts)
 
     def matching(self, client: str) -> tuple[str, ...]:
         """The hosts in ACLs that match a client address, except `*`."""
-        address = _address(client)
+        address = _parse_unmapped_ip(client)
         if address is None:
             return (client,)
         matching_hosts = [client, str(address)]
@@ -101,7 +101,7 @@ def _enclosing_networks(address: IPv4Address | IPv6Address) -> Iterator[ParsedHo
         yield version, length, number >> bits - length
 
 
-def _counted(
+def _adjust_count(
     hosts: Map[ParsedHost, Map[str, int]], parsed: ParsedHost, host: str, increment: int
 ) -> Map[ParsedHost, Map[str, int]]:
     counts = hosts.get(parsed, Map())
@@ -110,15 +110,15 @@ def _counted(
     return hosts.set(parsed, counts) if counts else hosts.delete(parsed)
 
 
-def _address(text: str) -> IPv4Address | IPv6Address | None:
+def _parse_unmapped_ip(text: str) -> IPv4Address | IPv6Address | None:
     """Parses an IP address. An IPv4-mapped IPv6 address from a dual-stack socket counts as IPv4."""
-    address = _parsed(text)
+    address = _parse_ip(text)
     if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
         return address.ipv4_mapped
     return address
 
 
-def _parsed(text: str) -> IPv4Address | IPv6Address | None:
+def _parse_ip(text: str) -> IPv4Address | IPv6Address | None:
     try:
         return ip_address(text)
     except ValueError:

@@ -87,7 +87,7 @@ class Caller:
     """The principal with its type, such as `User:alice`."""
     host: str
     rule_keys: tuple[_Client, ...]
-    only_denied: tuple[_Client, ...] = ()
+    deny_only_keys: tuple[_Client, ...] = ()
     """The subset of `rule_keys` for which only a DENY counts."""
 
 
@@ -113,7 +113,7 @@ class _TypeRules:
     prefixes: Map[str, _Rules]
     lengths: Map[int, int]
     """Length of a prefix -> how many prefixes have it."""
-    ascending: tuple[int, ...]
+    sorted_lengths: tuple[int, ...]
     """The prefix lengths, in ascending order."""
 
 
@@ -172,17 +172,17 @@ class AclIndex:
     def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> "AclIndex":
         """The index after a change. `removed` must be in this index, and `added` must not."""
         removed, added = tuple(removed), tuple(added)
-        changes: dict[int, _Changes] = {}
+        changes: dict[int, _TypeRulesBuilder] = {}
         for acls, present in ((removed, False), (added, True)):
             for acl in acls:
                 type_rules = changes.get(acl.resource_type)
                 if type_rules is None:
                     before = self.types.get(acl.resource_type, _NO_TYPE_RULES)
-                    type_rules = changes[acl.resource_type] = _Changes(before)
+                    type_rules = changes[acl.resource_type] = _TypeRulesBuilder(before)
                 type_rules.put(acl, present)
         types = self.types
         for resource_type, change in changes.items():
-            types = types.set(resource_type, change.done())
+            types = types.set(resource_type, change.build())
         hosts = self.hosts.changed(removed, added)
         return AclIndex(types, hosts, self._callers if hosts is self.hosts else _caller_cache(hosts))
 
@@ -204,7 +204,7 @@ class AclIndex:
                 denied, allowed = operation_bits
                 if denied & denied_by:
                     return self._denial(client, operation, resource, name)
-                if allowed & allowed_by and client not in caller.only_denied:
+                if allowed & allowed_by and client not in caller.deny_only_keys:
                     is_allowed = True
         return ALLOWED if is_allowed or (if_no_acl and not has_acls) else NOT_ALLOWED
 
@@ -218,14 +218,14 @@ class AclIndex:
         """Finds the DENY ACL that matched. This is a second lookup, because few requests need it."""
         type_rules = self.types.get(resource, _NO_TYPE_RULES)
         patterns = [(Pattern.LITERAL, name), (Pattern.LITERAL, WILDCARD)]
-        patterns += [(Pattern.PREFIXED, name[:length]) for length in type_rules.ascending]
+        patterns += [(Pattern.PREFIXED, name[:length]) for length in type_rules.sorted_lengths]
         for kind, text in patterns:
             rules = (type_rules.literals if kind is Pattern.LITERAL else type_rules.prefixes).get(
                 text, _NO_RULES
             )
             denied, _ = rules.get(client, _NO_OPERATIONS)
             if denied & _DENIED_BY[operation]:
-                return Decision(False, _denying(kind, text, resource, client, operation, denied))
+                return Decision(False, _deny_acl(kind, text, resource, client, operation, denied))
         return NOT_ALLOWED
 
 
@@ -243,7 +243,7 @@ def _matching_rules(type_rules: _TypeRules, name: str) -> Iterator[_Rules]:
         if rules is not None:
             yield rules
     prefixes = type_rules.prefixes
-    for length in type_rules.ascending:
+    for length in type_rules.sorted_lengths:
         if length > len(name):
             break
         rules = prefixes.get(name[:length])
@@ -251,7 +251,7 @@ def _matching_rules(type_rules: _TypeRules, name: str) -> Iterator[_Rules]:
             yield rules
 
 
-class _Changes:
+class _TypeRulesBuilder:
     """A mutable copy of one resource type's rules, used during a change."""
 
     def __init__(self, before: _TypeRules) -> None:
@@ -284,12 +284,12 @@ class _Changes:
         else:
             del self._lengths[length]
 
-    def done(self) -> _TypeRules:
+    def build(self) -> _TypeRules:
         lengths = self._lengths.finish()
         return _TypeRules(self._literals.finish(), self._prefixes.finish(), lengths, tuple(sorted(lengths)))
 
 
-def _denying(
+def _deny_acl(
     kind: Pattern, name: str, resource: Resource, client: _Client, operation: Operation, denied: int
 ) -> Acl:
     principal, host = client

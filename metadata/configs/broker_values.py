@@ -17,7 +17,7 @@ from quorate.metadata.configs.releases import (
 )
 from quorate.metadata.configs.validators import ConfigValue
 
-_LOWEST: Final = {
+_MINIMUM_VALUES: Final = {
     "log.cleaner.dedupe.buffer.size": 1 << 20,
     "log.cleaner.threads": 1,
     "log.flush.interval.ms": 0,
@@ -33,8 +33,8 @@ _CLEANERS_IN_DEFAULT_BUFFER: Final = 128
 
 def error_for(name: str, text: str, value: ConfigValue, release: KafkaRelease) -> str | None:
     """Returns why every broker would reject `text`, which was parsed to `value`, or None."""
-    if isinstance(value, int) and value < _LOWEST.get(name, value):
-        return f"Value must be at least {_LOWEST[name]}"
+    if isinstance(value, int) and value < _MINIMUM_VALUES.get(name, value):
+        return f"Value must be at least {_MINIMUM_VALUES[name]}"
     if name == "log.retention.ms" and value == 0:
         return "Value must be at least 1, or -1 for no limit"
     may_repeat = name == "config.providers" or (release is KAFKA_3_9 and name != "listeners")

@@ -79,12 +79,12 @@ class NodeConfigs:
 def effective_topic_value(name: str, overrides: Mapping[str, str], node: NodeConfigs) -> str | None:
     """Returns the effective value of a topic config as text, or None if it has no value."""
     key = node.release.topic_keys.by_name.get(name) or TOPIC_KEYS[name]
-    return overrides[name] if name in overrides else _inherited(key, node)
+    return overrides[name] if name in overrides else _inherited_value(key, node)
 
 
 def topic_defaults(node: NodeConfigs) -> dict[str, str]:
     """The node's topic defaults that differ from Kafka's."""
-    inherited = ((key, _inherited(key, node)) for key in node.release.topic_keys.by_name.values())
+    inherited = ((key, _inherited_value(key, node)) for key in node.release.topic_keys.by_name.values())
     return {key.name: text for key, text in inherited if text is not None and text != key.default}
 
 
@@ -92,7 +92,7 @@ def effective_topic_configs(
     overrides: Mapping[str, str], node: NodeConfigs, names: Collection[str] | None = None
 ) -> list[EffectiveConfig]:
     """All configs of a topic, or the named ones."""
-    return _of_table(node.release.topic_keys.by_name, ConfigSource.TOPIC, overrides, node, names)
+    return _resource_configs(node.release.topic_keys.by_name, ConfigSource.TOPIC, overrides, node, names)
 
 
 def new_topic_configs(overrides: Mapping[str, str], node: NodeConfigs) -> list[EffectiveConfig]:
@@ -109,14 +109,14 @@ def effective_group_configs(
     overrides: Mapping[str, str], node: NodeConfigs, names: Collection[str] | None = None
 ) -> list[EffectiveConfig]:
     """All configs of a group, or the named ones."""
-    return _of_table(GROUP_KEYS.by_name, ConfigSource.GROUP, overrides, node, names)
+    return _resource_configs(GROUP_KEYS.by_name, ConfigSource.GROUP, overrides, node, names)
 
 
 def effective_client_metrics_configs(
     overrides: Mapping[str, str], names: Collection[str] | None = None
 ) -> list[EffectiveConfig]:
     """All configs of a client metrics subscription, or the named ones."""
-    return _of_table(
+    return _resource_configs(
         CLIENT_METRICS_KEYS.by_name, ConfigSource.CLIENT_METRICS, overrides, NodeConfigs(), names
     )
 
@@ -156,7 +156,7 @@ def cluster_default_configs(
     ]
 
 
-def _of_table(
+def _resource_configs(
     keys: Mapping[str, ConfigKey],
     own_source: ConfigSource,
     overrides: Mapping[str, str],
@@ -166,13 +166,13 @@ def _of_table(
     """Returns the configs of a topic, group or subscription: each override, or else a synonym's value on the node."""
     listed = {name for name, key in keys.items() if not key.hidden}.union(overrides)
     return [
-        _inheriting(name, keys.get(name), own_source, overrides, node)
+        _resource_config(name, keys.get(name), own_source, overrides, node)
         for name in sorted(listed)
         if not names or name in names
     ]
 
 
-def _inheriting(
+def _resource_config(
     name: str,
     key: ConfigKey | None,
     own_source: ConfigSource,
@@ -191,7 +191,9 @@ def _inheriting(
     if sources:
         _, synonym, text = sources[0]
         value = _scaled(text, synonym.factor)
-    return _shown(name, key, value, ((source, synonym.name, text) for source, synonym, text in sources))
+    return _describe_config(
+        name, key, value, ((source, synonym.name, text) for source, synonym, text in sources)
+    )
 
 
 def _broker_config(name: str, key: ConfigKey | None, node: NodeConfigs) -> EffectiveConfig:
@@ -207,7 +209,7 @@ def _broker_config(name: str, key: ConfigKey | None, node: NodeConfigs) -> Effec
     value = key.default if key is not None and key.name == name else None
     if sources:
         value = sources[0][2]
-    return _shown(
+    return _describe_config(
         name,
         key,
         value,
@@ -228,7 +230,7 @@ def _sources(synonyms: Collection[Synonym], node: NodeConfigs) -> Iterator[tuple
             yield ConfigSource.DEFAULT, synonym, key.default
 
 
-def _inherited(key: ConfigKey, node: NodeConfigs) -> str | None:
+def _inherited_value(key: ConfigKey, node: NodeConfigs) -> str | None:
     for _, level in node.levels():
         for synonym in key.synonyms:
             if synonym.name in level:
@@ -247,7 +249,7 @@ def _scaled(text: str, factor: int) -> str:
     return str(max(value, -1))
 
 
-def _shown(
+def _describe_config(
     name: str,
     key: ConfigKey | None,
     value: str | None,

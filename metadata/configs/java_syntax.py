@@ -11,7 +11,7 @@ from typing import Final
 from quorate.metadata.configs.java_values import MAX_INT, whole_number
 
 _MAX_DEPTH: Final = 50
-_SURE_LENGTH: Final = 1_000
+_MAX_STACK_SAFE_LENGTH: Final = 1_000
 _QUOTED: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
 _COMMENTS: Final = re.compile(r"(?:[ \t-\r]|#[^\0\n\r\x85\u2028\u2029]*+)*")
 _UNIX_COMMENTS: Final = re.compile(r"(?:[ \t-\r]|#[^\0\n]*+)*")
@@ -43,11 +43,15 @@ def check_pattern(pattern: str) -> str | None:
     Raises:
         ValueError: why Java rejects the pattern.
     """
-    reader = _Reader(_QUOTED.sub(_unquoted, pattern))
+    reader = _SyntaxChecker(_QUOTED.sub(_unquoted, pattern))
     reader.sequence(0)
     if reader.peek():
         raise ValueError("a ) has no (")
-    return "that so long a pattern fits Java's stack" if len(pattern) > _SURE_LENGTH else reader.doubt
+    return (
+        "that so long a pattern fits Java's stack"
+        if len(pattern) > _MAX_STACK_SAFE_LENGTH
+        else reader.unchecked_construct
+    )
 
 
 def _unquoted(match: re.Match[str]) -> str:
@@ -58,38 +62,38 @@ def _unquoted(match: re.Match[str]) -> str:
     return "\\x3" + text if "0" <= text[:1] <= "9" else text
 
 
-class _Reader:
-    """A recursive-descent syntax checker. `doubt` describes a construct that only a JVM can check."""
+class _SyntaxChecker:
+    """A recursive-descent syntax checker. `unchecked_construct` describes a construct that only a JVM can check."""
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._at = 0
+        self._position = 0
         self._flags: frozenset[str] = frozenset()
         self._names: set[str] = set()
         self._looks_behind = False
-        self.doubt: str | None = None
+        self.unchecked_construct: str | None = None
 
     def peek(self) -> str:
         if "x" in self._flags:
             self._take(_UNIX_COMMENTS if "d" in self._flags else _COMMENTS)
-        return self._text[self._at : self._at + 1]
+        return self._text[self._position : self._position + 1]
 
     def _take(self, syntax: re.Pattern[str]) -> re.Match[str] | None:
-        if match := syntax.match(self._text, self._at):
-            self._at = match.end()
+        if match := syntax.match(self._text, self._position):
+            self._position = match.end()
         return match
 
     def _skip(self, chars: str) -> bool:
         char = self.peek()
         is_there = char != "" and char in chars
-        self._at += is_there
+        self._position += is_there
         return is_there
 
     def sequence(self, depth: int) -> None:
         while (char := self.peek()) not in ("", ")"):
             if char in "*+?":
                 raise ValueError(f"a {char} has nothing to repeat")
-            self._at += char in "|(["
+            self._position += char in "|(["
             if char == "|" or (char == "(" and not self._group(depth + 1)):
                 continue
             if char == "[":
@@ -124,7 +128,7 @@ class _Reader:
 
     def _varies_in_length(self) -> None:
         if self._looks_behind:
-            self.doubt = "the length of a lookbehind"
+            self.unchecked_construct = "the length of a lookbehind"
 
     def _group(self, depth: int) -> bool:
         """Parses a group after its `(`. Returns False if the group only sets flags."""
@@ -152,31 +156,35 @@ class _Reader:
     def _class(self, depth: int) -> None:
         """Parses a character class after its `[`. A leading `]` is a member."""
         _check_depth(depth)
-        self._at += self._text.startswith("^", self._at)
+        self._position += self._text.startswith("^", self._position)
         is_empty = True
         while is_empty or not self._skip("]"):
             if not self.peek():
                 raise ValueError("a [ has no ]")
             if self._skip("["):
                 self._class(depth + 1)
-            elif self._text.startswith("&&", self._at):
-                self._at += 2
+            elif self._text.startswith("&&", self._position):
+                self._position += 2
                 if self.peek() in ("]", "&"):
                     if is_empty:
                         raise ValueError("&& has nothing to intersect")
-                    self.doubt = "&& without a right side"
+                    self.unchecked_construct = "&& without a right side"
             else:
                 self._range()
             is_empty = False
 
     def _range(self) -> None:
         if "x" in self._flags and self.peek() == "&":
-            self.doubt = "a single & in a class under (?x)"
-        first = self._member(in_range=self._text.startswith(r"\v-", self._at))
-        if first is not None and self.peek() == "-" and self._text[self._at + 1 : self._at + 2] not in "[]":
-            self._at += 1
+            self.unchecked_construct = "a single & in a class under (?x)"
+        first = self._member(in_range=self._text.startswith(r"\v-", self._position))
+        if (
+            first is not None
+            and self.peek() == "-"
+            and self._text[self._position + 1 : self._position + 2] not in "[]"
+        ):
+            self._position += 1
             self.peek()
-            if self._text.startswith(r"\N", self._at):
+            if self._text.startswith(r"\N", self._position):
                 self._member()
             elif (last := self._member(in_range=True)) is None or last < first:
                 raise ValueError("a range of characters must go from a lower to a higher one")
@@ -188,7 +196,7 @@ class _Reader:
         if match := self._take(_CHARACTER):
             return _code_point(match)
         if match := self._take(_NAMED_CHARACTER):
-            self.doubt = f"the name in \\{match[0]}"
+            self.unchecked_construct = f"the name in \\{match[0]}"
             return 0
         if match := self._take(_PROPERTY):
             self._property(match[1] or match[2] or "")
@@ -203,7 +211,7 @@ class _Reader:
     def _next(self) -> int:
         if not (char := self.peek()):
             raise ValueError("it ends within an escape or a range")
-        self._at += 1
+        self._position += 1
         return ord(char)
 
     def _property(self, name: str) -> None:
@@ -211,7 +219,9 @@ class _Reader:
             return
         if not _UNICODE_PROPERTY.fullmatch(name):
             raise ValueError(f"Java has no class \\p{{{name}}}")
-        self.doubt = f"the name in \\p{{{name}}}"  # scripts and blocks come with releases of Java
+        self.unchecked_construct = (
+            f"the name in \\p{{{name}}}"  # scripts and blocks come with releases of Java
+        )
 
 
 def _check_depth(depth: int) -> None:

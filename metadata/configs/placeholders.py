@@ -8,8 +8,8 @@ from typing import Final
 
 from quorate.metadata.configs.keys import base_name
 
-_ANY: Final = re.compile(r"\$\{(?:[^{}]*\}|[\w.-]+:)")
-_OF_A_PROVIDER: Final = re.compile(r"\$\{[\w.-]+:")
+_ANY_PLACEHOLDER: Final = re.compile(r"\$\{(?:[^{}]*\}|[\w.-]+:)")
+_PROVIDER_PLACEHOLDER: Final = re.compile(r"\$\{[\w.-]+:")
 
 
 def has_placeholder(key: str, value: str) -> bool:
@@ -17,5 +17,5 @@ def has_placeholder(key: str, value: str) -> bool:
 
     In principal mapping rules, `${name}` refers to a regex group and does not count.
     """
-    pattern = _OF_A_PROVIDER if base_name(key) == "ssl.principal.mapping.rules" else _ANY
+    pattern = _PROVIDER_PLACEHOLDER if base_name(key) == "ssl.principal.mapping.rules" else _ANY_PLACEHOLDER
     return pattern.search(value) is not None

@@ -43,12 +43,12 @@ MAX_VALUE_LENGTH = 32767
 """The maximum length of a value in characters, as in Kafka."""
 
 _EMPTY: Mapping[str, str] = {}
-_AS_RETENTION = -2
+_SAME_AS_RETENTION = -2
 """The value of local.retention.* that means "the same as retention.*"."""
 _UNLIMITED = -1
-_DEAD_LETTERS = "errors.deadletterqueue.topic.name"
-_TAGS = "streams.rack.aware.assignment.tags"
-_REMOTE = "remote.storage.enable"
+_DLQ_TOPIC_KEY = "errors.deadletterqueue.topic.name"
+_RACK_TAGS_KEY = "streams.rack.aware.assignment.tags"
+_REMOTE_STORAGE_KEY = "remote.storage.enable"
 _TABLES_OF_ALL_RELEASES = {ResourceType.GROUP: GROUP_KEYS, ResourceType.CLIENT_METRICS: CLIENT_METRICS_KEYS}
 
 
@@ -71,13 +71,13 @@ def validate_topic_configs(
         RequestRejected: INVALID_CONFIG.
     """
     changes = _ChangeFilter(changed)
-    values = _parsed(configs, ResourceType.TOPIC, changes, release)
+    values = _parse_configs(configs, ResourceType.TOPIC, changes, release)
     if "min.compaction.lag.ms" in values or "max.compaction.lag.ms" in values:
         _check_compaction_lag(_TopicValues(values, defaults), changes)
-    if values.get(_REMOTE):
+    if values.get(_REMOTE_STORAGE_KEY):
         _check_remote_topic(_TopicValues(values, defaults), remote_storage_system, changes)
     elif existing and not values.get("remote.log.delete.on.disable"):
-        _check_still_local(existing)
+        _reject_disabling_remote_storage(existing)
 
 
 def validate_broker_configs(
@@ -110,7 +110,7 @@ def validate_broker_configs(
         if _has_placeholder(text):
             reason = broker_values.error_around_placeholders(key, text)
         else:
-            values[name] = _value(key, text, ResourceType.BROKER, release)
+            values[name] = _parse_or_reject(key, text, ResourceType.BROKER, release)
             reason = broker_values.error_for(name, text, values[name], release)
         if reason:
             raise RequestRejected(ErrorCode.invalid_request, str(InvalidConfigValue(name, text, reason)))
@@ -142,7 +142,7 @@ def validate_group_configs(
         RequestRejected: INVALID_CONFIG.
     """
     changes = _ChangeFilter(changed)
-    values = _parsed(configs, ResourceType.GROUP, changes)
+    values = _parse_configs(configs, ResourceType.GROUP, changes)
     for name, value in values.items():
         for comparison, bound_key in _group_bounds(name):
             bound = _number(BROKER_KEYS.by_name[bound_key], static)
@@ -162,14 +162,16 @@ def validate_group_configs(
                     heartbeat,
                 )
     _check_assignor(values.get("streams.assignor.name"), static, changes)
-    tags = values.get(_TAGS)
-    if isinstance(tags, tuple) and tags and (configs[_TAGS] or "").count(",") >= len(tags):
+    tags = values.get(_RACK_TAGS_KEY)
+    if isinstance(tags, tuple) and tags and (configs[_RACK_TAGS_KEY] or "").count(",") >= len(tags):
         changes.reject_if_changed(
-            f"{_TAGS} must not contain duplicate tag keys.", _TAGS
+            f"{_RACK_TAGS_KEY} must not contain duplicate tag keys.", _RACK_TAGS_KEY
         )  # parsing has removed the duplicates
-    dead_letters = values.get(_DEAD_LETTERS)
+    dead_letters = values.get(_DLQ_TOPIC_KEY)
     if isinstance(dead_letters, str) and dead_letters.startswith("__"):
-        changes.reject_if_changed(f"{_DEAD_LETTERS}: DLQ topic name must not start with '__'", _DEAD_LETTERS)
+        changes.reject_if_changed(
+            f"{_DLQ_TOPIC_KEY}: DLQ topic name must not start with '__'", _DLQ_TOPIC_KEY
+        )
 
 
 def _assignors(static: Mapping[str, str]) -> tuple[str, ...]:
@@ -211,7 +213,7 @@ def validate_client_metrics_configs(
             changes.reject_if_changed(
                 f"Unknown client metrics configuration: {name}", name, code=ErrorCode.invalid_request
             )
-    values = _parsed(configs, ResourceType.CLIENT_METRICS, changes)
+    values = _parse_configs(configs, ResourceType.CLIENT_METRICS, changes)
     interval_ms = values.get("interval.ms")
     if isinstance(interval_ms, int) and not 100 <= interval_ms <= 3_600_000:
         changes.reject_if_changed(
@@ -302,7 +304,7 @@ class _ChangeFilter:
 # --- names and single values
 
 
-def _parsed(
+def _parse_configs(
     configs: Mapping[str, str | None],
     kind: ResourceType,
     changes: _ChangeFilter,
@@ -312,33 +314,33 @@ def _parsed(
     values = {}
     for name in configs:
         try:
-            values[name] = _parsed_value(name, configs, kind, release)
+            values[name] = _parse_config(name, configs, kind, release)
         except RequestRejected:
             if changes.any_changed(name):
                 raise
     return values
 
 
-def _parsed_value(
+def _parse_config(
     name: str, configs: Mapping[str, str | None], kind: ResourceType, release: KafkaRelease
 ) -> ConfigValue:
     table = release.topic_keys if kind is ResourceType.TOPIC else _TABLES_OF_ALL_RELEASES[kind]
     key, text = table.by_name.get(name), configs[name]
     if key is None:
         advice = note_on_other_release(release, kind, name, text) or _suggestion(name, table)
-        _invalid(f"Unknown {_in_words(kind)} config name: {name}{advice}")
+        _reject_config(f"Unknown {_resource_type_name(kind)} config name: {name}{advice}")
     if text is None:
         nulls = ",".join(name for name, text in configs.items() if text is None)
-        _invalid(f"Null value not supported for {_in_words(kind)} configs: {nulls}")
+        _reject_config(f"Null value not supported for {_resource_type_name(kind)} configs: {nulls}")
     _check_length(name, text)
-    return _value(key, text, kind, release)
+    return _parse_or_reject(key, text, kind, release)
 
 
-def _in_words(kind: ResourceType) -> str:
+def _resource_type_name(kind: ResourceType) -> str:
     return kind.name.lower().replace("_", " ")
 
 
-def _value(key: ConfigKey, text: str, kind: ResourceType, release: KafkaRelease) -> ConfigValue:
+def _parse_or_reject(key: ConfigKey, text: str, kind: ResourceType, release: KafkaRelease) -> ConfigValue:
     try:
         return key.parse(text)
     except InvalidConfigValue as error:
@@ -350,12 +352,12 @@ def _value(key: ConfigKey, text: str, kind: ResourceType, release: KafkaRelease)
 
 def _check_length(name: str, text: str) -> None:
     if len(text) > MAX_VALUE_LENGTH:
-        _invalid(
+        _reject_config(
             f"The configuration value of {name} cannot be added because its {len(text)} characters "
             f"exceed the maximum value size of {MAX_VALUE_LENGTH}."
         )
     if not text.isascii() and (size := len(text.encode(errors="surrogatepass"))) > MAX_VALUE_LENGTH:
-        _invalid(
+        _reject_config(
             f"The configuration value of {name} cannot be added because its {size} bytes in UTF-8 "
             f"exceed the maximum value size of {MAX_VALUE_LENGTH}."
         )
@@ -370,7 +372,7 @@ def _suggestion(name: str, table: KeyTable) -> str:
     return f". Did you mean {suggested.name}?{unit}"
 
 
-def _invalid(message: str) -> NoReturn:
+def _reject_config(message: str) -> NoReturn:
     raise RequestRejected(ErrorCode.invalid_config, message)
 
 
@@ -406,9 +408,9 @@ def _check_compaction_lag(values: _TopicValues, changes: _ChangeFilter) -> None:
         )
 
 
-def _check_still_local(existing: Mapping[str, str]) -> None:
-    if existing.get(_REMOTE, "false").strip(BLANKS).lower() == "true":
-        _invalid(
+def _reject_disabling_remote_storage(existing: Mapping[str, str]) -> None:
+    if existing.get(_REMOTE_STORAGE_KEY, "false").strip(BLANKS).lower() == "true":
+        _reject_config(
             "It is invalid to disable remote storage without deleting remote data. "
             "If you want to keep the remote data and turn to read only, please set "
             "`remote.storage.enable=true,remote.log.copy.disable=true`. "
@@ -422,19 +424,19 @@ def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, chang
         changes.reject_if_changed(
             "Tiered Storage functionality is disabled in the broker. "
             "Topic cannot be configured with remote log storage.",
-            _REMOTE,
+            _REMOTE_STORAGE_KEY,
         )
     if values["cleanup.policy"] not in ((), ("delete",)):
         changes.reject_if_changed(
             "Remote log storage only supports topics with cleanup.policy=delete "
             "or cleanup.policy being an empty list.",
-            _REMOTE,
+            _REMOTE_STORAGE_KEY,
             "cleanup.policy",
         )
     for unit in ("bytes", "ms"):
-        keys = (_REMOTE, f"retention.{unit}", f"local.retention.{unit}")
+        keys = (_REMOTE_STORAGE_KEY, f"retention.{unit}", f"local.retention.{unit}")
         total, local = values.number(f"retention.{unit}"), values.number(f"local.retention.{unit}")
-        if local == _AS_RETENTION:
+        if local == _SAME_AS_RETENTION:
             continue
         if total > _UNLIMITED:
             problem = None
@@ -461,12 +463,12 @@ def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, chang
 def _check_copy_lag(values: _TopicValues, unit: str, changes: _ChangeFilter) -> None:
     """Checks that a segment is copied to remote storage before local retention deletes it (KIP-1241)."""
     local, lag = values.number(f"local.retention.{unit}"), values.number(f"remote.copy.lag.{unit}")
-    local_retention = values.number(f"retention.{unit}") if local == _AS_RETENTION else local
+    local_retention = values.number(f"retention.{unit}") if local == _SAME_AS_RETENTION else local
     if local_retention > _UNLIMITED and lag > local_retention:
         changes.reject_if_changed(
             f"Invalid value {lag} for configuration remote.copy.lag.{unit}: Value must not exceed "
             f"local.retention.{unit} (effective value: {local_retention})",
-            _REMOTE,
+            _REMOTE_STORAGE_KEY,
             f"remote.copy.lag.{unit}",
             f"retention.{unit}",
             f"local.retention.{unit}",
@@ -565,12 +567,12 @@ def _check_match(entries: ConfigValue) -> str | None:
     for entry in entries if isinstance(entries, tuple) else ():
         parameter, _, pattern = entry.partition("=")
         if not pattern or "=" in pattern or parameter.strip(BLANKS) not in _MATCH_PARAMETERS:
-            _invalid(
+            _reject_config(
                 f"Illegal client matching pattern: {entry}; it must be one of "
                 f"{', '.join(_MATCH_PARAMETERS)}, then = and a regular expression"
             )
         try:
             unchecked = check_pattern(pattern.strip(BLANKS)) or unchecked
         except ValueError as error:
-            _invalid(f"Illegal client matching pattern: {entry}; as a Java regular expression, {error}")
+            _reject_config(f"Illegal client matching pattern: {entry}; as a Java regular expression, {error}")
     return unchecked

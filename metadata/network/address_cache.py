@@ -18,34 +18,34 @@ REFRESH_WAIT_MS: Final = 100
 MAX_NAMES: Final = 1024
 
 Name = TypeVar("Name")
-Found = TypeVar("Found")
+ResolvedAddress = TypeVar("Found")
 
 
 @attrs.frozen(kw_only=True)
-class Answer(Generic[Found]):
+class Answer(Generic[ResolvedAddress]):
     """The last successfully resolved addresses of a name, if any."""
 
-    found: tuple[Found, ...]
+    found: tuple[ResolvedAddress, ...]
     problem: str | None
     """Why the addresses are missing or may be outdated, or None if the latest lookup returned them."""
 
 
 @attrs.define
-class _Entry(Generic[Found]):
-    found: tuple[Found, ...] = ()
+class _Entry(Generic[ResolvedAddress]):
+    found: tuple[ResolvedAddress, ...] = ()
     problem: str | None = None
     began_ms: int | None = None
     """When the lookup in flight began. None: there is none."""
 
 
-class AddressCache(Generic[Name, Found]):
+class AddressCache(Generic[Name, ResolvedAddress]):
     """Caches the addresses of names, and tracks their lookups.
 
     A connection calls `begin`, waits for the lookup for at most `wait_ms`, and then reads `answer`.
     """
 
     def __init__(self) -> None:
-        self._entries: dict[Name, _Entry[Found]] = {}
+        self._entries: dict[Name, _Entry[ResolvedAddress]] = {}
         """The entries by name, least recently used first."""
 
     def begin(self, name: Name, now_ms: int) -> bool:
@@ -54,7 +54,7 @@ class AddressCache(Generic[Name, Found]):
         """
         if name not in self._entries and not self._make_room():
             return False
-        entry = self._entries.pop(name, None) or _Entry[Found]()
+        entry = self._entries.pop(name, None) or _Entry[ResolvedAddress]()
         self._entries[name] = entry
         if entry.began_ms is not None:
             return False
@@ -71,7 +71,7 @@ class AddressCache(Generic[Name, Found]):
         remaining_ms = max(0, entry.began_ms + REFRESH_WAIT_MS - now_ms)
         return min(remaining_ms, patience_ms)
 
-    def on_found(self, name: Name, addresses: tuple[Found, ...]) -> None:
+    def on_found(self, name: Name, addresses: tuple[ResolvedAddress, ...]) -> None:
         """Records the result of a lookup. An empty one means that the name does not exist."""
         self._entries[name] = _Entry(found=addresses, problem=None if addresses else "DNS does not know it")
 
@@ -80,7 +80,7 @@ class AddressCache(Generic[Name, Found]):
         entry.began_ms = None
         entry.problem = f"the DNS lookup failed: {reason}"
 
-    def answer(self, name: Name) -> Answer[Found]:
+    def answer(self, name: Name) -> Answer[ResolvedAddress]:
         entry = self._entries.get(name)
         if entry is None:
             return Answer(found=(), problem="too many DNS lookups are waiting")

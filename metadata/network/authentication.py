@@ -11,7 +11,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.framing import FrameBuffer
 
 
-class Renewals(Protocol):
+class Reauthentication(Protocol):
     """Reauthentication on an open connection (KIP-368)."""
 
     @property
@@ -39,7 +39,7 @@ class AuthenticatedStream:
 
     stream: trio.abc.Stream
     principal: str
-    renewals: Renewals | None = None
+    renewals: Reauthentication | None = None
     by_token: bool = False
     """Whether the client authenticated with a delegation token."""
 

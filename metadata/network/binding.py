@@ -18,9 +18,9 @@ from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.keepalive import configure_keepalive
 from quorate.metadata.network.lookups import is_ip_address
 
-_LARGEST_BACKLOG: Final = 0xFFFF
+_MAX_BACKLOG: Final = 0xFFFF
 _PORT_ATTEMPTS: Final = 20
-_LOOKUP_PATIENCE_S: Final = 30
+_LOOKUP_TIMEOUT_S: Final = 30
 _LOOKUP_PAUSE_S: Final = 2
 _NOT_ON_THIS_MACHINE: Final = (errno.EAFNOSUPPORT, errno.EPROTONOSUPPORT, errno.EADDRNOTAVAIL)
 
@@ -38,7 +38,7 @@ class _Target:
 
 
 async def listen(
-    bind_address: Address, *, backlog: int = _LARGEST_BACKLOG, one_family: bool = False
+    bind_address: Address, *, backlog: int = _MAX_BACKLOG, one_family: bool = False
 ) -> list[trio.SocketListener]:
     """Listens on those addresses of the host that this machine has, all with the same port.
 
@@ -105,7 +105,7 @@ async def _targets(bind_address: Address, one_family: bool) -> list[_Target]:
 
 async def _look_up(host: str) -> Sequence[tuple[Any, ...]]:
     """Resolves a host. It retries temporary DNS failures, which are common while a machine or container starts."""
-    deadline = trio.current_time() + _LOOKUP_PATIENCE_S
+    deadline = trio.current_time() + _LOOKUP_TIMEOUT_S
     while True:
         try:
             return await trio.socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
@@ -149,7 +149,7 @@ def _listening_socket(target: _Target, port: int, backlog: int) -> socket.socket
         if target.family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         sock.bind((target.address[0], port, *target.address[2:]))
-        sock.listen(min(backlog, _LARGEST_BACKLOG))
+        sock.listen(min(backlog, _MAX_BACKLOG))
     except OSError:
         sock.close()
         raise

@@ -217,7 +217,7 @@ class Call:
                 self.api_key, self.api_version, self.correlation_id, response, limit, self.own_tags
             )
         except UnencodableValue as error:
-            return self._respond_after(error, response)
+            return self._respond_after_encoding_error(error, response)
         except Exception as error:  # noqa: BLE001  `fail` decides
             self.fail(error)
             return None
@@ -225,7 +225,7 @@ class Call:
             self._sink.deliver(self, response, data)
         return data
 
-    def _respond_after(self, error: UnencodableValue, response: Any) -> bytes | None:
+    def _respond_after_encoding_error(self, error: UnencodableValue, response: Any) -> bytes | None:
         """Continues `respond` for a response that is large or cannot be encoded."""
         is_large = isinstance(error, TooLongToWrite) or self.elements > MAX_ELEMENTS_OF_SMALL_API
         if self.uses_workers and is_large:
@@ -269,7 +269,7 @@ class Call:
         if isinstance(error, TooLongToWrite):
             response = self.error_response(*too_large(error))
         else:
-            response = self._unencodable(error)
+            response = self._report_encoding_bug(error)
         return response, self.response_frame(response)
 
     def response_frame(self, response: Any) -> bytes:
@@ -278,7 +278,7 @@ class Call:
             self.api_key, self.api_version, self.correlation_id, response, MAX_RESPONSE_BYTES, self.own_tags
         )
 
-    def _unencodable(self, error: UnencodableValue) -> Any:
+    def _report_encoding_bug(self, error: UnencodableValue) -> Any:
         """Logs an encoding bug and returns an UNKNOWN_SERVER_ERROR response.
 
         Raising instead would let one bad value crash each node in turn.
@@ -373,7 +373,7 @@ class Call:
         else:
             self.respond(self.error_response(code, message))
 
-    def reject_for_now(self, why: str) -> None:
+    def reject_as_retriable(self, why: str) -> None:
         """Rejects a request that cannot be served or authorized at present, so that its client tries again."""
         self.reject(retriable_code(self.request), f"{why}; nothing was changed, try again later")
 
@@ -505,7 +505,7 @@ def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> Env
     )
 
 
-def decoded_ahead(frame: bytes) -> Decode:
+def predecode(frame: bytes) -> Decode:
     """Decodes a frame now, in any thread. Returns a decoder that replays the result or the error."""
     try:
         decoded = decode_request(frame)
@@ -534,7 +534,7 @@ def handle_envelope(
     frame = outer.request.request_data
     if outer.uses_workers and len(frame) > LARGE_REQUEST_BYTES:
         Worker.DECODER.submit(
-            lambda: decoded_ahead(frame) if outer.connected() else decode_request, open_with, outer.fail
+            lambda: predecode(frame) if outer.connected() else decode_request, open_with, outer.fail
         )
     else:
         open_with(decode_request)

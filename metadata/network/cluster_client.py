@@ -24,7 +24,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection import (
     CLIENT_ID,
-    LONGEST_TRANSFER_MS,
+    MAX_TRANSFER_MS,
     CallFailed,
     ClientSecurity,
     ConnectFailed,
@@ -167,13 +167,13 @@ class ClusterClient:
         self._nodes: tuple[Node, ...] = ()
         self._fallbacks: tuple[Address, ...] = ()
         self._controller: Node | None = None
-        self._checked: Address | None = None
+        self._leader_checked_address: Address | None = None
         self._preferred: Address | None = None  # the last address that responded
         self._reporter: Address | None = None  # the address that reported the controller
         # Addresses to try last, such as one that reported an unresponsive controller: a partitioned node keeps
         # reporting a dead leader.
-        self._asked_last: set[Address] = set()
-        self._own: OwnCluster | None = None
+        self._deprioritized: set[Address] = set()
+        self._own_cluster: OwnCluster | None = None
         self._identified: dict[Address, Connection] = {}
         """The connections that are known to lead to this client's cluster."""
 
@@ -194,7 +194,7 @@ class ClusterClient:
                 raise next(iter(rejections.values()))
             if node is not None:
                 try:
-                    response = await self._try_own(node.address, request, attempts)
+                    response = await self._try_in_own_cluster(node.address, request, attempts)
                 except RequestRejected as rejection:
                     # A broker that forwards cannot forward requests that only controllers support.
                     rejections[node.address] = rejection
@@ -204,7 +204,7 @@ class ClusterClient:
                     return response
                 self._controller = None
                 if response is None and self._reporter is not None:
-                    self._asked_last.add(self._reporter)
+                    self._deprioritized.add(self._reporter)
                 if response is not None:
                     attempts.note(node.address, "is not the active controller any more")
                     self._connections[node.address].pass_over()
@@ -224,11 +224,11 @@ class ClusterClient:
         while True:
             for address in self._candidates():
                 try:
-                    response = await self._try_own(address, request, attempts)
+                    response = await self._try_in_own_cluster(address, request, attempts)
                 except NeedsBroker as error:
                     rejection = rejection or error  # a later address may be a broker's
                     continue
-                if _is_postponed_listing(request, response):
+                if _is_retriable_listing(request, response):
                     attempts.note(address, getattr(response, "error_message", None) or _CANNOT_LIST)
                 elif response is not None:
                     self._preferred = address
@@ -272,14 +272,14 @@ class ClusterClient:
                 attempts.check_deadline()
             await attempts.pause()
 
-    async def read_where_led(self, request: Any, timeout_ms: int) -> tuple[Any, Address | None]:
+    async def read_from_node_with_leader(self, request: Any, timeout_ms: int) -> tuple[Any, Address | None]:
         """Sends a read like `call_any`, but prefers a node that knows the active controller, as others may lag.
 
         Returns the response, and the responding node's address if it knows no controller. A node is not checked
         again until another one has responded.
         """
         response, address = await self.call_any(request, timeout_ms), self._preferred
-        if address == self._checked:
+        if address == self._leader_checked_address:
             return response, None
         attempts, leaderless = _Attempts(DescribeClusterRequest(), min(timeout_ms, READ_MS), self._rng), None
         with suppress(NoResponse, CallFailed, RequestRejected):
@@ -291,29 +291,29 @@ class ClusterClient:
                 leaderless = address
                 if await self._look_for_controller(attempts) and self._reporter is not None:
                     return await self.call_at(self._reporter, request, timeout_ms), None
-        self._preferred = self._checked = address
+        self._preferred = self._leader_checked_address = address
         return response, leaderless
 
-    def stay_with(self, cluster_id: str) -> None:
+    def pin_to_cluster(self, cluster_id: str) -> None:
         """Pins the client to a cluster, so that it skips nodes of others (`own_cluster`), except in `call_at`."""
-        if self._own is None or self._own.id != cluster_id:
-            self._own = OwnCluster(cluster_id, self._bootstrap)
+        if self._own_cluster is None or self._own_cluster.id != cluster_id:
+            self._own_cluster = OwnCluster(cluster_id, self._bootstrap)
             self._identified.clear()
 
-    async def return_to_left_cluster(self) -> bool:
+    async def return_to_previous_cluster(self) -> bool:
         """Switches back to the previous cluster if it has an active controller again. Returns whether it switched."""
-        if self._own is None or self._own.left is None:
+        if self._own_cluster is None or self._own_cluster.previous_cluster is None:
             return False
-        cluster_id, addresses = self._own.left
+        cluster_id, addresses = self._own_cluster.previous_cluster
         for address in addresses:
             with suppress(CallFailed, RequestRejected):
                 view = await self._view_at(address, _Attempts(DescribeClusterRequest(), READ_MS, self._rng))
                 if view is not None and view.cluster_id == cluster_id and view.controller is not None:
-                    self.stay_with(cluster_id)
+                    self.pin_to_cluster(cluster_id)
                     return True
         return False
 
-    def fall_back_on(self, addresses: Iterable[Address]) -> None:
+    def set_fallback_addresses(self, addresses: Iterable[Address]) -> None:
         """Sets further addresses to try last. A broker lists no controllers, and may be the only known node."""
         self._fallbacks = tuple(addresses)
 
@@ -321,9 +321,9 @@ class ClusterClient:
         """Sends the controller's requests to this broker, until one of them fails there."""
         self._controller, self._reporter = broker, None
 
-    def ask_last(self, address: Address) -> None:
+    def deprioritize(self, address: Address) -> None:
         """Tries this address last from now on, because a paused node would delay every call until its deadline."""
-        self._asked_last.add(address)
+        self._deprioritized.add(address)
         if self._controller is not None and self._controller.address == address:
             self._controller = None
 
@@ -343,7 +343,7 @@ class ClusterClient:
     async def _describe_at(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
         view = await self._view_at(address, attempts)
         if view is None:
-            self._note_silence(address)
+            self._record_no_response(address)
             return None
         if not self._admit(address, view, attempts):
             return None
@@ -351,14 +351,14 @@ class ClusterClient:
         self._preferred = address
         return view
 
-    def _note_silence(self, address: Address) -> None:
-        if self._own is not None and self._own.is_in_doubt:
-            self._own.on_silence(address)
-            self.ask_last(address)  # each address must get its turn, however short the calls are
+    def _record_no_response(self, address: Address) -> None:
+        if self._own_cluster is not None and self._own_cluster.has_seen_other_cluster:
+            self._own_cluster.on_silence(address)
+            self.deprioritize(address)  # each address must get its turn, however short the calls are
 
     def _admit(self, address: Address, view: ClusterView, attempts: "_Attempts") -> bool:
         """Notes the node's cluster, and returns whether the client may use the node."""
-        own_cluster = self._own
+        own_cluster = self._own_cluster
         if own_cluster is None:
             return True
         cluster_id = view.cluster_id or own_cluster.id
@@ -368,13 +368,13 @@ class ClusterClient:
             return True
         attempts.note(address, f"belongs to the cluster {cluster_id}, and not to {own_cluster.id}")
         self._identified.pop(address, None)
-        self.ask_last(address)
+        self.deprioritize(address)
         return False
 
-    async def _try_own(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
-        """Tries a request at one node. After `stay_with`, it first checks the cluster id of each new connection."""
+    async def _try_in_own_cluster(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
+        """Tries a request at one node. After `pin_to_cluster`, it first checks the cluster id of each new connection."""
         connection = self._identified.get(address)
-        needs_check = self._own is not None and (connection is None or not connection.is_open)
+        needs_check = self._own_cluster is not None and (connection is None or not connection.is_open)
         if needs_check and await self._describe_at(address, attempts) is None:
             return None
         return await self._try(address, request, attempts)
@@ -419,7 +419,7 @@ class ClusterClient:
         if failure.kind is FailureKind.UNSUPPORTED_VERSION:
             raise RequestRejected(ErrorCode.unsupported_version, failure.text)
         if failure.written and not is_read:
-            self.ask_last(address)
+            self.deprioritize(address)
             raise attempts.outcome_unknown(address, failure)
         return None
 
@@ -443,9 +443,11 @@ class ClusterClient:
                     attempts.note(address, error.failure.text, is_refusal=is_refusal)
                     # A discovered node may need other credentials than the bootstrap servers.
                     if attempts.is_final(address, error.failure) and address in self._bootstrap:
-                        if self._own is not None:  # a node of another cluster must not hide the others
-                            self._own.on_silence(address)
-                            self.ask_last(address)
+                        if (
+                            self._own_cluster is not None
+                        ):  # a node of another cluster must not hide the others
+                            self._own_cluster.on_silence(address)
+                            self.deprioritize(address)
                         raise AuthenticationFailed(address, error) from None
                     return None
                 self._connections[address] = connection
@@ -473,9 +475,9 @@ class ClusterClient:
         first = () if self._preferred is None else (self._preferred,)
         listed = (node.address for node in self._nodes)
         addresses = list(dict.fromkeys((*first, *self._bootstrap, *listed, *self._fallbacks)))
-        if self._asked_last.issuperset(addresses):
-            self._asked_last.clear()
-        return sorted(addresses, key=self._asked_last.__contains__)
+        if self._deprioritized.issuperset(addresses):
+            self._deprioritized.clear()
+        return sorted(addresses, key=self._deprioritized.__contains__)
 
 
 class _Attempts:
@@ -521,7 +523,7 @@ class _Attempts:
     @property
     def longest_ms(self) -> int:
         """How long a response may keep arriving. The log and its snapshots take as long as the link needs."""
-        return LONGEST_TRANSFER_MS if self._api.key in _TRANSFER_APIS else self.budget_ms(None)
+        return MAX_TRANSFER_MS if self._api.key in _TRANSFER_APIS else self.budget_ms(None)
 
     def check_deadline(self) -> None:
         """Raises NoResponse once the deadline is reached."""
@@ -550,7 +552,7 @@ class _Attempts:
         return OutcomeUnknown(summary, self._reasons | {address: failure.text})
 
 
-def _is_postponed_listing(request: Any, response: Any) -> bool:
+def _is_retriable_listing(request: Any, response: Any) -> bool:
     """Whether the node asks for a retry. The empty lists in such a response say nothing about the cluster."""
     if response is None or not isinstance(request, (MetadataRequest, DescribeClusterRequest)):
         return False

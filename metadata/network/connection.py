@@ -34,7 +34,7 @@ from quorate.metadata.network.failures import CallFailed, ConnectFailed, Failure
 from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusal
 from quorate.metadata.network.hosts import Route, connect_to_host
 from quorate.metadata.network.progress import Progress
-from quorate.metadata.network.versions import common_versions, learn_versions, versions_request
+from quorate.metadata.network.versions import common_versions, fetch_api_versions, versions_request
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.framing import FrameBuffer
@@ -51,7 +51,7 @@ __all__ = ["CallFailed", "ConnectFailed", "Failure", "FailureKind"]  # besides w
 MAX_IN_FLIGHT: Final = 128
 """Requests in flight on one connection. Below the limit of a listener, so that it never stops reading."""
 MAX_RESPONSE_BYTES: Final = 256 * 1024 * 1024
-LONGEST_TRANSFER_MS: Final = 15 * 60 * 1000
+MAX_TRANSFER_MS: Final = 15 * 60 * 1000
 """The limit for one response with a part of the log or of a snapshot: the largest batch at 10 kB/s."""
 PROBE_AFTER_S: Final = 10.0
 PROBE_TIMEOUT_MS: Final = 5_000
@@ -63,9 +63,9 @@ CLIENT_ID: Final = "quorate"
 _SASL_HANDSHAKE: Final = 17
 """The API key of SaslHandshake. A client without SASL need not import its messages."""
 _SASL_API_KEYS: Final = (_SASL_HANDSHAKE, 36)
-_NUMBER_BYTES: Final = 4
+_CORRELATION_ID_BYTES: Final = 4
 """The size of a correlation id."""
-_RENEW_MS: Final = 10_000
+_REAUTHENTICATION_TIMEOUT_MS: Final = 10_000
 """The timeout of one step of a reauthentication."""
 
 
@@ -183,7 +183,7 @@ async def negotiate(
     buffer = FrameBuffer(MAX_RESPONSE_BYTES)
     try:
         secured = await (security or Plaintext()).handshake(stream, buffer, address)
-        peer = await learn_versions(secured.stream, buffer, client_id)
+        peer = await fetch_api_versions(secured.stream, buffer, client_id)
     except AuthenticationFailed as error:
         await trio.aclose_forcefully(stream)
         kind = (
@@ -262,9 +262,11 @@ class Connection:
         """Set when the connection is closed or retired."""
         self._security = security
         self._renew_after_ms = secured.renew_after_ms
-        self._held: list[tuple[_Request, bytes]] | None = None  # requests that wait for a reauthentication
+        self._deferred: list[tuple[_Request, bytes]] | None = (
+            None  # requests that wait for a reauthentication
+        )
         offers_sasl = any(api.api_key == _SASL_HANDSHAKE for api in peer.api_keys)
-        self._hint = (
+        self._sasl_hint = (
             ". The listener may require SASL authentication (security.protocol, sasl.mechanism)"
             if offers_sasl and not secured.is_authenticated
             else ""
@@ -282,10 +284,10 @@ class Connection:
         self._in_flight: dict[int, _Request] = {}
         self._unwritten: deque[tuple[_Request, bytes]] = deque()
         self._deadlines: list[tuple[float, int]] = []  # a heap; entries of finished requests are skipped
-        self._to_write = trio.lowlevel.ParkingLot()
-        self._earlier = trio.lowlevel.ParkingLot()  # wakes the timer for an earlier deadline
-        self._life = trio.CancelScope()
-        self._loss: Failure | None = None
+        self._writer_wakeup = trio.lowlevel.ParkingLot()
+        self._timer_wakeup = trio.lowlevel.ParkingLot()  # wakes the timer for an earlier deadline
+        self._cancel_scope = trio.CancelScope()
+        self._close_reason: Failure | None = None
         self._is_retired = False
         self._is_unresponsive = False
         self._arrival: Arrival | None = None  # of the incomplete frame
@@ -305,7 +307,7 @@ class Connection:
     @property
     def is_open(self) -> bool:
         """Whether the connection accepts new requests: it is neither closed nor retired."""
-        return self._loss is None and not self._is_retired
+        return self._close_reason is None and not self._is_retired
 
     @property
     def in_flight(self) -> int:
@@ -345,12 +347,12 @@ class Connection:
 
     def _abort(self) -> None:
         self._progress.discard_backlog_on_close()
-        self._lose(FailureKind.TIMED_OUT, f"{self.address} has stopped responding")
+        self._close_with(FailureKind.TIMED_OUT, f"{self.address} has stopped responding")
 
     async def run(self) -> Failure:
         """Reads and writes until the connection ends, and returns the reason. Run it once, as a task."""
         try:
-            with self._life:
+            with self._cancel_scope:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._write)
                     nursery.start_soon(self._watch_deadlines)
@@ -358,7 +360,7 @@ class Connection:
                     if self._renew_after_ms:
                         nursery.start_soon(self._reauthenticate)
                     await self._read()
-                    self._life.cancel()
+                    self._cancel_scope.cancel()
         finally:
             loss = self._close_locally()  # no-op if it is already lost
             await trio.aclose_forcefully(self._stream)
@@ -379,7 +381,7 @@ class Connection:
         Until `longest_ms`, the timeout starts again whenever a part of this response, or of an earlier one, arrives,
         or an upload moves. `on_arriving` is told of the parts of this response, even after its timeout.
         """
-        failure = self._loss or self._too_many()
+        failure = self._close_reason or self._in_flight_limit_failure()
         if failure is not None:
             on_response(attrs.evolve(failure, written=False))
             return
@@ -411,8 +413,8 @@ class Connection:
 
     def _put(self, entry: "_Request", data: bytes) -> None:
         """Writes immediately if no other write is running; the writer task writes the rest."""
-        if self._held is not None and entry.api_key not in _SASL_API_KEYS:
-            self._held = [held for held in self._held if not held[0].given_up] + [(entry, data)]
+        if self._deferred is not None and entry.api_key not in _SASL_API_KEYS:
+            self._deferred = [held for held in self._deferred if not held[0].given_up] + [(entry, data)]
             return
         if self._idle and not self._unwritten:
             written_bytes = self._direct.write(data)
@@ -421,7 +423,7 @@ class Connection:
                 return
             data = data[written_bytes:]
         self._unwritten.append((entry, data))
-        self._to_write.unpark()
+        self._writer_wakeup.unpark()
 
     async def call(self, request: Any, timeout_ms: int, *, longest_ms: int = 0) -> Any:
         """Sends a request and waits for its response. Cancelling drops the response, not the request.
@@ -451,22 +453,24 @@ class Connection:
         async def call(request: Any) -> Any:
             # Responses come in order, so a step also waits for the requests before it.
             ahead_s = max((entry.timeout_s for entry in self._in_flight.values() if entry.written), default=0)
-            return await self.call(request, _RENEW_MS + int(ahead_s * 1000), longest_ms=LONGEST_TRANSFER_MS)
+            return await self.call(
+                request, _REAUTHENTICATION_TIMEOUT_MS + int(ahead_s * 1000), longest_ms=MAX_TRANSFER_MS
+            )
 
         while self._renew_after_ms:
             await trio.sleep(self._renew_after_ms / 1000)
-            self._held = []
+            self._deferred = []
             try:
                 self._renew_after_ms = await self._security.renew(call, self.address)
             except AuthenticationFailed as error:
-                self._lose(FailureKind.AUTHENTICATION_FAILED, str(error))
+                self._close_with(FailureKind.AUTHENTICATION_FAILED, str(error))
             except CallFailed as error:
-                self._lose(error.failure.kind, error.failure.text)
-            self._unwritten.extend(self._held or ())
-            self._held = None
-            self._to_write.unpark()
+                self._close_with(error.failure.kind, error.failure.text)
+            self._unwritten.extend(self._deferred or ())
+            self._deferred = None
+            self._writer_wakeup.unpark()
 
-    def _too_many(self) -> Failure | None:
+    def _in_flight_limit_failure(self) -> Failure | None:
         if len(self._in_flight) < MAX_IN_FLIGHT:
             return None
         text = f"{self.address} already has {MAX_IN_FLIGHT} requests in flight on this connection; try again later"
@@ -487,12 +491,12 @@ class Connection:
         earliest = self._deadlines[0][0] if self._deadlines else None
         heapq.heappush(self._deadlines, (deadline, correlation_id))
         if earliest is None or deadline < earliest:
-            self._earlier.unpark()
+            self._timer_wakeup.unpark()
 
     async def _write(self) -> None:
         while True:
             if not self._unwritten:
-                await self._to_write.park()
+                await self._writer_wakeup.park()
                 continue
             batch = bytearray()
             while self._unwritten:
@@ -512,21 +516,21 @@ class Connection:
 
     async def _read(self) -> None:
         try:
-            self._take_arrived(b"")  # what arrived with the end of authentication
-            await self._direct.feed(self._take_arrived)
-            self._lose(FailureKind.RESET, f"{self.address} closed the connection{self._hint}")
+            self._on_data(b"")  # what arrived with the end of authentication
+            await self._direct.feed(self._on_data)
+            self._close_with(FailureKind.RESET, f"{self.address} closed the connection{self._sasl_hint}")
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             self._fail_on(error)
         except RemoteProtocolError as error:
-            self._lose(FailureKind.NOT_KAFKA, f"{self.address} violated the Kafka protocol: {error}")
+            self._close_with(FailureKind.NOT_KAFKA, f"{self.address} violated the Kafka protocol: {error}")
 
-    def _take_arrived(self, data: bytes) -> bool:
+    def _on_data(self, data: bytes) -> bool:
         if data:
             self._progress.received_at = trio.current_time()
         self._buffer.feed(data)
         while (frame := self._buffer.next_frame()) is not None:
             self._arrival = None
-            self._take(frame)
+            self._handle_response(frame)
         if self._buffer.size:
             self._watch_arrival()
         return True
@@ -537,12 +541,12 @@ class Connection:
             self._arrival = Arrival(now, size)
         elif (rate := self._arrival.report(now, size)) is not None:
             self._progress_at = now
-            entry = self._in_flight.get(correlation_id_of(self._buffer.peek(_NUMBER_BYTES)))
+            entry = self._in_flight.get(correlation_id_of(self._buffer.peek(_CORRELATION_ID_BYTES)))
             on_arriving = self._on_late_arrival if entry is None else entry.on_arriving
             if on_arriving is not None:
                 on_arriving(rate)
 
-    def _take(self, frame: bytes) -> None:
+    def _handle_response(self, frame: bytes) -> None:
         correlation_id = correlation_id_of(frame)
         entry = self._in_flight.get(correlation_id)
         if entry is None:
@@ -556,7 +560,7 @@ class Connection:
             response = codec.read(entry.version, frame)
         del self._in_flight[correlation_id]
         if entry.api_key != API_VERSIONS:
-            self._hint = (
+            self._sasl_hint = (
                 ""  # the peer responds, so a later disconnect is not caused by missing authentication
             )
         entry.on_response(response)
@@ -583,7 +587,7 @@ class Connection:
             while self._deadlines and self._deadlines[0][1] not in self._in_flight:
                 heapq.heappop(self._deadlines)
             if not self._deadlines:
-                await self._earlier.park()
+                await self._timer_wakeup.park()
                 continue
             deadline, correlation_id = self._deadlines[0]
             if trio.current_time() >= deadline:
@@ -591,7 +595,7 @@ class Connection:
                 self._on_deadline(correlation_id)
                 continue
             with trio.move_on_at(deadline):
-                await self._earlier.park()
+                await self._timer_wakeup.park()
 
     def _on_deadline(self, correlation_id: int) -> None:
         """Fails a request that has timed out, unless a transfer in progress extends its deadline."""
@@ -614,28 +618,30 @@ class Connection:
         self._close_if_drained()
 
     def _close_locally(self) -> Failure:
-        return self._lose(FailureKind.CLOSED, f"the connection to {self.address} was closed by this side")
+        return self._close_with(
+            FailureKind.CLOSED, f"the connection to {self.address} was closed by this side"
+        )
 
     def _fail_on(self, error: Exception) -> None:
         cause = error.__cause__
         why = cause.strerror if isinstance(cause, OSError) and cause.strerror else "the stream was closed"
-        self._lose(FailureKind.RESET, f"the connection to {self.address} was lost: {why}")
+        self._close_with(FailureKind.RESET, f"the connection to {self.address} was lost: {why}")
 
-    def _lose(self, kind: FailureKind, text: str) -> Failure:
+    def _close_with(self, kind: FailureKind, text: str) -> Failure:
         """Fails all requests in flight; only the first reason counts, and is returned."""
-        if self._loss is not None:
-            return self._loss
-        self._loss = Failure(kind=kind, written=False, text=text)
-        self._life.cancel()
+        if self._close_reason is not None:
+            return self._close_reason
+        self._close_reason = Failure(kind=kind, written=False, text=text)
+        self._cancel_scope.cancel()
         self.out_of_use.set()
         requests = list(self._in_flight.values())
         self._in_flight.clear()
         self._unwritten.clear()
-        self._held = None
+        self._deferred = None
         self._on_late_arrival = None  # it may refer to this connection
         for entry in requests:
-            entry.on_response(attrs.evolve(self._loss, written=entry.written))
-        return self._loss
+            entry.on_response(attrs.evolve(self._close_reason, written=entry.written))
+        return self._close_reason
 
 
 class _Request:

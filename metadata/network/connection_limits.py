@@ -47,7 +47,7 @@ class Limits:
     """How many connections are accepted above that limit, until their first request."""
     connections_per_address: int = 2**31 - 1
     """The most connections from one client address (max.connections.per.ip)."""
-    connections_of_addresses: Mapping[str, int] = attrs.field(factory=dict)
+    per_address_overrides: Mapping[str, int] = attrs.field(factory=dict)
     """The addresses that have a limit of their own (max.connections.per.ip.overrides)."""
     connections_per_second: int = 2**31 - 1
     """The connection rate above which the listener delays accepting (max.connection.creation.rate)."""
@@ -60,7 +60,7 @@ class Limits:
     """
     unread_bytes: int = 32 * _MEBIBYTE
     """Responses that the client of one connection has not read; above it nothing more is read from it."""
-    unread_bytes_of_all: int = 512 * _MEBIBYTE
+    total_unread_bytes: int = 512 * _MEBIBYTE
     """The limit on the unread responses of all connections. Above it, the connection with the most is closed.
 
     One response may have 100 MiB (Metadata of two million partitions), so the limit is high.
@@ -191,7 +191,7 @@ class ConnectionLimiter:
         return self._by_address[address] >= self._limit_of(address)
 
     def _limit_of(self, address: str) -> int:
-        return self.limits.connections_of_addresses.get(address, self.limits.connections_per_address)
+        return self.limits.per_address_overrides.get(address, self.limits.connections_per_address)
 
     def _admit_spare(self) -> None:
         if not self._is_full():
@@ -289,12 +289,12 @@ class ConnectionLimiter:
         """Counts the bytes of an unread response, and closes the slowest connection if the total is over the limit."""
         connection.unread_bytes += count
         self.unread_bytes += count
-        if self.unread_bytes > self.limits.unread_bytes_of_all:
+        if self.unread_bytes > self.limits.total_unread_bytes:
             self._close_slowest()
 
     def _close_slowest(self) -> None:
         """Closes the connection with most unread bytes. Replicas have a reserve beyond the limit of the clients."""
-        limit = self.limits.unread_bytes_of_all
+        limit = self.limits.total_unread_bytes
         candidates = list(self._connections)
         if self.unread_bytes > limit + UNREAD_BYTES_OF_PEERS:
             limit += UNREAD_BYTES_OF_PEERS

@@ -7,20 +7,20 @@ WRONG_HOST: Final = 62
 """OpenSSL's X509_V_ERR_HOSTNAME_MISMATCH."""
 _UNKNOWN_ISSUER: Final = (2, 18, 19, 20, 21)
 """OpenSSL's codes for a chain that reaches no trusted certificate."""
-_PASSING_ALERTS: Final = ("TLSV1_ALERT_INTERNAL_ERROR", "TLSV1_ALERT_USER_CANCELLED")
+_TRANSIENT_ALERTS: Final = ("TLSV1_ALERT_INTERNAL_ERROR", "TLSV1_ALERT_USER_CANCELLED")
 """The transient TLS alerts, whose sender lacks resources or is stopping (RFC 8446, section 6)."""
 
 
 def closed_without_alert(error: BaseException) -> bool:
     """Whether the other side closed the connection without a TLS alert."""
     cause = _tls_cause(error)
-    return cause is None or _is_end(cause)
+    return cause is None or _is_eof(cause)
 
 
 def is_tls_refusal(error: BaseException) -> bool:
     """Whether one side does not accept the other, so that the same handshake would fail again."""
     cause = _tls_cause(error)
-    return cause is not None and not _is_end(cause) and cause.reason not in _PASSING_ALERTS
+    return cause is not None and not _is_eof(cause) and cause.reason not in _TRANSIENT_ALERTS
 
 
 def _tls_cause(error: BaseException) -> ssl.SSLError | None:
@@ -30,10 +30,10 @@ def _tls_cause(error: BaseException) -> ssl.SSLError | None:
     return cause
 
 
-def _is_end(cause: ssl.SSLError) -> bool:
+def _is_eof(cause: ssl.SSLError) -> bool:
     """Whether the error is an EOF. Python 3.11.2 reports one with a different class, and without a reason."""
     eof_errors = (ssl.SSLEOFError, ssl.SSLZeroReturnError, ssl.SSLSyscallError)
-    return isinstance(cause, eof_errors) or cause.reason == _END
+    return isinstance(cause, eof_errors) or cause.reason == _EOF_REASON
 
 
 def is_wrong_host(error: BaseException | None) -> bool:
@@ -46,8 +46,8 @@ def explain_handshake(error: BaseException) -> str:
     cause = _tls_cause(error)
     if cause is None:
         return "the other side closed the connection during the TLS handshake"
-    if _is_end(cause):
-        return _REASONS[_END]
+    if _is_eof(cause):
+        return _REASONS[_EOF_REASON]
     if isinstance(cause, ssl.SSLCertVerificationError):
         if is_wrong_host(cause):
             return cause.verify_message
@@ -58,13 +58,13 @@ def explain_handshake(error: BaseException) -> str:
     return _REASONS.get(cause.reason or "", (cause.reason or "TLS failed").replace("_", " ").lower())
 
 
-_END: Final = "UNEXPECTED_EOF_WHILE_READING"
+_EOF_REASON: Final = "UNEXPECTED_EOF_WHILE_READING"
 _REASONS: Final = {
     "WRONG_VERSION_NUMBER": "the other side does not speak TLS",
     "HTTP_REQUEST": "the other side speaks HTTP without TLS",
     "RECORD_LAYER_FAILURE": "the other side does not speak TLS",
     "PACKET_LENGTH_TOO_LONG": "the other side does not speak TLS",
-    _END: "the other side closed the connection during the TLS handshake",
+    _EOF_REASON: "the other side closed the connection during the TLS handshake",
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client presented no certificate, but one is required (ssl.client.auth)",
     "TLSV1_ALERT_UNKNOWN_CA": "the other side does not trust our certificate: its authority is not "
     "in the truststore",

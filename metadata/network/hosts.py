@@ -21,10 +21,10 @@ MAX_HOSTS: Final = 64
 """The most addresses that one attempt tries. The next attempt begins with the others."""
 HEAD_START_S: Final = 0.25
 """The longest head start of an address before the next one is tried."""
-LOOK_AGAIN_S: Final = 10.0
+RESOLVE_AGAIN_AFTER_S: Final = 10.0
 """A name with one address is resolved again once its node has been unable to serve the caller for this long."""
-_REMEMBERED: Final = 1024
-_TELLS_MOST_FIRST: Final = (
+_MAX_TRIED_LAST: Final = 1024
+_MOST_INFORMATIVE_FIRST: Final = (
     FailureKind.AUTHENTICATION_FAILED,
     FailureKind.DISCONNECTED,
     FailureKind.NOT_KAFKA,
@@ -57,10 +57,12 @@ class Route:
     def pass_over(self) -> bool:
         """Records that this node could not serve the caller. Returns whether reconnecting may reach another node."""
         now = trio.current_time()
-        if now - self._useless_last > LOOK_AGAIN_S:
+        if now - self._useless_last > RESOLVE_AGAIN_AFTER_S:
             self._useless_since = now
         self._useless_last = now
-        may_have_moved = self.host != self._address.host and now - self._useless_since >= LOOK_AGAIN_S
+        may_have_moved = (
+            self.host != self._address.host and now - self._useless_since >= RESOLVE_AGAIN_AFTER_S
+        )
         if self.count < 2 and not may_have_moved:
             return False
         self.try_last()
@@ -99,8 +101,8 @@ async def connect_to_host(
         with trio.move_on_after(timeout_ms / 1000):
             await race.run(_in_order(address, lookup.found))
     except BaseException:
-        if race.won is not None:
-            await discard(race.won[0])
+        if race.winner is not None:
+            await discard(race.winner[0])
         raise
     try:
         return race.result()
@@ -123,7 +125,7 @@ def _try_last(address: Address, host: str) -> None:
     last = _TRIED_LAST.get({})
     last.pop((address, host), None)
     last[address, host] = None
-    if len(last) > _REMEMBERED:
+    if len(last) > _MAX_TRIED_LAST:
         del last[next(iter(last))]
     _TRIED_LAST.set(last)
 
@@ -140,10 +142,10 @@ class _Race(Generic[T]):
     ) -> None:
         self._address, self._timeout_ms, self._greet, self._discard = address, timeout_ms, greet, discard
         self._count = 0
-        self._begun: list[str] = []
+        self._attempted: list[str] = []
         self._accepted: set[str] = set()
         self._failed: dict[str, ConnectFailed] = {}
-        self.won: tuple[T, Route] | None = None
+        self.winner: tuple[T, Route] | None = None
 
     async def run(self, hosts: list[str]) -> None:
         self._count, hosts = len(hosts), hosts[:MAX_HOSTS]
@@ -154,7 +156,7 @@ class _Race(Generic[T]):
         async def attempt(host: str, ended: trio.Event) -> None:
             await self._attempt(host)
             ended.set()
-            if self.won is not None:
+            if self.winner is not None:
                 nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:
@@ -165,7 +167,7 @@ class _Race(Generic[T]):
                 await trio.lowlevel.checkpoint_if_cancelled()
 
     async def _attempt(self, host: str) -> None:
-        self._begun.append(host)
+        self._attempted.append(host)
         try:
             stream = await trio.open_tcp_stream(host, self._address.port)
             self._accepted.add(host)
@@ -177,25 +179,25 @@ class _Race(Generic[T]):
         except ConnectFailed as failed:
             self._failed[host] = failed.copy()
         else:
-            if self.won is None:
-                self.won = greeted, Route(self._address, host, self._count)
+            if self.winner is None:
+                self.winner = greeted, Route(self._address, host, self._count)
             else:
                 await self._discard(greeted)
 
     def result(self) -> tuple[T, Route]:
         """Returns the winning attempt, or raises the most informative ConnectFailed."""
-        for host in self._begun if self._count > 1 else ():
-            if self.won is not None and host == self.won[1].host:
+        for host in self._attempted if self._count > 1 else ():
+            if self.winner is not None and host == self.winner[1].host:
                 break
             if not self._has_another_node(host):  # which other connections may want
                 _try_last(self._address, host)
-        if self.won is not None:
-            return self.won
-        problems = {host: self._failed.get(host) or self._timed_out(host) for host in self._begun or [""]}
+        if self.winner is not None:
+            return self.winner
+        problems = {host: self._failed.get(host) or self._timed_out(host) for host in self._attempted or [""]}
 
         def rank(host: str) -> tuple[bool, int]:
             is_reached = host in self._accepted and not self._has_another_node(host)
-            return not is_reached, _TELLS_MOST_FIRST.index(problems[host].failure.kind)
+            return not is_reached, _MOST_INFORMATIVE_FIRST.index(problems[host].failure.kind)
 
         first = problems[min(problems, key=rank)]
         other = next((problems[host] for host in problems if self._has_another_node(host)), None)

@@ -47,7 +47,7 @@ class Intake:
     def __init__(self, frame_bytes: int) -> None:
         self._turns = trio.Lock()  # fair: connections continue in turn
         self._turn_bytes = 0
-        self._first = trio.Lock()
+        self._reservation_lock = trio.Lock()
         self._freed = trio.lowlevel.ParkingLot()
         self._used_bytes = 0
         self._received: dict[Sender, int] = {}
@@ -69,7 +69,7 @@ class Intake:
     async def reserve(self, frame_bytes: int) -> None:
         """Waits until a large request may be in progress, in the order of arrival."""
         charge = min(frame_bytes, MAX_CHARGE_BYTES)
-        async with self._first:
+        async with self._reservation_lock:
             while self._used_bytes + charge > BUDGET_BYTES:
                 await self._freed.park()
             self._used_bytes += charge

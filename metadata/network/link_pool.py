@@ -34,16 +34,16 @@ class _Link(Generic[R]):
         self.connection: Connection | None = None
         """The most recent connection, which may be closed."""
         self.waiting: deque[R] = deque()
-        self.wanted = trio.Event()
+        self.request_queued = trio.Event()
         self.has_long_attempt = False
 
     async def wait_for_request(self) -> bool:
         """Waits until a request is queued. Returns False if there is none for `_IDLE_S`."""
         await trio.lowlevel.checkpoint()
         if not self.waiting:
-            self.wanted = trio.Event()
+            self.request_queued = trio.Event()
             with trio.move_on_after(_IDLE_S):
-                await self.wanted.wait()
+                await self.request_queued.wait()
         return bool(self.waiting)
 
 
@@ -95,7 +95,7 @@ class LinkPool(Generic[D, R]):
             self._put(link.connection, request)
         else:
             link.waiting.append(request)
-            link.wanted.set()
+            link.request_queued.set()
 
     def last_connection(self, destination: D) -> Connection | None:
         link = self._links.get(destination)

@@ -26,8 +26,8 @@ import trio
 from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.network.accepting import RateLimitedWarnings, accept, close_now
-from quorate.metadata.network.authentication import Renewals, Security, ServerPlaintext
-from quorate.metadata.network.call import ANONYMOUS, Call, Decode, Service, advertised, decoded_ahead
+from quorate.metadata.network.authentication import Reauthentication, Security, ServerPlaintext
+from quorate.metadata.network.call import ANONYMOUS, Call, Decode, Service, advertised, predecode
 from quorate.metadata.network.connection_limits import ConnectionKind, ConnectionLimiter, Limits, Refusal
 from quorate.metadata.network.direct_socket import DirectSocket, accept_now
 from quorate.metadata.network.intake import SMALL_REQUEST_BYTES, Intake
@@ -125,7 +125,7 @@ class Listener:
         """Accepts connections from the sources, and closes the sources at the end. Returns after `stop`."""
         with self._serving:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._sweep)
+                nursery.start_soon(self._close_idle_connections)
                 if self._limiter.limits.spare_connections:
                     nursery.start_soon(self._expire_spare)
                 task_status.started()
@@ -173,14 +173,14 @@ class Listener:
         )
         refusal = self._limiter.refusal(connection.client_host)
         if refusal is not None:
-            self._count(refusal, connection)
+            self._record_refusal(refusal, connection)
             close_now(stream, nursery)
         else:
             self._limiter.add(connection, connection.client_host, connection.active_ms)
             self._connections.add(connection)
             nursery.start_soon(self._serve_connection, connection)
 
-    def _count(self, refusal: Refusal, connection: "_Connection") -> None:
+    def _record_refusal(self, refusal: Refusal, connection: "_Connection") -> None:
         self.refused += 1
         if refusal.first:
             self._warnings.warn(refusal.what, client=connection.client_host, limit=refusal.limit)
@@ -195,7 +195,7 @@ class Listener:
             survive(f"serving {connection.client_host} on {self.name}", error)
         finally:
             if connection.refusal is not None:
-                self._count(connection.refusal, connection)
+                self._record_refusal(connection.refusal, connection)
             self._connections.discard(connection)
             self._limiter.remove(connection)
             with surviving("reporting a closed connection"):
@@ -208,7 +208,7 @@ class Listener:
             await trio.sleep(_EXPIRE_SPARE_S)
             self._limiter.expire_spare(now_ms())
 
-    async def _sweep(self) -> None:
+    async def _close_idle_connections(self) -> None:
         """Closes idle connections. One task checks them all, because resetting a timer would slow down every read."""
         while True:
             idle_ms = self._limiter.limits.idle_ms
@@ -235,12 +235,12 @@ class _Connection:
         self.client_host = host_of(stream)
         self._clock = trio.lowlevel.current_clock().current_time
         self.active_ms = self._now_ms()
-        self._number = connection_id
+        self._connection_id = connection_id
         self._stream = stream
         self._principal = ANONYMOUS
         self._by_token = False
         self._own_tags = False  # until the client says that it is Quorate
-        self._renewals: Renewals | None = None
+        self._reauthentication: Reauthentication | None = None
         self._listener_name = listener_name
         self._service = service
         self._decode = decode
@@ -254,21 +254,23 @@ class _Connection:
         """Requests without a response; the limiter counts them."""
         self._intake = intake
         self._received_bytes = 0  # as last reported to the intake
-        self._large: set[Call] = set()  # large requests without a response; each holds memory budget
-        self._awaited: Call | None = None  # the large request that blocks further reads
-        self._pending: deque[Call | _Written] = deque()  # in request order, including those with a response
+        self._large_calls: set[Call] = set()  # large requests without a response; each holds memory budget
+        self._blocking_call: Call | None = None  # the large request that blocks further reads
+        self._pending: deque[Call | _EncodedResponse] = (
+            deque()
+        )  # in request order, including those with a response
         self._ready = trio.lowlevel.ParkingLot()  # parks the writer until the oldest request has a response
         self._reader_waits = trio.lowlevel.ParkingLot()  # parks the reader while the connection is backlogged
-        self._life = trio.CancelScope()
-        self._over = False
+        self._cancel_scope = trio.CancelScope()
+        self._is_closed = False
         self._reading = trio.CancelScope()
         self._direct: DirectSocket  # set after authentication, which may use the bare stream
         self._idle = True  # whether the writer is not inside a write, which another write would corrupt
-        self._held_up = False  # whether the reader waits in `_reader_waits`, or did recently
-        self._held_back: bytes | None = None  # the next request after the wait
+        self._reader_blocked = False  # whether the reader waits in `_reader_waits`, or did recently
+        self._deferred_frame: bytes | None = None  # the next request after the wait
         self._bursting = False  # whether another pipelined request follows immediately
         self._finishing = False
-        self._fault: str | None = None  # a stored exception would form a cycle with its traceback
+        self._protocol_error: str | None = None  # a stored exception would form a cycle with its traceback
         self._muted_until_ms = 0
         self._identified_for: Set[int] = frozenset()  # the APIs that tell the limiter nothing new
         self.refusal: Refusal | None = None
@@ -281,7 +283,7 @@ class _Connection:
 
     def cut(self, why: str) -> None:
         """Closes the connection because of its client's behaviour. `why` is logged."""
-        self._fault = why
+        self._protocol_error = why
         self.close()
 
     def refuse(self, refusal: Refusal) -> None:
@@ -291,12 +293,12 @@ class _Connection:
 
     def is_open(self) -> bool:
         """Whether neither side has closed the connection. The kernel closes it for a killed process."""
-        return not self._over
+        return not self._is_closed
 
     def close(self) -> None:
         """Closes the connection."""
-        self._over = True
-        self._life.cancel()
+        self._is_closed = True
+        self._cancel_scope.cancel()
 
     async def run(self, security: Security) -> None:
         """Serves the connection until either side closes it.
@@ -306,11 +308,11 @@ class _Connection:
         """
         raw = self._stream
         try:
-            with self._life:
+            with self._cancel_scope:
                 with trio.fail_after(self._limits.authentication_ms / 1000):
                     accepted = await security.authenticate(raw, self._buffer, self._service)
                 self._stream, self._principal = accepted.stream, accepted.principal
-                self._renewals, self._by_token = accepted.renewals, accepted.by_token
+                self._reauthentication, self._by_token = accepted.renewals, accepted.by_token
                 self._direct = DirectSocket(self._stream)
                 await self._exchange()
         except trio.TooSlowError:
@@ -318,29 +320,29 @@ class _Connection:
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass  # the client disconnected during authentication
         finally:
-            self._over = True
+            self._is_closed = True
             self._intake.set_received(self, 0)
-            while self._large:
-                self._intake.release(len(self._large.pop().frame))
+            while self._large_calls:
+                self._intake.release(len(self._large_calls.pop().frame))
             pending, self._pending = self._pending, deque()
             for call in pending:
                 with surviving("forgetting a request"):
                     call.gone()
             await trio.aclose_forcefully(self._stream)
             await trio.aclose_forcefully(raw)
-        if self._fault is not None:
-            raise RemoteProtocolError(self._fault)
+        if self._protocol_error is not None:
+            raise RemoteProtocolError(self._protocol_error)
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         """Takes the response to a call; it is sent after those of earlier requests."""
-        if self._over:
+        if self._is_closed:
             return  # the connection is closed
         self._limiter.request_finished(self)
-        if self._large and call in self._large:
-            self._large.remove(call)
+        if self._large_calls and call in self._large_calls:
+            self._large_calls.remove(call)
             self._intake.release(len(call.frame))
-            if call is self._awaited:
-                self._awaited = None
+            if call is self._blocking_call:
+                self._blocking_call = None
         if call.closes_connection:
             self.finish()
         if call.api_key in THROTTLED:
@@ -353,8 +355,8 @@ class _Connection:
             written_bytes = self._direct.write(data)
             if written_bytes == len(data):
                 self._pending.popleft()
-                if self._held_up:
-                    self._held_up = False
+                if self._reader_blocked:
+                    self._reader_blocked = False
                     self._reader_waits.unpark()
                 self.active_ms = self._now_ms()
                 if self._finishing:
@@ -391,78 +393,78 @@ class _Connection:
 
     async def _read(self) -> None:
         try:
-            self._take_frames()  # what arrived with the end of authentication
+            self._handle_frames()  # what arrived with the end of authentication
             while True:
-                if self._held_back is not None:
-                    await self._take_held_back()
-                elif not await self._direct.feed(self._take_arrived):
+                if self._deferred_frame is not None:
+                    await self._handle_deferred_frame()
+                elif not await self._direct.feed(self._on_data):
                     return
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             return
         except RemoteProtocolError as error:
-            self._fault = str(error)
+            self._protocol_error = str(error)
 
-    def _take_arrived(self, data: bytes) -> bool:
+    def _on_data(self, data: bytes) -> bool:
         self._buffer.feed(data)
-        self._take_frames()
-        if self._buffer.size or self._received_bytes or self._held_back is not None:
+        self._handle_frames()
+        if self._buffer.size or self._received_bytes or self._deferred_frame is not None:
             self._count_received()
-        return self._held_back is None
+        return self._deferred_frame is None
 
     def _count_received(self) -> None:
-        count = self._buffer.size + len(self._held_back or b"")
-        if (count > LARGE_REQUEST_BYTES or self._received_bytes) and not self._over:
+        count = self._buffer.size + len(self._deferred_frame or b"")
+        if (count > LARGE_REQUEST_BYTES or self._received_bytes) and not self._is_closed:
             self._received_bytes = count
             self._intake.set_received(self, count)
 
-    def _take_frames(self) -> None:
+    def _handle_frames(self) -> None:
         """Handles complete frames until the client must wait, or has had its share of the turn."""
         self.active_ms = self._now_ms()
         handled = 0
-        frame, self._held_back = self._held_back or self._buffer.next_frame(), None
-        while self._fault is None and frame is not None:
+        frame, self._deferred_frame = self._deferred_frame or self._buffer.next_frame(), None
+        while self._protocol_error is None and frame is not None:
             had_its_share = handled > 0 and (
                 handled == self._limits.share or self._now_ms() - self.active_ms > _SHARE_MS
             )
             is_busy = self._pending or self.unread_bytes
             waits = had_its_share or self._muted_until_ms or (is_busy and self._is_backlogged)
             if waits or (len(frame) > SMALL_REQUEST_BYTES and not self._intake.fits_this_turn(len(frame))):
-                self._held_back = frame
+                self._deferred_frame = frame
                 return
-            self._take(frame, self._decode)
+            self._handle_frame(frame, self._decode)
             handled += 1
             frame = self._buffer.next_frame() if self._buffer.size else None
         self._bursting = False
 
-    async def _take_held_back(self) -> None:
+    async def _handle_deferred_frame(self) -> None:
         """Waits until the connection may continue, and then handles the postponed request and those after it."""
         while self._is_backlogged:
-            self._held_up = True
+            self._reader_blocked = True
             await self._reader_waits.park()
         if self._muted_until_ms:
             await self._stay_muted()
-        if self._held_back is not None and len(self._held_back) > LARGE_REQUEST_BYTES:
-            await self._take_large(self._held_back)
+        if self._deferred_frame is not None and len(self._deferred_frame) > LARGE_REQUEST_BYTES:
+            await self._handle_large_frame(self._deferred_frame)
         else:
             await self._intake.next_turn()
-        self._take_frames()
+        self._handle_frames()
         self._count_received()
 
-    async def _take_large(self, frame: bytes) -> None:
+    async def _handle_large_frame(self, frame: bytes) -> None:
         """Reserves memory for a large request, decodes it in a worker thread, and handles it."""
         await self._intake.reserve(len(frame))
         try:
-            decode = await Worker.DECODER.run(partial(decoded_ahead, frame))
-            self._held_back, self.active_ms = None, self._now_ms()
-            call = self._take(frame, decode)
+            decode = await Worker.DECODER.run(partial(predecode, frame))
+            self._deferred_frame, self.active_ms = None, self._now_ms()
+            call = self._handle_frame(frame, decode)
         except BaseException:
             self._intake.release(len(frame))
             raise
         if call is None or not self._pending or self._pending[-1] is not call or call.data is not None:
             self._intake.release(len(frame))  # it has its response already
         else:
-            self._large.add(call)
-            self._awaited = None if call.api_key == EnvelopeRequest.api_key else call
+            self._large_calls.add(call)
+            self._blocking_call = None if call.api_key == EnvelopeRequest.api_key else call
 
     def _mute(self, throttle_ms: int) -> None:
         if throttle_ms > 0:
@@ -473,7 +475,7 @@ class _Connection:
             await trio.sleep(rest_ms / 1000)
         self._muted_until_ms = 0
 
-    def _take(self, frame: bytes, decode: Decode) -> Call | None:
+    def _handle_frame(self, frame: bytes, decode: Decode) -> Call | None:
         """Decodes and dispatches one request. Returns None for an unsupported version of ApiVersions."""
         self._bursting = self._buffer.size > 0
         try:
@@ -484,7 +486,7 @@ class _Connection:
                 by_token=self._by_token,
                 client_host=self.client_host,
                 listener_name=self._listener_name,
-                connection_id=self._number,
+                connection_id=self._connection_id,
                 received_ms=self.active_ms,
                 decode=decode,
                 connected=self.is_open,
@@ -496,12 +498,12 @@ class _Connection:
                 raise
             # Encoded as v0, which every client can read before it knows the supported versions (KIP-511).
             data = encode_response(API_VERSIONS, 0, error.header.correlation_id, unsupported_api_versions())
-            self._pending.append(_Written(data))
+            self._pending.append(_EncodedResponse(data))
             self._limiter.add_unread(self, len(data))
             self._ready.unpark()
             return None
         self._limiter.request_started(self)
-        if self._renewals is not None and self._handle_sasl_request(call, self._renewals):
+        if self._reauthentication is not None and self._handle_sasl_request(call, self._reauthentication):
             return call
         if call.api_key == API_VERSIONS:
             self._pending.append(call)
@@ -527,13 +529,13 @@ class _Connection:
         self._identified_for = APIS.keys() if kind is ConnectionKind.PEER else _CLIENT_API_KEYS
         return True
 
-    def _handle_sasl_request(self, call: Call, renewals: Renewals) -> bool:
+    def _handle_sasl_request(self, call: Call, renewals: Reauthentication) -> bool:
         """Handles a reauthentication request, and returns whether it was one. Others need an unexpired session."""
         if call.api_key in renewals.keys:
             self._pending.append(call)
             failure = renewals.step(call)
             if failure is not None:
-                self._fault = failure
+                self._protocol_error = failure
                 self.finish()
             return True
         if self.active_ms > renewals.ends_ms:
@@ -545,7 +547,7 @@ class _Connection:
     def _respond_to_api_versions(self, call: Call) -> None:
         call.own_tags = self._own_tags = self._own_tags or call.request.is_from_quorate
         response = advertised(self._service, self._listener_name, call.request, authenticated=True)
-        call.respond(response if self._renewals is None else self._renewals.extend(response))
+        call.respond(response if self._reauthentication is None else self._reauthentication.extend(response))
 
     def _now_ms(self) -> int:
         """As `clock.now_ms`, but faster."""
@@ -559,7 +561,7 @@ class _Connection:
             len(self._pending) >= limits.pipelined
             or self.unread_bytes > limits.unread_bytes
             or self._limiter.is_at_its_share(self)
-            or self._awaited is not None
+            or self._blocking_call is not None
         )
 
     async def _write(self) -> None:
@@ -597,7 +599,7 @@ class _Connection:
         return ready[0] if len(ready) == 1 else b"".join(ready)
 
 
-class _Written:
+class _EncodedResponse:
     """A response without a call: its request could not be decoded."""
 
     __slots__ = ("data",)

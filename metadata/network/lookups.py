@@ -21,7 +21,7 @@ MAX_RUNNING: Final = 12
 _NO_SUCH_NAME: Final = (socket.EAI_NONAME, socket.EAI_NODATA)
 
 Name = TypeVar("Name")
-Found = TypeVar("Found")
+ResolvedAddress = TypeVar("Found")
 
 
 async def addresses_of(address: Address, patience_ms: int) -> Answer[Address]:
@@ -29,7 +29,7 @@ async def addresses_of(address: Address, patience_ms: int) -> Answer[Address]:
     if is_ip_address(address.host):
         await trio.lowlevel.checkpoint()
         return Answer(found=(address,), problem=None)
-    return await _of_this_loop(_FORWARD, _resolve).ask(address, patience_ms)
+    return await _lookups_for_this_loop(_FORWARD, _resolve).ask(address, patience_ms)
 
 
 async def addresses_of_all(addresses: Sequence[Address], patience_ms: int) -> dict[Address, Answer[Address]]:
@@ -47,7 +47,7 @@ async def addresses_of_all(addresses: Sequence[Address], patience_ms: int) -> di
 
 async def name_of(ip_address: str, patience_ms: int) -> Answer[str]:
     """The name of an address, by reverse DNS. It waits for at most `patience_ms`."""
-    return await _of_this_loop(_REVERSE, _resolve_in_reverse).ask(ip_address, patience_ms)
+    return await _lookups_for_this_loop(_REVERSE, _resolve_in_reverse).ask(ip_address, patience_ms)
 
 
 def is_ip_address(host: str) -> bool:
@@ -58,16 +58,16 @@ def is_ip_address(host: str) -> bool:
     return True
 
 
-class _Lookups(Generic[Name, Found]):
+class _Lookups(Generic[Name, ResolvedAddress]):
     """The cached DNS lookups of one event loop, either forward or reverse."""
 
-    def __init__(self, resolve: Callable[[Name], Awaitable[tuple[Found, ...]]]) -> None:
+    def __init__(self, resolve: Callable[[Name], Awaitable[tuple[ResolvedAddress, ...]]]) -> None:
         self._resolve = resolve
-        self._cache = AddressCache[Name, Found]()
+        self._cache = AddressCache[Name, ResolvedAddress]()
         self._ended: dict[Name, trio.Event] = {}
         self._running = trio.CapacityLimiter(MAX_RUNNING)
 
-    async def ask(self, name: Name, patience_ms: int) -> Answer[Found]:
+    async def ask(self, name: Name, patience_ms: int) -> Answer[ResolvedAddress]:
         await trio.lowlevel.checkpoint()
         now_ms = round(trio.current_time() * 1000)
         if self._cache.begin(name, now_ms):
@@ -135,7 +135,7 @@ class BlockingLookups:
                 self._changed.notify_all()
 
 
-def _note_failure(cache: AddressCache[Name, Found], name: Name, error: Exception) -> None:
+def _note_failure(cache: AddressCache[Name, ResolvedAddress], name: Name, error: Exception) -> None:
     if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_NAME:
         cache.on_found(name, ())
     else:
@@ -146,10 +146,10 @@ _FORWARD: Final = trio.lowlevel.RunVar[_Lookups[Address, Address]]("lookups of n
 _REVERSE: Final = trio.lowlevel.RunVar[_Lookups[str, str]]("lookups of addresses")
 
 
-def _of_this_loop(
-    variable: trio.lowlevel.RunVar[_Lookups[Name, Found]],
-    resolve: Callable[[Name], Awaitable[tuple[Found, ...]]],
-) -> _Lookups[Name, Found]:
+def _lookups_for_this_loop(
+    variable: trio.lowlevel.RunVar[_Lookups[Name, ResolvedAddress]],
+    resolve: Callable[[Name], Awaitable[tuple[ResolvedAddress, ...]]],
+) -> _Lookups[Name, ResolvedAddress]:
     try:
         return variable.get()
     except LookupError:

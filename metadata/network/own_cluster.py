@@ -12,7 +12,7 @@ from quorate.metadata.network.addresses import Address
 
 REPLACED_WAIT_S: Final = 3.0
 """How long the client waits before it switches to a cluster that responds at every bootstrap address."""
-SILENT_WAIT_S: Final = 30.0
+UNRESPONSIVE_WAIT_S: Final = 30.0
 
 
 class OwnCluster:
@@ -20,22 +20,22 @@ class OwnCluster:
 
     def __init__(self, cluster_id: str, bootstrap: Collection[Address]) -> None:
         self.id = cluster_id
-        self.left: tuple[str, list[Address]] | None = None
+        self.previous_cluster: tuple[str, list[Address]] | None = None
         """The id of the previous cluster, and the bootstrap addresses that were unresponsive when the client left
         it.
         """
         self._bootstrap: Final = bootstrap
         self._foreign_addresses: Final[set[Address]] = set()
         self._tried: Final[set[Address]] = set()
-        self._doubted_since_s: float | None = None
+        self._other_cluster_seen_s: float | None = None
 
     @property
-    def is_in_doubt(self) -> bool:
+    def has_seen_other_cluster(self) -> bool:
         """Whether another cluster has responded since the client's own cluster last did."""
-        return self._doubted_since_s is not None
+        return self._other_cluster_seen_s is not None
 
     def on_silence(self, address: Address) -> None:
-        if self.is_in_doubt:
+        if self.has_seen_other_cluster:
             self._tried.add(address)
 
     def on_response(
@@ -45,14 +45,14 @@ class OwnCluster:
         if cluster_id != self.id:
             self._foreign_addresses.add(address)
             self._tried.add(address)
-            if self._doubted_since_s is None:
-                self._doubted_since_s = now_s
+            if self._other_cluster_seen_s is None:
+                self._other_cluster_seen_s = now_s
             unresponsive = [server for server in self._bootstrap if server not in self._foreign_addresses]
-            wait_s = SILENT_WAIT_S if unresponsive else REPLACED_WAIT_S
-            if now_s - self._doubted_since_s < wait_s or not self._tried.issuperset(known_addresses):
+            wait_s = UNRESPONSIVE_WAIT_S if unresponsive else REPLACED_WAIT_S
+            if now_s - self._other_cluster_seen_s < wait_s or not self._tried.issuperset(known_addresses):
                 return
-            self.left = (self.id, unresponsive)
+            self.previous_cluster = (self.id, unresponsive)
             self.id = cluster_id
-        self._doubted_since_s = None
+        self._other_cluster_seen_s = None
         self._foreign_addresses.clear()
         self._tried.clear()

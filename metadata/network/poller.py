@@ -25,7 +25,7 @@ class Poller:
 
     def __init__(self) -> None:
         self._epoll = system.Epoll()
-        self._waiting: dict[int, _Waiting] = {}
+        self._waiting: dict[int, _SocketWaiter] = {}
 
     @staticmethod
     def of_this_run() -> "Poller | None":
@@ -51,12 +51,12 @@ class Poller:
             trio.BrokenResourceError: the connection broke.
         """
         check(descriptor not in self._waiting, "two tasks wait for one socket")
-        waiting = _Waiting(trio.lowlevel.current_task(), take)
+        waiting = _SocketWaiter(trio.lowlevel.current_task(), take)
         self._epoll.register(descriptor)
         self._waiting[descriptor] = waiting
 
         def abort(_: Any) -> trio.lowlevel.Abort:
-            self._forget(descriptor)
+            self._unregister(descriptor)
             return trio.lowlevel.Abort.SUCCEEDED
 
         try:
@@ -97,7 +97,7 @@ class Poller:
             if data and self._deliver(data, waiting):
                 return
         if self._waiting.get(descriptor) is waiting:  # otherwise it was cancelled meanwhile
-            self._forget(descriptor)
+            self._unregister(descriptor)
             trio.lowlevel.reschedule(waiting.task)
 
     def _deliver(self, data: bytes, waiting: "_Waiting") -> bool:
@@ -109,13 +109,13 @@ class Poller:
             waiting.error = error
         return False
 
-    def _forget(self, descriptor: int) -> None:
+    def _unregister(self, descriptor: int) -> None:
         del self._waiting[descriptor]
         with contextlib.suppress(OSError):  # closed already: the kernel has forgotten it too
             self._epoll.unregister(descriptor)
 
 
-class _Waiting:
+class _SocketWaiter:
     """The task that waits for one socket."""
 
     __slots__ = ("error", "more", "take", "task")

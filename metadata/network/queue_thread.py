@@ -18,7 +18,7 @@ from quorate.metadata.network.workers import FREQUENT_SWITCHES
 
 T = TypeVar("T")
 
-_LOOKS: Final = 5
+_STALL_CHECKS: Final = 5
 """A stall must be seen this often in a row, so that a pause of the whole process does not count as one."""
 
 
@@ -62,9 +62,9 @@ class QueueThread:
 
     async def _wait_while_progressing(self, done: trio.Event) -> None:
         stalled_checks = 0
-        while stalled_checks < _LOOKS and not done.is_set():
+        while stalled_checks < _STALL_CHECKS and not done.is_set():
             finished = self._finished
-            with trio.move_on_after(self._stall_s / _LOOKS):
+            with trio.move_on_after(self._stall_s / _STALL_CHECKS):
                 await done.wait()
             stalled_checks = stalled_checks + 1 if self._finished == finished else 0
 

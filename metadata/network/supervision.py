@@ -19,8 +19,8 @@ import trio
 
 from quorate.metadata.errors import FatalError
 
-_FIRST_PAUSE_S: Final = 0.1
-_LONGEST_PAUSE_S: Final = 30.0
+_INITIAL_BACKOFF_S: Final = 0.1
+_MAX_BACKOFF_S: Final = 30.0
 
 _log = structlog.get_logger("node")
 
@@ -44,7 +44,7 @@ def surviving(operation: str) -> Iterator[None]:
 
 async def keep_running(operation: str, task: Callable[..., Awaitable[object]], *arguments: Any) -> None:
     """Runs a task until it returns or is cancelled. After an error it starts again, with growing pauses."""
-    pause_s = _FIRST_PAUSE_S
+    pause_s = _INITIAL_BACKOFF_S
     while True:
         began = trio.current_time()
         try:
@@ -53,10 +53,10 @@ async def keep_running(operation: str, task: Callable[..., Awaitable[object]], *
             survive(operation, error)
         else:
             return
-        if trio.current_time() - began > _LONGEST_PAUSE_S:
-            pause_s = _FIRST_PAUSE_S
+        if trio.current_time() - began > _MAX_BACKOFF_S:
+            pause_s = _INITIAL_BACKOFF_S
         await trio.sleep(pause_s)
-        pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+        pause_s = min(2 * pause_s, _MAX_BACKOFF_S)
 
 
 def supervise(

@@ -35,7 +35,9 @@ def versions_request() -> ApiVersionsRequest:
     return ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version=_version())
 
 
-async def learn_versions(stream: trio.abc.Stream, buffer: FrameBuffer, client_id: str) -> ApiVersionsResponse:
+async def fetch_api_versions(
+    stream: trio.abc.Stream, buffer: FrameBuffer, client_id: str
+) -> ApiVersionsResponse:
     """Sends ApiVersions in the newest version; an older node returns error 35 as v0, with its range (KIP-511)."""
     version = APIS[API_VERSIONS].last
     while True:

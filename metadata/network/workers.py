@@ -90,12 +90,12 @@ class _SharedSetting:
         self._get, self._set, self._value = get, set_, value
         self._lock = threading.Lock()
         self._holders = 0
-        self._usual = get()
+        self._original = get()
 
     def hold(self) -> None:
         with self._lock:
             if not self._holders:
-                self._usual = self._get()
+                self._original = self._get()
                 self._set(self._value())
             self._holders += 1
 
@@ -103,7 +103,7 @@ class _SharedSetting:
         with self._lock:
             self._holders -= 1
             if not self._holders:
-                self._set(self._usual)
+                self._set(self._original)
 
 
 FREQUENT_SWITCHES: Final = _SharedSetting(

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final
 
-_IN_ORDER: Final = """
+_NAMES_IN_KEY_ORDER: Final = """
     Produce Fetch ListOffsets Metadata LeaderAndIsr StopReplica UpdateMetadata ControlledShutdown
     OffsetCommit OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
     ListGroups SaslHandshake ApiVersions CreateTopics DeleteTopics DeleteRecords InitProducerId OffsetForLeaderEpoch
@@ -29,7 +29,7 @@ _IN_ORDER: Final = """
     StreamsGroupTopologyDescriptionUpdate UnregisterController
 """
 
-API_NAMES: Final[Mapping[int, str]] = MappingProxyType(dict(enumerate(_IN_ORDER.split())))
+API_NAMES: Final[Mapping[int, str]] = MappingProxyType(dict(enumerate(_NAMES_IN_KEY_ORDER.split())))
 """The names of Kafka's APIs by key, including the removed APIs 4 to 7."""
 
 

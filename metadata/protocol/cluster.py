@@ -14,7 +14,7 @@ from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.own_tags import SOFTWARE_NAME, own_tag
 from quorate.metadata.values import value_class
 
-NOT_ASKED: Final = -(2**31)
+AUTHORIZED_OPERATIONS_OMITTED: Final = -(2**31)
 """Authorized operations that were not requested."""
 
 
@@ -128,7 +128,7 @@ class MetadataResponseTopic:
     topic_id: uuid.UUID = ZERO_UUID
     is_internal: bool = False
     partitions: tuple[MetadataResponsePartition, ...] = ()
-    topic_authorized_operations: int = NOT_ASKED
+    topic_authorized_operations: int = AUTHORIZED_OPERATIONS_OMITTED
 
 
 @attrs.frozen(kw_only=True)
@@ -140,7 +140,7 @@ class MetadataResponse:
     cluster_id: str | None = None
     controller_id: int = -1
     topics: tuple[MetadataResponseTopic, ...] = ()
-    cluster_authorized_operations: int = NOT_ASKED
+    cluster_authorized_operations: int = AUTHORIZED_OPERATIONS_OMITTED
     error_code: ErrorCode = ErrorCode.none
 
 
@@ -175,4 +175,4 @@ class DescribeClusterResponse:
     cluster_id: str = ""
     controller_id: int = -1
     brokers: tuple[DescribeClusterBroker, ...] = ()
-    cluster_authorized_operations: int = NOT_ASKED
+    cluster_authorized_operations: int = AUTHORIZED_OPERATIONS_OMITTED

@@ -8,7 +8,7 @@ length field asks for before it looks at the bytes, so that ten hostile bytes en
 - A field that a version lacks has its default after reading. Writing drops it; in a request only where Kafka
   calls it ignorable, else the request would mean something else than its sender did. A response is always written, also
   for an old client.
-- Where an old version has the same value in another field, `OLD_FORMS` translates: handlers see one form.
+- Where an old version has the same value in another field, `LEGACY_ENCODINGS` translates: handlers see one form.
 - Kafka's zero uuid is `ids.ZERO_UUID`, never None.
 """
 
@@ -34,7 +34,7 @@ class UnencodableValue(ValueError):
 
 
 @attrs.frozen
-class OldForm:
+class LegacyEncoding:
     """Describes how versions up to `last` encode `field`: in another field, or with another meaning.
 
     `write` raises UnencodableValue where the old form cannot express the value.
@@ -43,7 +43,7 @@ class OldForm:
     last: int
     field: str
     read: Callable[..., Any]
-    """Converts the old value. In `OLD_FORMS` it takes the field's element class first; a plan binds that argument."""
+    """Converts the old value. In `LEGACY_ENCODINGS` it takes the field's element class first; a plan binds that argument."""
     write: Callable[[Any], Any]
 
 
@@ -60,20 +60,20 @@ def _no_topics_is_all(topics: tuple[Any, ...] | None) -> tuple[Any, ...]:
     return topics or ()
 
 
-OLD_FORMS: Final[dict[tuple[str, str], OldForm]] = {
-    ("FetchRequest", "replica_id"): OldForm(
+LEGACY_ENCODINGS: Final[dict[tuple[str, str], LegacyEncoding]] = {
+    ("FetchRequest", "replica_id"): LegacyEncoding(
         last=14,
         field="replica_state",
         read=lambda state, replica_id: state(replica_id=replica_id),
         write=lambda state: state.replica_id,
     ),
-    ("DeleteTopicsRequest", "topic_names"): OldForm(
+    ("DeleteTopicsRequest", "topic_names"): LegacyEncoding(
         last=5,
         field="topics",
         read=lambda topic, names: tuple(topic(name=name) for name in names),
         write=_names_of,
     ),
-    ("EndQuorumEpochRequestPartitionData", "preferred_successors"): OldForm(
+    ("EndQuorumEpochRequestPartitionData", "preferred_successors"): LegacyEncoding(
         last=0,
         field="preferred_candidates",
         read=lambda replica, ids: tuple(
@@ -81,19 +81,19 @@ OLD_FORMS: Final[dict[tuple[str, str], OldForm]] = {
         ),
         write=lambda candidates: tuple(candidate.candidate_id for candidate in candidates),
     ),
-    ("AlterPartitionRequestPartitionData", "new_isr"): OldForm(
+    ("AlterPartitionRequestPartitionData", "new_isr"): LegacyEncoding(
         last=2,
         field="new_isr_with_epochs",
         read=lambda broker, ids: tuple(broker(broker_id=i) for i in ids),
         write=lambda members: tuple(member.broker_id for member in members),
     ),
-    ("FeatureUpdateKey", "allow_downgrade"): OldForm(
+    ("FeatureUpdateKey", "allow_downgrade"): LegacyEncoding(
         last=0,
         field="upgrade_type",
         read=lambda _, allowed: 2 if allowed else 1,  # SAFE_DOWNGRADE, UPGRADE
         write=lambda upgrade_type: upgrade_type != 1,
     ),
-    ("MetadataRequest", "topics"): OldForm(
+    ("MetadataRequest", "topics"): LegacyEncoding(
         last=0, field="topics", read=lambda _, topics: topics or None, write=_no_topics_is_all
     ),
 }
@@ -137,7 +137,7 @@ class WireField:
     default: Any
     """What an absent tagged field means."""
     nested: "StructPlan | None"
-    old_form: OldForm | None
+    legacy_encoding: LegacyEncoding | None
 
 
 @attrs.frozen(kw_only=True, eq=False)
@@ -194,16 +194,16 @@ def _struct_plan(value_class: type, schema: Any, version: int, *, strict: bool) 
     fields = []
     for wire in dataclasses.fields(schema):
         wire_name = _value_name(wire)
-        old_form = OLD_FORMS.get((value_class.__name__, wire_name))
-        if old_form is not None and version > old_form.last:
-            old_form = None
-        name = wire_name if old_form is None else old_form.field
+        legacy_encoding = LEGACY_ENCODINGS.get((value_class.__name__, wire_name))
+        if legacy_encoding is not None and version > legacy_encoding.last:
+            legacy_encoding = None
+        name = wire_name if legacy_encoding is None else legacy_encoding.field
         check(
             name in attributes, f"{value_class.__name__} has no field for {wire_name!r} of version {version}"
         )
         encoded_names.add(name)
         fields.append(
-            _wire_field(wire, attributes[name], old_form, annotations[name], version, strict=strict)
+            _wire_field(wire, attributes[name], legacy_encoding, annotations[name], version, strict=strict)
         )
     quorate_fields = {name: field for name, field in attributes.items() if OWN_TAG in field.metadata}
     if schema.__flexible__:
@@ -226,7 +226,7 @@ def _struct_plan(value_class: type, schema: Any, version: int, *, strict: bool) 
 def _wire_field(
     wire: Any,
     attribute: "attrs.Attribute[Any]",
-    old_form: OldForm | None,
+    legacy_encoding: LegacyEncoding | None,
     annotation: Any,
     version: int,
     *,
@@ -250,9 +250,9 @@ def _wire_field(
         if attribute.default == default
         else default,  # the writer first asks for identity
         nested=nested,
-        old_form=None
-        if old_form is None
-        else attrs.evolve(old_form, read=partial(old_form.read, _unwrap(annotation)[0])),
+        legacy_encoding=None
+        if legacy_encoding is None
+        else attrs.evolve(legacy_encoding, read=partial(legacy_encoding.read, _unwrap(annotation)[0])),
     )
 
 
@@ -266,17 +266,17 @@ def _own_field(name: str, field: "attrs.Attribute[Any]") -> WireField:
         tag=tag,
         default=field.default,
         nested=None,
-        old_form=None,
+        legacy_encoding=None,
     )
 
 
-_TIMES: Final = ("timedelta", "datetime")
+_TIME_TYPES: Final = ("timedelta", "datetime")
 
 
 def _value_name(wire: Any) -> str:
     """Returns a field's name in the value class. kio renames `timeoutMs` to `timeout`, and `id` to `id_`."""
     name: str = wire.name.rstrip("_")
-    return name + "_ms" if wire.metadata.get("kafka_type", "").startswith(_TIMES) else name
+    return name + "_ms" if wire.metadata.get("kafka_type", "").startswith(_TIME_TYPES) else name
 
 
 def _unwrap(annotation: Any) -> tuple[Any, bool, bool]:
@@ -295,7 +295,7 @@ def _unwrap(annotation: Any) -> tuple[Any, bool, bool]:
             return annotation, nullable, is_array
 
 
-_IMPLICIT: Final[dict[str, Any]] = {
+_ZERO_VALUES: Final[dict[str, Any]] = {
     "string": "",
     "bytes": b"",
     "records": b"",
@@ -316,7 +316,7 @@ def _default(wire: Any, kind: str, nested: StructPlan | None, *, is_array: bool)
         defaults = {field.name: field.default for field in (*nested.fields, *nested.tagged)}
         return nested.value_class(**defaults)
     if declared is dataclasses.MISSING or declared is None:
-        return _IMPLICIT.get(kind, 0)
+        return _ZERO_VALUES.get(kind, 0)
     if isinstance(declared, datetime.timedelta):
         return declared // datetime.timedelta(milliseconds=1)
     if kind == "error_code":

@@ -12,7 +12,7 @@ from quorate.metadata.errors import RemoteProtocolError
 MAX_FRAME_BYTES: Final = 100 * 1024 * 1024
 """The default frame limit, equal to Kafka's socket.request.max.bytes. Listeners configure their own."""
 
-_KEPT_BYTES: Final = 64 * 1024
+_LARGE_FRAME_BYTES: Final = 64 * 1024
 _LENGTH: Final = struct.Struct(">i")
 
 _OTHER_PROTOCOLS: Final = {
@@ -71,7 +71,7 @@ class FrameBuffer:
         begin = self._start + _LENGTH.size
         self._start = begin + length
         self.size = available - length
-        if length <= _KEPT_BYTES:
+        if length <= _LARGE_FRAME_BYTES:
             return bytes(self._data[begin : self._start])
         with memoryview(self._data) as view:  # one copy instead of two
             frame = bytes(view[begin : self._start])

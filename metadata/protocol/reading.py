@@ -193,10 +193,10 @@ def _struct_reader(plan: StructPlan) -> Read:
         if field.kind in FIXED_FORMATS and not field.is_array:
             run.append((local, field))
             continue
-        _add_run(source, run)
+        _add_fixed_size_fields(source, run)
         run = []
         _add_field(source, field, local)
-    _add_run(source, run)
+    _add_fixed_size_fields(source, run)
     if plan.flexible:
         arguments |= _add_tagged(source, plan.tagged)
     # Calling the class would collect the keywords in a dict first, which takes as long as the constructor.
@@ -207,10 +207,14 @@ def _struct_reader(plan: StructPlan) -> Read:
 
 
 def _translated(source: _Source, field: WireField, local: str) -> str:
-    return local if field.old_form is None else f"{source.bind('old', field.old_form.read)}({local})"
+    return (
+        local
+        if field.legacy_encoding is None
+        else f"{source.bind('old', field.legacy_encoding.read)}({local})"
+    )
 
 
-def _add_run(source: _Source, run: list[tuple[str, WireField]]) -> None:
+def _add_fixed_size_fields(source: _Source, run: list[tuple[str, WireField]]) -> None:
     """Reads adjacent fixed-size fields in one call."""
     if not run:
         return
@@ -236,7 +240,7 @@ def _add_field(source: _Source, field: WireField, local: str) -> None:
         else:
             source.add(f"{local}, pos = {read}(buf, pos, elements)")
     elif field.kind in FIXED_FORMATS:
-        _add_run(source, [(local, field)])
+        _add_fixed_size_fields(source, [(local, field)])
     else:
         _add_text(source, field, local, nullable=field.nullable)
 
@@ -264,7 +268,7 @@ def _add_text(source: _Source, field: WireField, local: str, *, nullable: bool) 
 
 
 def _add_array(source: _Source, field: WireField, local: str) -> None:
-    min_size = _least_size(field, source.flexible)
+    min_size = _min_element_size(field, source.flexible)
     _add_length(source, field, nullable=field.nullable, wide=True, local=local)
     source.add(f"elif n * {min_size} > len(buf) - pos:", f"    raise too_long({field.name!r}, n)", "else:")
     are_numbers = field.kind in FIXED_FORMATS and field.kind != "uuid"
@@ -298,16 +302,16 @@ def _element_reader(field: WireField, flexible: bool) -> Read:
     return source.compiled("item")
 
 
-def _least_size(field: WireField, flexible: bool) -> int:
+def _min_element_size(field: WireField, flexible: bool) -> int:
     """The fewest bytes that an element of this array can have."""
     if field.kind in FIXED_FORMATS:
         return struct.calcsize(">" + FIXED_FORMATS[field.kind])
     if field.nested is not None:
-        return _least_struct_size(field.nested)
+        return _min_struct_size(field.nested)
     return 1 if flexible else 2
 
 
-def _least_struct_size(plan: StructPlan) -> int:
+def _min_struct_size(plan: StructPlan) -> int:
     size = 1 if plan.flexible else 0
     for field in plan.fields:
         if field.is_array:
@@ -315,7 +319,7 @@ def _least_struct_size(plan: StructPlan) -> int:
         elif field.nested is not None and field.nullable:
             size += 1
         else:
-            size += _least_size(field, plan.flexible)
+            size += _min_element_size(field, plan.flexible)
     return size
 
 

@@ -11,7 +11,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
-from quorate.metadata.protocol.cluster import NOT_ASKED
+from quorate.metadata.protocol.cluster import AUTHORIZED_OPERATIONS_OMITTED
 from quorate.metadata.values import value_class
 
 
@@ -262,7 +262,7 @@ class DescribeTopicPartitionsResponseTopic:
     topic_id: uuid.UUID = ZERO_UUID
     is_internal: bool = False
     partitions: tuple[DescribeTopicPartitionsResponsePartition, ...] = ()
-    topic_authorized_operations: int = NOT_ASKED
+    topic_authorized_operations: int = AUTHORIZED_OPERATIONS_OMITTED
 
 
 @attrs.frozen(kw_only=True)

@@ -152,22 +152,22 @@ def _struct_writer(plan: StructPlan) -> Write:
         source.add(f"if value.{name} != {expected}:", f"    raise dropped({name!r}, value.{name})")
     run: list[WireField] = []
     for field in plan.fields:
-        if field.kind in FIXED_FORMATS and not field.is_array and field.old_form is None:
+        if field.kind in FIXED_FORMATS and not field.is_array and field.legacy_encoding is None:
             run.append(field)
             continue
-        _add_run(source, run)
+        _add_fixed_size_fields(source, run)
         run = []
         source.add(f"x = value.{field.name}")
-        if field.old_form is not None:
-            source.add(f"x = {source.bind('old', field.old_form.write)}(x)")
+        if field.legacy_encoding is not None:
+            source.add(f"x = {source.bind('old', field.legacy_encoding.write)}(x)")
         _add_field(source, field)
-    _add_run(source, run)
+    _add_fixed_size_fields(source, run)
     if plan.flexible:
         _add_tagged(source, plan.tagged)
     return source.compiled()
 
 
-def _add_run(source: _Source, run: list[WireField]) -> None:
+def _add_fixed_size_fields(source: _Source, run: list[WireField]) -> None:
     """Writes adjacent fixed-size fields in one call."""
     if not run:
         return

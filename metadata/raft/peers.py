@@ -22,7 +22,7 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey, is_quorum_of, split_quorum_name
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
-    LONGEST_TRANSFER_MS,
+    MAX_TRANSFER_MS,
     Check,
     ClientSecurity,
     ConnectFailed,
@@ -247,7 +247,7 @@ class PeerLinks:
             on_response,
             timeout_ms=self._timeout_ms,
             codec=codec,
-            longest_ms=LONGEST_TRANSFER_MS,
+            longest_ms=MAX_TRANSFER_MS,
             on_arriving=partial(self._on_arriving, connection, request.correlation),
         )
 

@@ -39,7 +39,7 @@ from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.server.snapshot_formats import format_to_fetch, in_small_batches
 from quorate.metadata.slices import in_fair_slices
 
-_FILES: Final = MAX_HELD_SNAPSHOTS + 1
+_MAX_CACHED_SNAPSHOTS: Final = MAX_HELD_SNAPSHOTS + 1
 """How many converted snapshots the LRU cache holds: the newest one, and those that slow readers still need."""
 _WRITE_BYTES: Final = 1024 * 1024
 """The most bytes that one step writes. A batch written by Kafka may have up to 8 MiB."""
@@ -85,7 +85,7 @@ class ConvertedSnapshots:
         self._converted: dict[OffsetAndEpoch, _Converted] = {}
         """The converted snapshots, least recently read first."""
         self._waiting: deque[_ChunkRequest] = deque()
-        self._wanted = trio.lowlevel.ParkingLot()
+        self._wakeup = trio.lowlevel.ParkingLot()
 
     def fetch(
         self,
@@ -136,14 +136,14 @@ class ConvertedSnapshots:
             return
         self._waiting = deque(waiting for waiting in self._waiting if waiting.connected())
         self._waiting.append(request)
-        self._wanted.unpark()
+        self._wakeup.unpark()
 
     async def run(self) -> None:
         """Converts snapshots for the queued requests, until cancelled."""
         try:
             while True:
                 if not self._waiting:
-                    await self._wanted.park()
+                    await self._wakeup.park()
                     continue
                 await self._serve(self._waiting.popleft())
         finally:
@@ -184,7 +184,7 @@ class ConvertedSnapshots:
             raise
         converted = self._converted[snapshot_id] = _Converted(file, file.tell())
         _log.info(f"has converted snapshot {snapshot_id} for {self._readers}", bytes=converted.size)
-        while len(self._converted) > _FILES:
+        while len(self._converted) > _MAX_CACHED_SNAPSHOTS:
             self._converted.pop(next(iter(self._converted))).file.close()
         return converted
 
@@ -204,7 +204,7 @@ class OlderReaderService:
         self._snapshots = ConvertedSnapshots(
             node.log, directory, node.space, _as_format_1, "an earlier release"
         )
-        self._format_of = lru_cache(_FILES)(self._read_format)
+        self._format_of = lru_cache(_MAX_CACHED_SNAPSHOTS)(self._read_format)
         """Caches each snapshot's format. Every chunk needs it, and finding it may read 8 MiB."""
 
     def _read_format(self, snapshot_id: OffsetAndEpoch) -> int:
@@ -219,7 +219,7 @@ class OlderReaderService:
         if not isinstance(request, raft.FetchSnapshotRequest) or request.snapshot_format >= WRAPPED_FORMAT:
             return False
         try:
-            stored = self._format_of(_asked(request).snapshot_id)
+            stored = self._format_of(_to_core_request(request).snapshot_id)
         except (RequestRejected, SnapshotNotFound):
             return False
         return stored > max(request.snapshot_format, RECORDS_FORMAT)
@@ -228,10 +228,12 @@ class OlderReaderService:
         def respond(response: FetchSnapshotResponse) -> None:
             call.respond(response_to_wire(response))
 
-        self._snapshots.fetch(self._node, call, _asked(call.request), call.request.cluster_id, respond)
+        self._snapshots.fetch(
+            self._node, call, _to_core_request(call.request), call.request.cluster_id, respond
+        )
 
 
-def _asked(request: raft.FetchSnapshotRequest) -> FetchSnapshotRequest:
+def _to_core_request(request: raft.FetchSnapshotRequest) -> FetchSnapshotRequest:
     return cast(FetchSnapshotRequest, request_from_wire(request))
 
 

@@ -75,7 +75,7 @@ class NodeCertificates:
             if listener.tls is not None
         }
         self.by_listener = {
-            name: TlsContexts(tls, self._use(name), reread=partial(self._reread, name, tls))
+            name: TlsContexts(tls, self._tls_use(name), reread=partial(self._reread, name, tls))
             for name, tls in settings.items()
         }
         self.zookeeper = None if zookeeper is None else self._for_zookeeper(zookeeper)
@@ -107,17 +107,19 @@ class NodeCertificates:
         nursery: trio.Nursery,
         image: Callable[[], MetadataImage | None],
         *,
-        of_all_brokers: bool = False,
+        reports_for_all_brokers: bool = False,
     ) -> None:
         """Checks the certificates now, and repeatedly until the nursery is cancelled.
 
-        `of_all_brokers`: in ZooKeeper mode only the controller has an image, so it reports for all brokers.
+        `reports_for_all_brokers`: in ZooKeeper mode only the controller has an image, so it reports for all brokers.
         """
 
         async def check_in_thread() -> None:
             current_image = image()
             brokers = (
-                current_image.cluster.brokers if current_image and of_all_brokers else [self._config.node_id]
+                current_image.cluster.brokers
+                if current_image and reports_for_all_brokers
+                else [self._config.node_id]
             )
             with self._reporting_errors():  # no thread can be started
                 await trio.to_thread.run_sync(
@@ -158,7 +160,7 @@ class NodeCertificates:
 
     # ---- settings
 
-    def _use(self, name: str) -> TlsUse:
+    def _tls_use(self, name: str) -> TlsUse:
         config = self._config
         listener, client = config.listener_security.get(name), self._clients.get(name)
         use = TlsUse(
@@ -185,28 +187,28 @@ class NodeCertificates:
             _log.warning("the certificates for ZooKeeper cannot be used", why=str(error))
             return None
 
-    def _provided(self, is_wanted: Callable[[str], bool]) -> Mapping[str, str]:
+    def _current_values(self, is_wanted: Callable[[str], bool]) -> Mapping[str, str]:
         try:
-            return self._config.source.provided_now(is_wanted)
+            return self._config.source.current_values(is_wanted)
         except InvalidSettings as error:
-            raise _not_provided(
+            raise _provider_error(
                 "; ".join(f"{problem.key}: {problem.why}" for problem in error.problems)
             ) from None
 
     def _reread(self, name: str, settings: TlsSettings) -> TlsSettings:
         def report_problem(key: str, why: str) -> None:
-            raise _not_provided(f"{key}: {why}")
+            raise _provider_error(f"{key}: {why}")
 
         texts, prefix = self._config.source.raw.texts, listener_prefix(name)
         keys = {prefix + key if prefix + key in texts else key for key in STORE_KEYS} & texts.keys()
         if not any(texts[key].files for key in keys):
             return settings
         return with_stores(
-            settings, SecurityValues(self._provided(lambda key: key in keys), report_problem, prefix)
+            settings, SecurityValues(self._current_values(lambda key: key in keys), report_problem, prefix)
         )
 
     def _reread_zookeeper(self, settings: TlsSettings) -> TlsSettings:
-        passwords = self._provided(lambda key: key in _ZOOKEEPER_PASSWORDS)
+        passwords = self._current_values(lambda key: key in _ZOOKEEPER_PASSWORDS)
 
         def with_password(source: StoreSource | None) -> StoreSource | None:
             if source is None or (password := passwords.get(source.keys.store_password)) is None:
@@ -290,7 +292,7 @@ class NodeCertificates:
         return ignored
 
 
-def _not_provided(why: str) -> TlsConfigError:
+def _provider_error(why: str) -> TlsConfigError:
     return TlsConfigError(
         "Cannot read a store from its config provider", why=why, remedy="correct the provider's file"
     )

@@ -18,14 +18,14 @@ from quorate.metadata.image.image import MetadataImage
 
 _LARGE_TOPICS: Final = 2_000
 _LARGE_PARTITIONS: Final = 100_000
-_RECORDS: Final = 5_000
+_MIN_RECORDS_BETWEEN_FREEZES: Final = 5_000
 """The minimum number of records between two freezes."""
 _RECORDS_WITHOUT_GROWTH: Final = 200_000
 """The minimum number of records between two freezes if no partitions were added.
 
 Elections and deletions add few objects, but copy many pages of the image, which a freeze visits.
 """
-_FREEZES: Final = 1_000
+_FREEZES_PER_FULL_COLLECTION: Final = 1_000
 """The number of freezes between two collections that include frozen objects."""
 _CHECK_S: Final = 1.0
 _STATE_CHECK_S: Final = 0.25
@@ -47,7 +47,11 @@ async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -
     while True:
         await trio.sleep(_CHECK_S)
         image = current() or MetadataImage.EMPTY
-        records = _RECORDS if image.topics.partition_count > partitions else _RECORDS_WITHOUT_GROWTH
+        records = (
+            _MIN_RECORDS_BETWEEN_FREEZES
+            if image.topics.partition_count > partitions
+            else _RECORDS_WITHOUT_GROWTH
+        )
         is_due = (
             id(image.topics) != last_topics_id
             and _is_large(image)
@@ -57,10 +61,10 @@ async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -
         del image  # it would keep every page alive that changes before the next check
         if is_due:
             frozen_offset, freezes = offset, freezes + 1
-            if freezes % _FREEZES == 0:
+            if freezes % _FREEZES_PER_FULL_COLLECTION == 0:
                 gc.unfreeze()
             # Within a burst the older generations hold little but the new parts of the image.
-            gc.collect(_YOUNG if has_just_frozen and freezes % _FREEZES else _ALL)
+            gc.collect(_YOUNG if has_just_frozen and freezes % _FREEZES_PER_FULL_COLLECTION else _ALL)
             gc.freeze()
         has_just_frozen = is_due
 
@@ -90,7 +94,9 @@ async def freeze_as_state_changes(current: Callable[[], ChangingState]) -> None:
         state = current()
         is_large, is_new = state.items >= _LARGE_STATE, state.identity != last.identity
         has_grown = _middle_collections() >= collections + _MIDDLE_COLLECTIONS
-        if not (is_new or has_grown or (is_large and state.offset >= last.offset + _RECORDS)):
+        if not (
+            is_new or has_grown or (is_large and state.offset >= last.offset + _MIN_RECORDS_BETWEEN_FREEZES)
+        ):
             continue
         is_replaced = is_replaced or (is_new and last.items >= _LARGE_STATE)
         if (is_replaced or freezes > max(state.items, _LARGE_STATE) // _ITEMS_PER_FREEZE) and not (

@@ -31,7 +31,7 @@ _MAX_PROBLEM_CHARACTERS: Final = 2_000
 _NODE_ID: Final = re.compile(r"-?[0-9]{1,10}")
 
 
-def controller_with(
+def controller_sharing_id(
     node_id: int,
     log_dirs: Iterable[UUID],
     cluster: ClusterImage,
@@ -64,7 +64,9 @@ def shared_ids(
     """The problem and its remedy for each shared node id."""
     problems: dict[int, str] = {}
     for broker_id, broker in sorted(cluster.brokers.items()):
-        controller = controller_with(broker_id, broker.log_dirs, cluster, voters, observers, kafka_voter_ids)
+        controller = controller_sharing_id(
+            broker_id, broker.log_dirs, cluster, voters, observers, kafka_voter_ids
+        )
         if controller is not None:
             problems[broker_id] = describe_shared_id(broker, controller)
     return problems

@@ -337,7 +337,7 @@ async def stop_listeners(listeners: Iterable[Listener]) -> None:
 def _address_limits(config: NodeConfig) -> dict[str, int]:
     """Looks up the hosts of max.connections.per.ip.overrides. As in Kafka, that is done only at the start."""
     limits: dict[str, int] = {}
-    for host, limit in config.max_connections_of_hosts:
+    for host, limit in config.max_connections_per_ip_overrides:
         try:
             address_infos = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
@@ -367,10 +367,10 @@ def connection_limiter(config: NodeConfig) -> ConnectionLimiter:
             connections=min(config.max_connections, budget.connections),
             spare_connections=budget.spare,
             connections_per_address=config.max_connections_per_ip,
-            connections_of_addresses=_address_limits(config),
+            per_address_overrides=_address_limits(config),
             connections_per_second=config.max_connection_creation_rate,
             pipelined=config.max_in_flight_requests,
-            unread_bytes_of_all=config.max_unread_bytes,
+            total_unread_bytes=config.max_unread_bytes,
             idle_ms=config.connections_max_idle_ms if config.connections_max_idle_ms > 0 else 2**31,
         )
     )

@@ -146,8 +146,8 @@ def test_a_cached_response_is_never_sent_to_another_principal() -> None:
     broker.ask(cluster.MetadataRequest(topics=None), ALICE)
 
     alice, anonymous, later = asked
-    assert alice.asked_from != anonymous.asked_from
-    assert alice.asked_from == later.asked_from
+    assert alice.client_key != anonymous.client_key
+    assert alice.client_key == later.client_key
     assert alice.parts[2] is not later.parts[2]
 
 

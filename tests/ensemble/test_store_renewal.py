@@ -109,7 +109,7 @@ def test_files_that_stay_silent_count_as_a_refused_renewal(tmp_path):
 
     refused = []
     for now_s in (0, 1, 60):
-        contexts._renew_aside(now_s)
+        contexts._renew_in_thread(now_s)
         refused.append(contexts.has_refused_renewal)
     responds.set()
     contexts._renewal.join()

@@ -20,7 +20,7 @@ def read_struct(plan: StructPlan, data: bytes, at: int, elements: ElementCount) 
     values = {field.name: field.default for field in plan.tagged}
     for field in plan.fields:
         value, at = _read(field, plan.flexible, field.is_array, data, at, elements)
-        values[field.name] = field.old_form.read(value) if field.old_form else value
+        values[field.name] = field.legacy_encoding.read(value) if field.legacy_encoding else value
     if plan.flexible:
         count, at = read_varint(data, at)
         for _ in range(count):
@@ -74,7 +74,7 @@ def write_struct(plan: StructPlan, out: bytearray, source: Any) -> None:
             plan.flexible,
             field.is_array,
             out,
-            field.old_form.write(value) if field.old_form else value,
+            field.legacy_encoding.write(value) if field.legacy_encoding else value,
         )
     if plan.flexible:
         tags = []

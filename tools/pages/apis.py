@@ -11,7 +11,7 @@ from typing import Final
 from quorate.metadata.network.security.sasl_server import SASL_KEYS
 from quorate.metadata.protocol.api_names import API_NAMES, OWN_NAMES
 from quorate.metadata.protocol.table import APIS, Access, Api
-from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
+from quorate.metadata.server.queries.image_reads import IMAGE_ONLY_READS
 from tests.kafka_says.listed import for_readers, reason
 from tests.metadata.protocol.offered import BY_BROKERS, BY_CONTROLLERS, is_offered
 from tools.pages import ROOT
@@ -153,7 +153,7 @@ def _at_brokers(api: Api) -> str:
         return _AT_LOGIN
     if api.key not in BY_BROKERS:
         return ""
-    return "forwarded" if api.forwardable and api.request not in SAME_EVERYWHERE else "served"
+    return "forwarded" if api.forwardable and api.request not in IMAGE_ONLY_READS else "served"
 
 
 def _at_controllers(api: Api) -> str:

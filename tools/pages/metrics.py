@@ -62,7 +62,7 @@ _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
     ("broker", "Brokers only", declared_in(broker)),
     ("member", "Members of a ZooKeeper ensemble only", declared_in(member)),
     ("tls", "Nodes with TLS only", declared_in(certificate_metrics)),
-    ("both", "Process", declared_in(process_metrics) + process_metrics.OF_THE_LIBRARY),
+    ("both", "Process", declared_in(process_metrics) + process_metrics.PROMETHEUS_CLIENT_METRICS),
 )
 
 

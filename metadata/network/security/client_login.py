@@ -36,7 +36,7 @@ _READ_BYTES: Final = 16 * 1024
 _RENEW_WITHIN: Final = (0.85, 0.95)
 """The part of a session's lifetime after which it is renewed: Kafka's bounds, random so that not all renew at once."""
 
-_Ask = Callable[[Any], Awaitable[Any]]
+_SendRequest = Callable[[Any], Awaitable[Any]]
 
 
 @attrs.frozen(kw_only=True)
@@ -114,15 +114,15 @@ class ClientAuthenticator:
         async def ask(request: Any) -> Any:
             nonlocal correlation_id
             correlation_id += 1
-            return await _ask(stream, buffer, request, correlation_id)
+            return await _round_trip(stream, buffer, request, correlation_id)
 
         try:
             lifetime_ms = await _authenticate(account, ask, address)
         except trio.BrokenResourceError as error:
-            raise _broken(error, address, account.advice) from None
+            raise _disconnect_error(error, address, account.advice) from None
         return SecuredStream(stream, _renew_after_ms(lifetime_ms), is_authenticated=True)
 
-    async def renew(self, call: _Ask, address: Address) -> int:
+    async def renew(self, call: _SendRequest, address: Address) -> int:
         """Reauthenticates, and returns the delay in ms until the next reauthentication (0: never)."""
         if self._account is None:
             return 0
@@ -150,7 +150,9 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
     return secured
 
 
-def _broken(error: BaseException, address: Address, advice: AuthenticationAdvice) -> AuthenticationFailed:
+def _disconnect_error(
+    error: BaseException, address: Address, advice: AuthenticationAdvice
+) -> AuthenticationFailed:
     summary = f"{address} closed the connection during authentication"
     if is_tls_refusal(error):  # TLS 1.3 rejects a client's certificate late
         return AuthenticationFailed(
@@ -160,7 +162,7 @@ def _broken(error: BaseException, address: Address, advice: AuthenticationAdvice
     return Disconnected(summary, why=why, remedy=advice.closed)
 
 
-async def _authenticate(account: Account, send_request: _Ask, address: Address) -> int:
+async def _authenticate(account: Account, send_request: _SendRequest, address: Address) -> int:
     """Runs the SASL exchange, and returns the session's lifetime in ms, or 0 if it does not expire."""
     handshake = await send_request(SaslHandshakeRequest(mechanism=account.mechanism))
     if handshake.error_code is not ErrorCode.none:
@@ -214,7 +216,7 @@ def password_account(sasl: SaslClientSettings, advice: AuthenticationAdvice = _C
     return Account(mechanism=sasl.mechanism, user=display_name, begin=begin, advice=advice)
 
 
-async def _ask(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, correlation_id: int) -> Any:
+async def _round_trip(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, correlation_id: int) -> Any:
     version = _HANDSHAKE_VERSION if isinstance(request, SaslHandshakeRequest) else _AUTHENTICATE_VERSION
     await stream.send_all(encode_request(request, version, correlation_id, CLIENT_ID))
     while (frame := buffer.next_frame()) is None:

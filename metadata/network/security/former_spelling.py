@@ -14,7 +14,7 @@ from typing import Final
 Subject = Sequence[Sequence[tuple[str, str]]]
 """A distinguished name from Python's ssl module: the most general part first."""
 
-_SHORT: Final = {
+_SHORT_NAMES: Final = {
     "commonName": "CN",
     "countryName": "C",
     "organizationName": "O",
@@ -27,7 +27,7 @@ _SHORT: Final = {
 }
 """The attribute types with a name in RFC 2253."""
 
-_NUMBERS: Final = {
+_OIDS_AND_TAGS: Final = {
     "emailAddress": ("1.2.840.113549.1.9.1", 0x16),
     "serialNumber": ("2.5.4.5", 0x13),
     "surname": ("2.5.4.4", 0x0C),
@@ -49,11 +49,11 @@ def former_name(subject: Subject) -> str:
 
 
 def _attribute(kind: str, value: str) -> str:
-    short = _SHORT.get(kind)
+    short = _SHORT_NAMES.get(kind)
     if short is not None:
         return f"{short}={_escaped(value)}"
-    if kind in _NUMBERS:
-        number, tag = _NUMBERS[kind]
+    if kind in _OIDS_AND_TAGS:
+        number, tag = _OIDS_AND_TAGS[kind]
         data = value.encode()
         return f"{number}=#{(bytes([tag]) + _der_length(len(data)) + data).hex()}"
     return f"{kind}={_escaped(value)}"

@@ -19,7 +19,7 @@ _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
 _TOKEN = re.compile(
     r'''"((?:[^"\\\r\n]++|\\.)*)"''' r"""|'((?:[^'\\\r\n]++|\\.)*)'|([=;])|([^\x00-\x20=;"'/]+)""", re.DOTALL
 )
-_BETWEEN = re.compile(r"(?>(?:[\x00-\x20]++|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*)", re.DOTALL)
+_BLANKS_AND_COMMENTS = re.compile(r"(?>(?:[\x00-\x20]++|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*)", re.DOTALL)
 """Blanks and comments. For Java's StreamTokenizer, a single slash begins a comment too."""
 _FILE_TOKEN = re.compile(
     r"""("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')|([{}])|//[^\r\n]*|/\*.*?(?:\*/|\Z)""", re.DOTALL
@@ -212,7 +212,7 @@ def _tokens(text: str) -> list[tuple[str, bool]]:
 
 
 def _after_blanks(text: str, position: int) -> int:
-    blanks = _BETWEEN.match(text, position)
+    blanks = _BLANKS_AND_COMMENTS.match(text, position)
     return position if blanks is None else blanks.end()
 
 

@@ -103,7 +103,7 @@ class JavaPattern:
     unsure_groups: frozenset[int]
     """The groups in which Java keeps the text of a failed attempt."""
 
-    def decides(self, text: str) -> bool:
+    def agrees_with_java(self, text: str) -> bool:
         """Whether `compiled` is known to give the same result as Java for this text."""
         return text.isascii() or not any(any(map(is_unsure, text)) for is_unsure in self.unsure_characters)
 
@@ -125,27 +125,27 @@ class _Translator:
 
     def __init__(self, pattern: str) -> None:
         self._text = re.sub(r"\\Q(.*?)(?:\\E|\Z)|\\.", _unquoted, pattern, flags=re.DOTALL)
-        self._at = 0
+        self._position = 0
         self._flags: frozenset[str] = frozenset()
         self.unsure_characters: set[Callable[[str], bool]] = set()
         self.unsure_groups: set[int] = set()
         self._groups = 0
-        self._never_undone: set[int] = set()
+        self._kept_on_backtrack: set[int] = set()
         """Groups in a lookaround or an atomic group. Java does not reset them when it backtracks."""
         self._has_branches = False
 
     def whole(self) -> str:
         translated = self._sequence(0)
-        if self._at < len(self._text):
+        if self._position < len(self._text):
             raise ValueError("a ) has no (")
         if self._has_branches:
-            self.unsure_groups |= self._never_undone
+            self.unsure_groups |= self._kept_on_backtrack
         return translated
 
     def _take(self, syntax: str) -> re.Match[str] | None:
-        match = re.compile(syntax, re.DOTALL).match(self._text, self._at)
+        match = re.compile(syntax, re.DOTALL).match(self._text, self._position)
         if match is not None:
-            self._at = match.end()
+            self._position = match.end()
         return match
 
     def _skip_comments(self) -> None:
@@ -156,7 +156,7 @@ class _Translator:
         parts: list[str] = []
         while True:
             self._skip_comments()
-            if self._text[self._at : self._at + 1] in ("", ")"):
+            if self._text[self._position : self._position + 1] in ("", ")"):
                 return "".join(parts)
             if parts and (match := self._take(rf"({_QUANTIFIER})\+")):
                 # Python before 3.11.5 gets a possessive quantifier wrong after a lookahead.
@@ -176,7 +176,7 @@ class _Translator:
         if self._take(r"\["):
             return self._class(depth + 1)
         if match := self._take(r"[.^$]"):
-            return self._by_lines(match[0])
+            return self._translate_dot_or_anchor(match[0])
         if self._take(r"\\Z"):
             return self._end()
         if match := self._take(r"\\([AzR])"):
@@ -184,8 +184,8 @@ class _Translator:
         if match := self._take(r"\\[bB]"):
             return self._boundary(is_negated=match[0][1] == "B")
         if match := self._take(r"\\k<(\w+)>|\\([1-9])"):
-            return self._cased(f"(?P={match[1]})" if match[1] else f"(?:{match[0]})")
-        return self._named_class() or self._cased(re.escape(self._character()))
+            return self._apply_case_flags(f"(?P={match[1]})" if match[1] else f"(?:{match[0]})")
+        return self._named_class() or self._apply_case_flags(re.escape(self._character()))
 
     def _set_flags(self, match: re.Match[str]) -> None:
         on, off = ((letters or "").replace("U", "Uu") for letters in match.groups())
@@ -216,9 +216,11 @@ class _Translator:
         inner = self._sequence(depth)
         if opening.endswith(("=", "!")) or opening == "?>":
             is_optional = (
-                depth > 1 or "!" in opening or self._text[self._at + 1 : self._at + 2] in ("?", "*", "{")
+                depth > 1
+                or "!" in opening
+                or self._text[self._position + 1 : self._position + 2] in ("?", "*", "{")
             )
-            (self.unsure_groups if is_optional else self._never_undone).update(
+            (self.unsure_groups if is_optional else self._kept_on_backtrack).update(
                 range(before + 1, self._groups + 1)
             )
         if not self._take(r"\)"):
@@ -226,7 +228,7 @@ class _Translator:
         self._flags = outer
         return f"({opening}{inner})"
 
-    def _by_lines(self, symbol: str) -> str:
+    def _translate_dot_or_anchor(self, symbol: str) -> str:
         ends = r"\n" if "d" in self._flags else _LINE_ENDS
         if symbol == ".":
             return _ANY if "s" in self._flags else f"[^{ends}]"
@@ -238,7 +240,7 @@ class _Translator:
     def _end(self) -> str:
         return r"(?=\n?\Z)" if "d" in self._flags else rf"(?={_NOT_IN_CRLF}(?:\r\n|[{_LINE_ENDS}])?\Z)"
 
-    def _cased(self, translated: str) -> str:
+    def _apply_case_flags(self, translated: str) -> str:
         if "i" not in self._flags:
             return translated
         if "u" not in self._flags:
@@ -256,14 +258,14 @@ class _Translator:
             self._skip_comments()
             if any(unions) and self._take(r"\]"):
                 break
-            if self._at == len(self._text):
+            if self._position == len(self._text):
                 raise ValueError("a [ has no ]")
             if self._take("&&"):
                 unions.append([])
             elif self._take(r"\["):
                 unions[-1].append(self._class(depth + 1))
             else:
-                unions[-1].append(self._named_class() or self._cased(self._range()))
+                unions[-1].append(self._named_class() or self._apply_case_flags(self._range()))
         *required, last = (f"(?>{'|'.join(members)})" for members in unions if members)
         translated = "".join(f"(?={union})" for union in required) + last
         return f"(?:(?!{translated}){_ANY})" if negated else f"(?:{translated})"
@@ -319,7 +321,7 @@ class _Translator:
             return _CONTROLS[match[1]]
         if match := self._take(r"\\([^a-zA-Z0-9])|([^\\])"):
             return match[1] or match[2]
-        raise ValueError(f"{self._text[self._at : self._at + 2]} is not supported")
+        raise ValueError(f"{self._text[self._position : self._position + 2]} is not supported")
 
 
 def _unquoted(match: re.Match[str]) -> str:

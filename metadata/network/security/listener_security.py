@@ -64,10 +64,10 @@ class ListenerSecurity:
         *,
         wall_ms: Callable[[], int],
         tls: TlsContexts | None = None,
-        more_mechanisms: Mechanisms | None = None,
+        extra_mechanisms: Mechanisms | None = None,
         checks_in_thread: bool = False,
     ) -> None:
-        """Uses the node's contexts in `tls`, if given, and offers `more_mechanisms` beside the configured ones.
+        """Uses the node's contexts in `tls`, if given, and offers `extra_mechanisms` beside the configured ones.
 
         `checks_in_thread` runs the SASL steps in a thread, for a mechanism that may wait for a disk. It does not apply
         to reauthentication.
@@ -77,7 +77,7 @@ class ListenerSecurity:
         """
         self._settings = settings
         self._credentials = credentials
-        self._more_mechanisms = more_mechanisms or {}
+        self._extra_mechanisms = extra_mechanisms or {}
         self._thread = QueueThread() if checks_in_thread else None
         self._wall_ms = wall_ms
         if tls is None and settings.tls is not None:
@@ -129,7 +129,11 @@ class ListenerSecurity:
                 f"the certificate of {name.text} matches no rule of ssl.principal.mapping.rules; add DEFAULT at the "
                 "end to accept such names unchanged"
             )
-        if name not in self._warned_of and len(self._warned_of) < _MAX_WARNINGS and not rules.in_kafka(name):
+        if (
+            name not in self._warned_of
+            and len(self._warned_of) < _MAX_WARNINGS
+            and not rules.kafka_principal(name)
+        ):
             self._warned_of.add(name)
             _log.warning(
                 "ssl.principal.mapping.rules match this certificate only as release 0.1.0 read them: rewrite them "
@@ -149,7 +153,7 @@ class ListenerSecurity:
         while exchange.session is None:
             frame = await _next_frame(stream, frames)
             if exchange.takes_bare_tokens:
-                response = await self._check(partial(exchange.bare_token, frame))
+                response = await self._run_sasl_step(partial(exchange.bare_token, frame))
                 data = b"" if response is None else framed(response)
             else:
                 data = await self._respond(frame, exchange, service)
@@ -163,7 +167,7 @@ class ListenerSecurity:
         return AuthenticatedStream(
             stream,
             exchange.session.identity.principal,
-            _Renewals(partial(self._sasl_server, settings), exchange.session),
+            _SaslReauthentication(partial(self._sasl_server, settings), exchange.session),
             by_token=exchange.session.identity.by_token,
         )
 
@@ -172,7 +176,7 @@ class ListenerSecurity:
             name: partial(server_mechanism, name, self._credentials, lambda: secrets.token_hex(16))
             for name in settings.mechanisms
         }
-        mechanisms: Mechanisms = {**begin, **self._more_mechanisms}
+        mechanisms: Mechanisms = {**begin, **self._extra_mechanisms}
         return SaslServer(mechanisms, lifetime_ms=partial(self._lifetime_ms, settings), before=before)
 
     def _lifetime_ms(self, settings: SaslServerSettings, mechanism: str, identity: Identity) -> int:
@@ -182,7 +186,7 @@ class ListenerSecurity:
             limits_ms.append(max(1, identity.expires_ms - self._wall_ms()))
         return min((limit_ms for limit_ms in limits_ms if limit_ms > 0), default=0)
 
-    async def _check(self, step: Callable[[], _Response]) -> _Response:
+    async def _run_sasl_step(self, step: Callable[[], _Response]) -> _Response:
         """Runs one SASL step, in the thread if there is one. That step is abandoned if authentication times out."""
         if self._thread is None:
             return step()
@@ -202,7 +206,7 @@ class ListenerSecurity:
                 advertised(service, self._settings.name, request.body, authenticated=False)
             )
         elif request.api_key in SASL_KEYS:
-            response = await self._check(partial(_step, exchange, request))
+            response = await self._run_sasl_step(partial(_step, exchange, request))
         else:
             raise NotAuthenticated(f"the client sent {APIS[request.api_key].name} before it authenticated")
         return encode_response(
@@ -210,7 +214,7 @@ class ListenerSecurity:
         )
 
 
-class _Renewals:
+class _SaslReauthentication:
     """Reauthentication on an open connection (KIP-368). The old session lasts until its own expiry."""
 
     def __init__(self, begin: Callable[[SaslSession], SaslServer], session: SaslSession) -> None:
@@ -218,9 +222,9 @@ class _Renewals:
         self._session = session
         self._sasl_server: SaslServer | None = None
         self.keys = SASL_KEYS
-        self.ends_ms = self._end_of(session)
+        self.ends_ms = self._expiry_ms(session)
 
-    def _end_of(self, session: SaslSession) -> float:
+    def _expiry_ms(self, session: SaslSession) -> float:
         return float("inf") if session.lifetime_ms == 0 else trio.current_time() * 1000 + session.lifetime_ms
 
     def extend(self, response: ApiVersionsResponse) -> ApiVersionsResponse:
@@ -242,7 +246,7 @@ class _Renewals:
         failure = self._sasl_server.failure
         if self._sasl_server.session is not None:
             self._session, self._sasl_server = self._sasl_server.session, None
-            self.ends_ms = self._end_of(self._session)
+            self.ends_ms = self._expiry_ms(self._session)
         return failure
 
 

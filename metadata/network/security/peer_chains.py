@@ -81,7 +81,7 @@ class _Fields:
         return bool(int.from_bytes(bits.content[1:2]) & _DIGITAL_SIGNATURE)
 
 
-def chain_refusal(presented: Sequence[bytes], verified: Sequence[bytes]) -> str | None:
+def chain_rejection_reason(presented: Sequence[bytes], verified: Sequence[bytes]) -> str | None:
     """Returns why Java would reject a peer that OpenSSL has verified, or None if Java would accept it.
 
     `presented`: what the peer sent, in DER. `verified`: its own certificate first, the trust anchor last.
@@ -92,12 +92,12 @@ def chain_refusal(presented: Sequence[bytes], verified: Sequence[bytes]) -> str 
         fields = {der: _Fields.of(der) for der in dict.fromkeys((*presented, *verified))}
         if any(fields[der].signature not in _SIGNATURES for der in presented):
             return "its chain has a signature that TLS 1.3 does not have, such as DSA, MD5 or SHA-224"
-        return next(_refusals(list(fields.values()), [fields[der] for der in verified]), None)
+        return next(_rejection_reasons(list(fields.values()), [fields[der] for der in verified]), None)
     except (ValueError, LookupError, StopIteration):
         return "a certificate of its chain is not in DER"
 
 
-def _refusals(certificates: Sequence[_Fields], path: Sequence[_Fields]) -> Iterator[str]:
+def _rejection_reasons(certificates: Sequence[_Fields], path: Sequence[_Fields]) -> Iterator[str]:
     for certificate in certificates:
         if not certificate.has_issuer or not (
             certificate.subject or _ALTERNATIVE_NAMES in certificate.critical

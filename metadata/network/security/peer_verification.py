@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from quorate.metadata.network.handshakes import WRONG_HOST
 from quorate.metadata.network.security.host_names import host_mismatch
-from quorate.metadata.network.security.peer_chains import chain_refusal
+from quorate.metadata.network.security.peer_chains import chain_rejection_reason
 from quorate.metadata.network.security.settings import TlsSettings
 
 MAX_REMEMBERED: Final = 10_000
@@ -36,12 +36,12 @@ class VerifyingContext(ssl.SSLContext):
         """Checks the peer's chain and a server's host after the handshake. Raises SSLCertVerificationError."""
         leaf = tls.getpeercert(binary_form=True)
         if leaf is not None and self.verify_mode != ssl.CERT_NONE:
-            _refuse(self._chain_refusal(tls, leaf), _REJECTED)
+            _refuse(self._chain_rejection_reason(tls, leaf), _REJECTED)
         if not tls.server_side and self._settings.check_host:
             fields, host = tls.getpeercert() or {}, tls.server_hostname or ""
             _refuse(host_mismatch(fields, host, as_zookeeper=self._settings.as_zookeeper), WRONG_HOST)
 
-    def _chain_refusal(self, tls: Any, leaf: bytes) -> str | None:
+    def _chain_rejection_reason(self, tls: Any, leaf: bytes) -> str | None:
         digest = hashlib.sha256(leaf).digest()
         if tls.session_reused:
             why = (
@@ -52,7 +52,7 @@ class VerifyingContext(ssl.SSLContext):
                 chains = _chains(tls)
             except (AttributeError, TypeError):
                 return "this build of Python does not show the chain, so it cannot be checked; use CPython"
-            why = chain_refusal(*chains)
+            why = chain_rejection_reason(*chains)
         if why is None and tls.server_side:
             self._accepted.pop(digest, None)
             self._accepted[digest] = None

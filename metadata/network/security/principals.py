@@ -63,7 +63,7 @@ class PrincipalRules:
 
     def principal(self, name: ClientName) -> str | None:
         """Returns the client's principal, `User:...`. None means that no rule matches, so authentication fails."""
-        principal, former = self.in_kafka(name), self.formerly(name)
+        principal, former = self.kafka_principal(name), self.formerly(name)
         if principal is None:
             return former if self.former_grants else None
         if former is None or former == principal:
@@ -72,21 +72,21 @@ class PrincipalRules:
 
     def formerly(self, name: ClientName) -> str | None:
         """The principal that release 0.1.0 gave."""
-        return _first((rule, rule.formerly(name.former)) for rule in self.rules)
+        return _first_principal((rule, rule.formerly(name.former)) for rule in self.rules)
 
-    def in_kafka(self, name: ClientName) -> str | None:
+    def kafka_principal(self, name: ClientName) -> str | None:
         """Returns the principal that Kafka would derive, or None if no rule matches or Java's result is unknown."""
         try:
-            return _first((rule, rule.in_java(name.text)) for rule in self.rules)
-        except _Undecided:
+            return _first_principal((rule, rule.in_java(name.text)) for rule in self.rules)
+        except _UnknownJavaResult:
             return None
 
 
-class _Undecided(Exception):
+class _UnknownJavaResult(Exception):
     """Raised if Java's result for a name is unknown. A later rule must not then map the name to another user."""
 
 
-def _first(results: Iterable[tuple[_Rule, str | None]]) -> str | None:
+def _first_principal(results: Iterable[tuple[_Rule, str | None]]) -> str | None:
     return next((f"User:{rule.case(user)}" for rule, user in results if user is not None), None)
 
 
@@ -132,7 +132,7 @@ def _rule(parts: re.Match[str], former_grants: bool) -> _Rule:
                 f"or set {FORMER_SPELLING_KEY} until then"
             ) from None
         return _Rule(text, formerly, formerly, _CASES[case])
-    return _Rule(text, in_java, formerly or partial(_if_decided, in_java), _CASES[case])
+    return _Rule(text, in_java, formerly or partial(_rewrite_if_known, in_java), _CASES[case])
 
 
 def _in_java(pattern: str, replacement: str) -> _Rewriting:
@@ -143,23 +143,23 @@ def _in_java(pattern: str, replacement: str) -> _Rewriting:
     return partial(_replace_all, java, parse_replacement(replacement, java, pattern))
 
 
-def _if_decided(rewriting: _Rewriting, name: str) -> str | None:
+def _rewrite_if_known(rewriting: _Rewriting, name: str) -> str | None:
     try:
         return rewriting(name)
-    except _Undecided:
+    except _UnknownJavaResult:
         return None
 
 
 def _replace_all(java: JavaPattern, replacement: Replacement, name: str) -> str | None:
     """Java's `replaceAll`, if the whole name matches. Unlike `re.sub`, it moves on after an empty match."""
-    if not java.decides(name):
-        raise _Undecided
+    if not java.agrees_with_java(name):
+        raise _UnknownJavaResult
     if java.compiled.fullmatch(name) is None:
         return None
     replaced, copied, position = "", 0, 0
     while position <= len(name) and (match := java.compiled.search(name, position)):
         if not match[0] and name[match.end() : match.end() + 1] > "\uffff":
-            raise _Undecided  # Java goes on between the two halves of that character
+            raise _UnknownJavaResult  # Java goes on between the two halves of that character
         replaced += name[copied : match.start()]
         replaced += "".join(part if isinstance(part, str) else match[part] or "" for part in replacement)
         copied, position = match.end(), max(match.end(), match.start() + 1)

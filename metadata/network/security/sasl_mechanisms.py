@@ -25,7 +25,7 @@ from quorate.metadata.network.security.salted import HASHES
 from quorate.metadata.records.mechanism_names import PLAIN, SCRAM, SCRAM_MECHANISMS
 
 _TOKEN_EXTENSION: Final = "tokenauth=true"
-_OTHER_SALT: Final = bytes(12)
+_PLACEHOLDER_SALT: Final = bytes(12)
 """scramp's client rejects salts under 12 bytes, and Kafka accepts any: scramp parses this one instead."""
 _SALT: Final = re.compile(r"(?<=,s=)[^,]*")
 """Finds the salt in the server's first message."""
@@ -151,15 +151,19 @@ class ScramServer:
     def respond(self, token: bytes) -> bytes:
         try:
             text = token.decode()
-            response = self._first(text) if self._challenge is None else self._final(text, self._challenge)
+            response = (
+                self._handle_client_first(text)
+                if self._challenge is None
+                else self._handle_client_final(text, self._challenge)
+            )
         except (ScramException, ValueError):
-            raise self._invalid() from None
+            raise self._invalid_credentials() from None
         return response.encode()
 
-    def _first(self, text: str) -> str:
+    def _handle_client_first(self, text: str) -> str:
         message = _CLIENT_FIRST.fullmatch(text)
         if message is None:
-            raise self._invalid()
+            raise self._invalid_credentials()
         extensions = dict(extension.split("=", 1) for extension in message["extensions"].split(",")[1:])
         by_token = extensions.get("tokenauth", "").lower() == "true"
         identity, credential = self._look_up(_unescaped(message["name"]), by_token=by_token)
@@ -183,19 +187,19 @@ class ScramServer:
                 ), token.credential
         elif (credential := self._credentials.credential_of(name, mechanism)) is not None:
             return Identity(principal=f"User:{name}"), credential
-        raise self._invalid()
+        raise self._invalid_credentials()
 
-    def _final(self, text: str, challenge: "_Challenge") -> str:
+    def _handle_client_final(self, text: str, challenge: "_Challenge") -> str:
         message = _CLIENT_FINAL.fullmatch(text)
         if message is None:
-            raise self._invalid()
+            raise self._invalid_credentials()
         nonce = challenge.client_nonce + self._nonce
         if message["nonce"] == challenge.client_nonce + nonce:  # Kafka 3.9 accepts this, Kafka 4 does not
             raise SaslAuthenticationError(_OLD_LIBRDKAFKA)
         signed = f"{challenge.signed},{message['signed']}".encode()
         proof = base64.b64decode(message["proof"], validate=True)
         if message["nonce"] != nonce or not self._is_proven(challenge.credential, signed, proof):
-            raise self._invalid()
+            raise self._invalid_credentials()
         # Checked after the proof, or the error would tell an unauthenticated client who owns a token.
         if challenge.authorization_id not in (None, challenge.identity.principal.partition(":")[2]):
             raise SaslAuthenticationError(
@@ -212,7 +216,7 @@ class ScramServer:
         client_key = bytes(proof_byte ^ mask for proof_byte, mask in zip(proof, signature, strict=True))
         return hmac.compare_digest(hashlib.new(self._hash, client_key).digest(), credential.stored_key)
 
-    def _invalid(self) -> SaslAuthenticationError | RemoteProtocolError:
+    def _invalid_credentials(self) -> SaslAuthenticationError | RemoteProtocolError:
         if not self._credentials.is_loaded():
             # Clients treat every authentication error as final, but they reconnect after a closed connection.
             return RemoteProtocolError("this node has not loaded the SCRAM credentials yet")
@@ -331,5 +335,5 @@ class ScramClientSide:
         if not salt:
             self._scram.set_server_first(text)  # which says what is wrong
             return
-        self._scram.set_server_first(_SALT.sub(base64.b64encode(_OTHER_SALT).decode(), text, count=1))
+        self._scram.set_server_first(_SALT.sub(base64.b64encode(_PLACEHOLDER_SALT).decode(), text, count=1))
         self._scram.server_first, self._scram.salt = text, salt

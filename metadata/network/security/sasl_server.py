@@ -53,7 +53,7 @@ class SaslServer:
         """
         self._mechanisms = mechanisms
         self._lifetime_ms = lifetime_ms
-        self._before = before
+        self._previous_session = before
         self._state = _State.BEGINNING
         self._name = ""
         self._mechanism: ServerMechanism | None = None
@@ -72,9 +72,9 @@ class SaslServer:
         if self._state is not _State.BEGINNING:
             self._fail("the client sent a second SaslHandshake during one authentication")
             return SaslHandshakeResponse(error_code=ErrorCode.illegal_sasl_state, mechanisms=names)
-        if self._before is not None and request.mechanism != self._before.mechanism:
+        if self._previous_session is not None and request.mechanism != self._previous_session.mechanism:
             self._fail(
-                f"the client may not change the mechanism from {self._before.mechanism} to {request.mechanism[:100]!r}"
+                f"the client may not change the mechanism from {self._previous_session.mechanism} to {request.mechanism[:100]!r}"
             )
             return SaslHandshakeResponse(error_code=ErrorCode.unsupported_sasl_mechanism, mechanisms=names)
         begin = self._mechanisms.get(request.mechanism)
@@ -123,7 +123,10 @@ class SaslServer:
         return response
 
     def _complete(self, identity: Identity) -> None:
-        if self._before is not None and identity.principal != self._before.identity.principal:
+        if (
+            self._previous_session is not None
+            and identity.principal != self._previous_session.identity.principal
+        ):
             raise SaslAuthenticationError("Cannot change principals during re-authentication")
         self._state = _State.ENDED
         lifetime_ms = self._lifetime_ms(self._name, identity)

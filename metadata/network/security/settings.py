@@ -183,7 +183,7 @@ _NODE_KEYS: Final = (
 )
 USED: Final = frozenset((*_TLS_KEYS, *_SASL_KEYS, *_NODE_KEYS))
 """Kafka's keys that are supported."""
-BETWEEN_BROKERS: Final = frozenset(
+INTER_BROKER_KEYS: Final = frozenset(
     {"inter.broker.listener.name", "security.inter.broker.protocol", "sasl.mechanism.inter.broker.protocol"}
 )
 """Keys that are supported in ZooKeeper mode only, where brokers connect to each other."""
@@ -358,14 +358,14 @@ def client_settings(
 
 
 def _tls(config: SecurityValues, *, serves: bool) -> TlsSettings:
-    identity = _identity(config)
+    identity = _keystore_source(config)
     if serves and identity is None:
         config.problem(
             "ssl.keystore.location",
             "It is missing: a TLS listener needs a certificate with its key. Set it to a PKCS12 or PEM file.",
         )
     client_auth = config.value("ssl.client.auth")
-    trusted = _trusted(config)
+    trusted = _truststore_source(config)
     if serves and client_auth != "none" and trusted is None:
         config.problem(
             "ssl.truststore.location",
@@ -392,7 +392,7 @@ def _tls(config: SecurityValues, *, serves: bool) -> TlsSettings:
 
 def with_stores(settings: TlsSettings, config: SecurityValues) -> TlsSettings:
     """The settings with other values of `STORE_KEYS`. A store that has become empty is a problem."""
-    identity, trusted = _identity(config), _trusted(config)
+    identity, trusted = _keystore_source(config), _truststore_source(config)
     if identity is None and settings.identity is not None:
         config.problem("ssl.keystore.key", "It is empty.")
     if trusted is None and settings.trusted is not None:
@@ -400,7 +400,7 @@ def with_stores(settings: TlsSettings, config: SecurityValues) -> TlsSettings:
     return attrs.evolve(settings, identity=identity, trusted=trusted)
 
 
-def _identity(config: SecurityValues) -> StoreSource | None:
+def _keystore_source(config: SecurityValues) -> StoreSource | None:
     chain, key = config.text("ssl.keystore.certificate.chain"), config.text("ssl.keystore.key")
     _check_store(config, "ssl.keystore", "certificate.chain", "key")
     if (location := config.path("ssl.keystore.location")) is not None:
@@ -416,7 +416,7 @@ def _identity(config: SecurityValues) -> StoreSource | None:
     return _source(config, "ssl.keystore", "certificate.chain", "key", text=f"{chain}\n{key}")
 
 
-def _trusted(config: SecurityValues) -> StoreSource | None:
+def _truststore_source(config: SecurityValues) -> StoreSource | None:
     _check_store(config, "ssl.truststore", "certificates")
     if (location := config.path("ssl.truststore.location")) is not None:
         return _source(config, "ssl.truststore", "location", path=location)

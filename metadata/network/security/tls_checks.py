@@ -36,7 +36,7 @@ _HANDSHAKE_ROUNDS: Final = 4
 _PEER_TIMEOUT_S: Final = 2.0
 _FATAL: Final = frozenset({FaultKind.DATES, FaultKind.SERVER_USAGE, FaultKind.HANDSHAKE})
 """The problems that make every connection fail. Renewed stores without them are always an improvement."""
-_KNOWN_TO_PEERS: Final = frozenset({FaultKind.CLIENT_USAGE, FaultKind.KEY_USAGE, FaultKind.TRUST})
+_PEER_DEPENDENT: Final = frozenset({FaultKind.CLIENT_USAGE, FaultKind.KEY_USAGE, FaultKind.TRUST})
 """Problems of a client certificate that are only suspected, because they depend on the servers' settings."""
 
 
@@ -130,7 +130,7 @@ def new_faults(
     return list(dict.fromkeys(faults))
 
 
-def with_peers(
+def confirm_faults_with_peers(
     faults: Sequence[Fault],
     use: TlsUse,
     peers: Sequence[Address],
@@ -139,14 +139,14 @@ def with_peers(
     in_use: ssl.SSLContext,
 ) -> list[Fault]:
     """Confirms or dismisses the problems of a client's renewed stores, by a handshake with each of its servers."""
-    suspected = [] if use.serves else [fault for fault in faults if fault.kind in _KNOWN_TO_PEERS]
+    suspected = [] if use.serves else [fault for fault in faults if fault.kind in _PEER_DEPENDENT]
     if len(suspected) < len(faults):
         return list(faults)
     accepted = False
     for peer in peers:
         with contextlib.suppress(OSError):  # a peer that is down tells nothing
-            why = _refusal_by(peer, renewal)
-            if why is not None and _refusal_by(peer, in_use) is None:
+            why = _handshake_failure(peer, renewal)
+            if why is not None and _handshake_failure(peer, in_use) is None:
                 return [*faults, Fault(FaultKind.PEER, f"a handshake with {peer} fails: {why}")]
             accepted = accepted or why is None
     return [] if accepted else list(faults)
@@ -168,7 +168,7 @@ def _handshake_faults(
     # A peer that trusts the top of the path shows the faults that do not depend on any truststore.
     anchors = "".join(cert.pem for cert in path if cert is path[-1] or cert in inspection.authorities)
     anchored = Stores(keystore=keystore, truststore=Truststore(StoreSource(), anchors.encode()))
-    trial = _Trial(settings, anchored, as_server=use.serves, as_client=presents)
+    trial = _TrialHandshake(settings, anchored, as_server=use.serves, as_client=presents)
     if (why := trial.failure()) is not None:
         yield Fault(FaultKind.HANDSHAKE, f"a handshake with {leaf} fails: {why}")
         return
@@ -187,12 +187,12 @@ def _handshake_faults(
     ):
         yield Fault(FaultKind.HOST, f"{leaf} is not valid for the advertised host {use.host}")
     if use.connects:
-        trial = _Trial(settings, inspection.stores, as_server=use.serves, as_client=presents)
+        trial = _TrialHandshake(settings, inspection.stores, as_server=use.serves, as_client=presents)
         if (why := trial.failure()) is not None:
             yield Fault(FaultKind.TRUST, f"the node's own truststore does not trust {leaf}: {why}")
 
 
-class _Trial:
+class _TrialHandshake:
     """A trial handshake in memory, between a client and a server with the same stores.
 
     `as_server` and `as_client` say whose certificate is verified.
@@ -234,7 +234,7 @@ class _Trial:
 # ---- handshakes with peers
 
 
-def _refusal_by(peer: Address, context: ssl.SSLContext) -> str | None:
+def _handshake_failure(peer: Address, context: ssl.SSLContext) -> str | None:
     """Why a handshake with a server fails; None: it succeeds.
 
     Raises:

@@ -40,7 +40,7 @@ _log = structlog.get_logger("tls")
 
 
 @attrs.frozen(kw_only=True)
-class _Loaded:
+class _LoadedContexts:
     """Stores with their contexts."""
 
     stores: Stores
@@ -49,7 +49,7 @@ class _Loaded:
 
 
 @attrs.frozen(kw_only=True)
-class _Refusal:
+class _RejectedRenewal:
     """A renewal that was rejected, and when to try it again. `stores` is None if they could not be read."""
 
     stores: Stores | None
@@ -58,7 +58,7 @@ class _Refusal:
     retry_at_s: float
 
 
-class _Refused(Exception):
+class _RenewalRejectedError(Exception):
     """Raised when renewed stores fail their checks."""
 
     def __init__(self, faults: "Sequence[Fault]") -> None:
@@ -101,7 +101,7 @@ class TlsContexts:
         self._refuses_only_fatal = refuses_only_fatal
         self._loaded = self._load(read_stores(settings))
         self._inspection: Inspection | None = None
-        self._refusal: _Refusal | None = None
+        self._refusal: _RejectedRenewal | None = None
         self._peers: tuple[Address, ...] = ()
         self._next_read_ms = 0
         self._renewal: threading.Thread | None = None
@@ -109,18 +109,18 @@ class TlsContexts:
         self._has_read = threading.Event()
 
     def server(self) -> ssl.SSLContext:
-        return _present(self._current().server)
+        return _require_context(self._current().server)
 
     def client(self) -> ssl.SSLContext:
-        return _present(self._current().client)
+        return _require_context(self._current().client)
 
     def client_in_use(self) -> ssl.SSLContext:
         """Returns the client context without checking for a renewal. Any thread may call it."""
-        return _present(self._loaded.client)
+        return _require_context(self._loaded.client)
 
     def client_after_renewal(self) -> ssl.SSLContext:
         """Checks for a renewal and returns the client context, for an owner with one thread and no event loop."""
-        self._renew_aside(wall_ms() / 1000)
+        self._renew_in_thread(wall_ms() / 1000)
         return self.client_in_use()
 
     def reached(self, peer: Address) -> None:
@@ -136,11 +136,11 @@ class TlsContexts:
         """Returns the problems of the stores in use."""
         from quorate.metadata.network.security.tls_checks import faults_of
 
-        return faults_of(self._in_use(), self.settings, self.use, now_s)
+        return faults_of(self._current_inspection(), self.settings, self.use, now_s)
 
     def expiring(self, now_s: float) -> "dict[str, Certificate]":
         """Returns, for each store, the certificate whose expiry makes that store stop working."""
-        return self._in_use().expiring(now_s)
+        return self._current_inspection().expiring(now_s)
 
     def renew(self, now_s: float) -> bool:
         """Reads the stores, and adopts what has changed and would work. Returns whether it did. Blocks."""
@@ -156,7 +156,7 @@ class TlsContexts:
         for candidate in self._candidates(stores):
             try:
                 self._adopt(candidate, now_s)
-            except (TlsConfigError, _Refused) as error:
+            except (TlsConfigError, _RenewalRejectedError) as error:
                 if candidate == stores:
                     self._refuse(stores, error, now_s)
             else:
@@ -165,13 +165,13 @@ class TlsContexts:
                 return True
         return False
 
-    def _current(self) -> _Loaded:
+    def _current(self) -> _LoadedContexts:
         if self._reread is None and now_ms() >= self._next_read_ms:
             self._next_read_ms = now_ms() + READ_EVERY_MS
-            self._renew_aside(wall_ms() / 1000)
+            self._renew_in_thread(wall_ms() / 1000)
         return self._loaded
 
-    def _renew_aside(self, now_s: float) -> None:
+    def _renew_in_thread(self, now_s: float) -> None:
         """Renews in a thread. A file system that hangs then delays one connection briefly, and no later one."""
         if self._renewal is not None and self._renewal.is_alive():
             if not self._has_read.is_set() and now_s - self._renewal_began_s > _STALLED_S:
@@ -195,7 +195,7 @@ class TlsContexts:
         if stores == self._loaded.stores:
             self._refusal = None
             return None
-        if self._is_waiting(stores, now_s):
+        if self._is_backing_off(stores, now_s):
             return None
         are_being_written = stores != self._read()
         return None if are_being_written else stores
@@ -203,7 +203,7 @@ class TlsContexts:
     def _read(self) -> Stores:
         return read_stores(self.settings if self._reread is None else self._reread(), self._loaded.stores)
 
-    def _is_waiting(self, stores: Stores, now_s: float) -> bool:
+    def _is_backing_off(self, stores: Stores, now_s: float) -> bool:
         refusal = self._refusal
         return refusal is not None and refusal.stores == stores and refusal.at_s <= now_s < refusal.retry_at_s
 
@@ -222,23 +222,25 @@ class TlsContexts:
         """Checks new stores and starts using them. Raises TlsConfigError or _Refused, and then changes nothing."""
         from quorate.metadata.network.security.tls_checks import (
             Inspection,
+            confirm_faults_with_peers,
             fatal_faults,
             new_faults,
-            with_peers,
         )
 
         loaded = self._load(stores)
         renewal = Inspection.of(stores, self.settings, self.use)
-        faults = new_faults(renewal, self._in_use(), self.settings, self.use, now_s)
+        faults = new_faults(renewal, self._current_inspection(), self.settings, self.use, now_s)
         if self._refuses_only_fatal:
             faults = fatal_faults(faults)
         # Nodes that all get a new authority and a new certificate at once would wait for each other for ever.
         asks_peers = not (self.use.serves and self._replaces_both(stores))
         if asks_peers and loaded.client is not None:
             in_use = self.client_in_use()
-            faults = with_peers(faults, self.use, self._peers, renewal=loaded.client, in_use=in_use)
+            faults = confirm_faults_with_peers(
+                faults, self.use, self._peers, renewal=loaded.client, in_use=in_use
+            )
         if faults:
-            raise _Refused(faults)
+            raise _RenewalRejectedError(faults)
         former = self._loaded.stores
         pairs = ((stores.keystore, former.keystore), (stores.truststore, former.truststore))
         self._loaded, self._inspection = loaded, renewal
@@ -251,17 +253,19 @@ class TlsContexts:
             self._log.error(
                 "changed certificates cannot be used; the former ones stay", listener=self.use.name, why=why
             )
-        retry_at_s = min([now_s + _RETRY_S, *(error.ends_s if isinstance(error, _Refused) else ())])
-        self._refusal = _Refusal(stores=stores, why=why, at_s=now_s, retry_at_s=retry_at_s)
+        retry_at_s = min(
+            [now_s + _RETRY_S, *(error.ends_s if isinstance(error, _RenewalRejectedError) else ())]
+        )
+        self._refusal = _RejectedRenewal(stores=stores, why=why, at_s=now_s, retry_at_s=retry_at_s)
 
-    def _load(self, stores: Stores) -> _Loaded:
-        return _Loaded(
+    def _load(self, stores: Stores) -> _LoadedContexts:
+        return _LoadedContexts(
             stores=stores,
             server=make_context(self.settings, stores, serves=True) if self.use.serves else None,
             client=make_context(self.settings, stores, serves=False) if self.use.connects else None,
         )
 
-    def _in_use(self) -> "Inspection":
+    def _current_inspection(self) -> "Inspection":
         from quorate.metadata.network.security.tls_checks import Inspection
 
         if self._inspection is None:
@@ -269,7 +273,7 @@ class TlsContexts:
         return self._inspection
 
 
-def _present(context: ssl.SSLContext | None) -> ssl.SSLContext:
+def _require_context(context: ssl.SSLContext | None) -> ssl.SSLContext:
     if context is None:
         raise LookupError("these TLS settings are not used for this side of a connection")
     return context

@@ -46,13 +46,13 @@ class TlsStream(trio.abc.Stream):
         server_hostname: str | None = None,
     ) -> None:
         self._transport = transport
-        self._reading = DirectSocket(transport)
+        self._direct_socket = DirectSocket(transport)
         self._socket = transport.socket if isinstance(transport, trio.SocketStream) else None
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(
             self._incoming, self._outgoing, server_side=server_side, server_hostname=server_hostname
         )
-        self._left = b""  # encrypted, and not accepted by the socket yet
+        self._unsent = b""  # encrypted, and not accepted by the socket yet
         self._flushing = trio.Lock()
         self._closed = False
         self.has_received_data = False
@@ -88,7 +88,7 @@ class TlsStream(trio.abc.Stream):
 
     def write(self, data: bytes | memoryview) -> int:
         """Encrypts and writes without waiting. Returns the number of bytes accepted, which is all or none."""
-        if self._socket is None or self._left or self._flushing.locked() or len(data) > _RECORD_BYTES:
+        if self._socket is None or self._unsent or self._flushing.locked() or len(data) > _RECORD_BYTES:
             return 0
         descriptor = self._socket.fileno()
         if descriptor < 0:
@@ -105,7 +105,7 @@ class TlsStream(trio.abc.Stream):
                 0  # the buffer is full, or the connection broke: the next flush gets the same error
             )
         if written_bytes < len(encrypted):
-            self._left = encrypted[written_bytes:]
+            self._unsent = encrypted[written_bytes:]
             trio.lowlevel.spawn_system_task(self._drain)
         return len(data)
 
@@ -124,7 +124,7 @@ class TlsStream(trio.abc.Stream):
     async def _flush(self) -> None:
         """Sends all encrypted data in order, also that of other callers."""
         async with self._flushing:
-            encrypted, self._left = self._left + self._outgoing.read(), b""
+            encrypted, self._unsent = self._unsent + self._outgoing.read(), b""
             if encrypted:
                 await self._transport.send_all(encrypted)
 
@@ -166,7 +166,7 @@ class TlsStream(trio.abc.Stream):
         while deliver(b"") or verdict is None:
             if self._outgoing.pending:  # an alert: other reads produce no data to send
                 await self._flush()
-            elif not await self._reading.feed(deliver):
+            elif not await self._direct_socket.feed(deliver):
                 self._incoming.write_eof()
         return verdict is True
 
@@ -182,7 +182,7 @@ class TlsStream(trio.abc.Stream):
             raise trio.BrokenResourceError("TLS failed") from error
 
     async def _feed(self) -> None:
-        data = await self._reading.read()
+        data = await self._direct_socket.read()
         if data:
             self.has_received_data = True
             self._incoming.write(data)
@@ -199,7 +199,7 @@ class TlsStream(trio.abc.Stream):
 
     def _send_close_notify(self) -> None:
         """Sends close_notify, without which the other side's OpenSSL reports an error; skipped if that would block."""
-        if self._socket is None or self._left or self._flushing.locked() or self._socket.fileno() < 0:
+        if self._socket is None or self._unsent or self._flushing.locked() or self._socket.fileno() < 0:
             return
         with contextlib.suppress(ssl.SSLError, OSError, ValueError):
             self._tls.unwrap()  # raises, because it would wait for the other side's close_notify

@@ -27,7 +27,7 @@ MAX_ACTIONS: Final = 1_000
 """The most actions that one call of the authorizer gets."""
 
 _CONFIGS_BY_NAME: Final = {ResourceType.TOPIC: Resource.TOPIC, ResourceType.GROUP: Resource.GROUP}
-_COORDINATED: Final = {
+_RESOURCE_BY_KEY_TYPE: Final = {
     coordinators.GROUP: Resource.GROUP,
     coordinators.TRANSACTION: Resource.TRANSACTIONAL_ID,
 }
@@ -50,7 +50,7 @@ def image_to_read(verdicts: Verdicts | None, latest: MetadataImage) -> MetadataI
 
 
 @attrs.frozen
-class Inquiry:
+class DecisionCollector:
     """Collects a custom authorizer's decisions for one request."""
 
     decide: Callable[[Sequence[Action]], Sequence[bool]]
@@ -81,123 +81,128 @@ def _names(image: MetadataImage, requested: Iterable[Any]) -> list[str]:
     return [name for name in names if name is not None]
 
 
-def _all_operations(inquiry: Inquiry, resource: Resource, names: Iterable[str]) -> None:
-    inquiry.ask(SUPPORTED_OPERATIONS[resource], resource, names)
+def _all_operations(collector: DecisionCollector, resource: Resource, names: Iterable[str]) -> None:
+    collector.ask(SUPPORTED_OPERATIONS[resource], resource, names)
 
 
-def _metadata(inquiry: Inquiry, request: cluster.MetadataRequest) -> None:
-    existing = inquiry.image.topics
+def _metadata(collector: DecisionCollector, request: cluster.MetadataRequest) -> None:
+    existing = collector.image.topics
     names = (
         [topic.name for topic in existing]
         if request.topics is None
-        else _names(inquiry.image, request.topics)
+        else _names(collector.image, request.topics)
     )
-    visible = inquiry.on_topics(Operation.DESCRIBE, names)
+    visible = collector.on_topics(Operation.DESCRIBE, names)
     if request.allow_auto_topic_creation:
         missing = [name for name in visible if existing.by_name(name) is None]
-        if missing and not inquiry.on_cluster(Operation.CREATE):
-            inquiry.ask([Operation.CREATE], Resource.TOPIC, missing)
+        if missing and not collector.on_cluster(Operation.CREATE):
+            collector.ask([Operation.CREATE], Resource.TOPIC, missing)
     if request.include_topic_authorized_operations:
-        _all_operations(inquiry, Resource.TOPIC, visible)
-    _describe_cluster(inquiry, request)
+        _all_operations(collector, Resource.TOPIC, visible)
+    _describe_cluster(collector, request)
 
 
 def _describe_cluster(
-    inquiry: Inquiry, request: cluster.DescribeClusterRequest | cluster.MetadataRequest
+    collector: DecisionCollector, request: cluster.DescribeClusterRequest | cluster.MetadataRequest
 ) -> None:
     if request.include_cluster_authorized_operations:
-        _all_operations(inquiry, Resource.CLUSTER, [CLUSTER_NAME])
+        _all_operations(collector, Resource.CLUSTER, [CLUSTER_NAME])
 
 
-def _describe_topic_partitions(inquiry: Inquiry, request: topics.DescribeTopicPartitionsRequest) -> None:
+def _describe_topic_partitions(
+    collector: DecisionCollector, request: topics.DescribeTopicPartitionsRequest
+) -> None:
     if request.topics:
-        visible = inquiry.on_topics(Operation.DESCRIBE, [topic.name for topic in request.topics])
+        visible = collector.on_topics(Operation.DESCRIBE, [topic.name for topic in request.topics])
     else:
-        names = inquiry.image.topics.names_from("" if request.cursor is None else request.cursor.topic_name)
+        names = collector.image.topics.names_from("" if request.cursor is None else request.cursor.topic_name)
         # Each topic of a page has a partition in it, except perhaps that of the cursor.
         max_topics = max(request.response_partition_limit, 1) + 1
-        visible = inquiry.on_topics(Operation.DESCRIBE, [*names])[:max_topics]
-    _all_operations(inquiry, Resource.TOPIC, visible)
+        visible = collector.on_topics(Operation.DESCRIBE, [*names])[:max_topics]
+    _all_operations(collector, Resource.TOPIC, visible)
 
 
-def _configs(inquiry: Inquiry, operation: Operation, resources: Sequence[Any]) -> None:
+def _configs(collector: DecisionCollector, operation: Operation, resources: Sequence[Any]) -> None:
     for kind, resource in _CONFIGS_BY_NAME.items():
-        inquiry.ask(
+        collector.ask(
             [operation],
             resource,
             (target.resource_name for target in resources if target.resource_type == kind),
         )
     if any(target.resource_type not in _CONFIGS_BY_NAME for target in resources):
-        inquiry.on_cluster(operation)
+        collector.on_cluster(operation)
 
 
-def _describe_configs(inquiry: Inquiry, request: configs.DescribeConfigsRequest) -> None:
-    _configs(inquiry, Operation.DESCRIBE_CONFIGS, request.resources)
+def _describe_configs(collector: DecisionCollector, request: configs.DescribeConfigsRequest) -> None:
+    _configs(collector, Operation.DESCRIBE_CONFIGS, request.resources)
 
 
 def _alter_configs(
-    inquiry: Inquiry, request: configs.AlterConfigsRequest | configs.IncrementalAlterConfigsRequest
+    collector: DecisionCollector,
+    request: configs.AlterConfigsRequest | configs.IncrementalAlterConfigsRequest,
 ) -> None:
-    _configs(inquiry, Operation.ALTER_CONFIGS, request.resources)
+    _configs(collector, Operation.ALTER_CONFIGS, request.resources)
     if any(target.resource_type == ResourceType.BROKER_LOGGER for target in request.resources):
-        inquiry.on_cluster(Operation.CLUSTER_ACTION)
+        collector.on_cluster(Operation.CLUSTER_ACTION)
 
 
-def _create_topics(inquiry: Inquiry, request: topics.CreateTopicsRequest) -> None:
+def _create_topics(collector: DecisionCollector, request: topics.CreateTopicsRequest) -> None:
     names = [topic.name for topic in request.topics]
-    if not inquiry.on_cluster(Operation.CREATE):
-        names = inquiry.on_topics(Operation.CREATE, names)
-    inquiry.ask([Operation.DESCRIBE_CONFIGS], Resource.TOPIC, names)
+    if not collector.on_cluster(Operation.CREATE):
+        names = collector.on_topics(Operation.CREATE, names)
+    collector.ask([Operation.DESCRIBE_CONFIGS], Resource.TOPIC, names)
 
 
-def _delete_topics(inquiry: Inquiry, request: topics.DeleteTopicsRequest) -> None:
-    if not inquiry.on_cluster(Operation.DELETE):
-        inquiry.ask(
-            [Operation.DESCRIBE, Operation.DELETE], Resource.TOPIC, _names(inquiry.image, request.topics)
+def _delete_topics(collector: DecisionCollector, request: topics.DeleteTopicsRequest) -> None:
+    if not collector.on_cluster(Operation.DELETE):
+        collector.ask(
+            [Operation.DESCRIBE, Operation.DELETE], Resource.TOPIC, _names(collector.image, request.topics)
         )
 
 
-def _create_partitions(inquiry: Inquiry, request: topics.CreatePartitionsRequest) -> None:
-    inquiry.ask([Operation.ALTER], Resource.TOPIC, (topic.name for topic in request.topics))
+def _create_partitions(collector: DecisionCollector, request: topics.CreatePartitionsRequest) -> None:
+    collector.ask([Operation.ALTER], Resource.TOPIC, (topic.name for topic in request.topics))
 
 
-def _find_coordinator(inquiry: Inquiry, request: coordinators.FindCoordinatorRequest) -> None:
-    if request.key_type in _COORDINATED:
-        inquiry.ask(
-            [Operation.DESCRIBE], _COORDINATED[request.key_type], request.coordinator_keys or [request.key]
+def _find_coordinator(collector: DecisionCollector, request: coordinators.FindCoordinatorRequest) -> None:
+    if request.key_type in _RESOURCE_BY_KEY_TYPE:
+        collector.ask(
+            [Operation.DESCRIBE],
+            _RESOURCE_BY_KEY_TYPE[request.key_type],
+            request.coordinator_keys or [request.key],
         )
     else:
-        inquiry.on_cluster(Operation.CLUSTER_ACTION)
+        collector.on_cluster(Operation.CLUSTER_ACTION)
 
 
-def _init_producer_id(inquiry: Inquiry, _request: coordinators.InitProducerIdRequest) -> None:
+def _init_producer_id(collector: DecisionCollector, _request: coordinators.InitProducerIdRequest) -> None:
     """Authorizes an idempotent producer, for which WRITE on any topic suffices (KIP-679).
 
     The search for such a topic happens here, because the handler would search only the ACLs.
     """
-    if inquiry.on_cluster(Operation.IDEMPOTENT_WRITE):
+    if collector.on_cluster(Operation.IDEMPOTENT_WRITE):
         return
     # The wildcard stands for a topic that the producer is about to create.
-    names = chain([WILDCARD], (topic.name for topic in inquiry.image.topics))
+    names = chain([WILDCARD], (topic.name for topic in collector.image.topics))
     while batch := tuple(islice(names, MAX_ACTIONS)):
-        if inquiry.on_topics(Operation.WRITE, batch):
-            inquiry.verdicts.allow(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
+        if collector.on_topics(Operation.WRITE, batch):
+            collector.verdicts.allow(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
             return
 
 
-def _create_token(inquiry: Inquiry, request: tokens.CreateDelegationTokenRequest) -> None:
+def _create_token(collector: DecisionCollector, request: tokens.CreateDelegationTokenRequest) -> None:
     if request.owner_principal_name:
         owner = f"{request.owner_principal_type}:{request.owner_principal_name}"
-        inquiry.ask([Operation.CREATE_TOKENS], Resource.USER, [owner])
+        collector.ask([Operation.CREATE_TOKENS], Resource.USER, [owner])
 
 
-def _describe_tokens(inquiry: Inquiry, _request: tokens.DescribeDelegationTokenRequest) -> None:
-    by_id = inquiry.image.tokens.by_id
-    inquiry.ask([Operation.DESCRIBE], Resource.DELEGATION_TOKEN, by_id)
-    inquiry.ask([Operation.DESCRIBE_TOKENS], Resource.USER, {token.owner for token in by_id.values()})
+def _describe_tokens(collector: DecisionCollector, _request: tokens.DescribeDelegationTokenRequest) -> None:
+    by_id = collector.image.tokens.by_id
+    collector.ask([Operation.DESCRIBE], Resource.DELEGATION_TOKEN, by_id)
+    collector.ask([Operation.DESCRIBE_TOKENS], Resource.USER, {token.owner for token in by_id.values()})
 
 
-INQUIRIES: Final[Mapping[type, Callable[[Inquiry, Any], None]]] = {
+COLLECTORS_BY_REQUEST: Final[Mapping[type, Callable[[DecisionCollector, Any], None]]] = {
     cluster.MetadataRequest: _metadata,
     cluster.DescribeClusterRequest: _describe_cluster,
     topics.DescribeTopicPartitionsRequest: _describe_topic_partitions,

@@ -26,7 +26,7 @@ from quorate.metadata.network.intake import BUDGET_BYTES, MAX_CHARGE_BYTES
 from quorate.metadata.network.workers import FREQUENT_SWITCHES
 from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
 from quorate.metadata.protocol.table import APIS
-from quorate.metadata.server.access.actions import INQUIRIES, Inquiry
+from quorate.metadata.server.access.actions import COLLECTORS_BY_REQUEST, DecisionCollector
 
 THREADS: Final = 8
 THREADS_PER_PRINCIPAL: Final = 6
@@ -66,10 +66,12 @@ class _Job:
     is_overdue: bool = False
 
     def run(self, image: MetadataImage) -> Verdicts:
-        inquiry, request = Inquiry(self._decide, image), self.call.request
-        if (self.required is None or inquiry.on_cluster(self.required)) and type(request) in INQUIRIES:
-            INQUIRIES[type(request)](inquiry, request)
-        return inquiry.verdicts
+        collector, request = DecisionCollector(self._decide, image), self.call.request
+        if (self.required is None or collector.on_cluster(self.required)) and type(
+            request
+        ) in COLLECTORS_BY_REQUEST:
+            COLLECTORS_BY_REQUEST[type(request)](collector, request)
+        return collector.verdicts
 
     def _decide(self, actions: Sequence[Action]) -> Sequence[bool]:
         if self.is_overdue:
@@ -105,23 +107,23 @@ class _ThreadPermit:
     A job takes its principal's token first, so only a few jobs of each principal are in line for a thread.
     """
 
-    own: trio.CapacityLimiter
+    per_principal: trio.CapacityLimiter
     shared: trio.CapacityLimiter
     on_acquired: Callable[[], None]
     on_released: Callable[[], None]
 
     async def acquire_on_behalf_of(self, borrower: object) -> None:
-        await self.own.acquire_on_behalf_of(borrower)
+        await self.per_principal.acquire_on_behalf_of(borrower)
         try:
             await self.shared.acquire_on_behalf_of(borrower)
         except trio.Cancelled:
-            self.own.release_on_behalf_of(borrower)
+            self.per_principal.release_on_behalf_of(borrower)
             raise
         self.on_acquired()
 
     def release_on_behalf_of(self, borrower: object) -> None:
         self.shared.release_on_behalf_of(borrower)
-        self.own.release_on_behalf_of(borrower)
+        self.per_principal.release_on_behalf_of(borrower)
         self.on_released()
 
 
@@ -138,7 +140,7 @@ class AuthorizerHook:
         """The event of each client's latest call. The next waits for it, so pipelined writes keep their order."""
         self._warnings: dict[str, RateLimitedWarnings] = {}
 
-    def defers(
+    def start_authorization(
         self,
         call: Call,
         required: Operation | None,
@@ -151,7 +153,7 @@ class AuthorizerHook:
 
         `required`: the operation on the cluster that the whole API needs.
         """
-        if required is None and type(call.request) not in INQUIRIES:
+        if required is None and type(call.request) not in COLLECTORS_BY_REQUEST:
             call.verdicts = Verdicts()
         elif sum(job.is_overdue for job in self._running.copy()) == THREADS:
             self._reject(call, _HANGS)
@@ -162,7 +164,7 @@ class AuthorizerHook:
         return call.verdicts is None
 
     def _has_room_for(self, call: Call) -> bool:
-        usage, size = self._by_principal.get(call.principal), _charge(call)
+        usage, size = self._by_principal.get(call.principal), _budget_bytes(call)
         calls_left = MAX_WAITING - self._total.calls - 1
         bytes_left = MAX_WAITING_BYTES - self._total.size_bytes - size
         if calls_left < 0 or bytes_left < 0:
@@ -174,13 +176,13 @@ class AuthorizerHook:
             return False
         return usage.calls + 1 <= calls_left
 
-    def _count(self, call: Call, change: int) -> None:
+    def _update_usage(self, call: Call, change: int) -> None:
         """Updates the queue usage. `change` is 1 when the call enters the queue, and -1 when it leaves."""
         if call.principal not in self._by_principal:
             self._by_principal[call.principal] = _Usage(trio.CapacityLimiter(THREADS_PER_PRINCIPAL))
         for usage in (self._total, self._by_principal[call.principal]):
             usage.calls += change
-            usage.size_bytes += change * _charge(call)
+            usage.size_bytes += change * _budget_bytes(call)
         self._forget_if_idle(call.principal)
 
     def _forget_if_idle(self, principal: str) -> None:
@@ -195,7 +197,7 @@ class AuthorizerHook:
         client = call.listener_name, call.connection_id, call.principal, call.client_host
         previous = self._last_resumed.get(client)
         resumed = self._last_resumed[client] = trio.Event()
-        self._count(call, 1)
+        self._update_usage(call, 1)
 
         async def run() -> None:
             try:
@@ -203,7 +205,7 @@ class AuthorizerHook:
                     await previous.wait()
                 if not call.connected():
                     return
-                result = await self._ask(job, image() or MetadataImage.EMPTY, deadline)
+                result = await self._run_job(job, image() or MetadataImage.EMPTY, deadline)
                 if isinstance(result, _Failure):
                     self._reject(call, result)
                 elif call.connected():
@@ -212,14 +214,14 @@ class AuthorizerHook:
             except Exception as error:  # noqa: BLE001  `fail` decides
                 call.fail(error)
             finally:
-                self._count(call, -1)
+                self._update_usage(call, -1)
                 resumed.set()
                 if self._last_resumed.get(client) is resumed:
                     del self._last_resumed[client]
 
         trio.lowlevel.spawn_system_task(run, context=contextvars.copy_context())
 
-    async def _ask(self, job: _Job, image: MetadataImage, deadline: float) -> Verdicts | _Failure:
+    async def _run_job(self, job: _Job, image: MetadataImage, deadline: float) -> Verdicts | _Failure:
         """Runs the job in a thread. `deadline` limits the wait for one; the authorizer then gets its full timeout."""
         scope, principal = trio.move_on_at(deadline), job.call.principal
 
@@ -228,7 +230,7 @@ class AuthorizerHook:
             scope.deadline = trio.current_time() + self._timeout_s
 
         permit = _ThreadPermit(
-            own=self._by_principal[principal].threads,
+            per_principal=self._by_principal[principal].threads,
             shared=self._total.threads,
             on_acquired=restart_timeout,
             on_released=lambda: self._forget_if_idle(principal),
@@ -269,10 +271,10 @@ class AuthorizerHook:
             remedy=failure.remedy,
             **({"trace": failure.trace} if failure.trace else {}),
         )
-        call.reject_for_now(failure.why)
+        call.reject_as_retriable(failure.why)
 
 
-def _charge(call: Call) -> int:
+def _budget_bytes(call: Call) -> int:
     """Returns how many bytes a call counts against `MAX_WAITING_BYTES`. A small request counts nothing."""
     size = len(call.frame)
     return min(size, MAX_CHARGE_BYTES) if size > LARGE_REQUEST_BYTES else 0

@@ -24,7 +24,7 @@ from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.table import APIS, Access
-from quorate.metadata.server.access.actions import INQUIRIES
+from quorate.metadata.server.access.actions import COLLECTORS_BY_REQUEST
 from quorate.metadata.server.access.authorizer import Authorizer
 from quorate.metadata.server.access.hook import AuthorizerHook
 from quorate.metadata.server.access.spelling_warnings import SpellingWarnings
@@ -36,7 +36,7 @@ _OPERATIONS: Final = {
     Access.DESCRIBE_CONFIGS: Operation.DESCRIBE_CONFIGS,
     Access.ALTER_CONFIGS: Operation.ALTER_CONFIGS,
 }
-_ABOUT_ACLS: Final = frozenset(
+_ACL_API_KEYS: Final = frozenset(
     kind.api_key for kind in (CreateAclsRequest, DescribeAclsRequest, DeleteAclsRequest)
 )
 
@@ -97,7 +97,7 @@ class RequestAuthorizer:
             call.principal = RespelledPrincipal(call.principal, call.principal.former, self._former_grants)
             self._warnings.check_request(call.principal, call, self._authorizer, self._image())
         if self._authorizer is None:
-            if call.api_key not in _ABOUT_ACLS:
+            if call.api_key not in _ACL_API_KEYS:
                 return True
             call.reject(
                 ErrorCode.security_disabled,
@@ -110,7 +110,9 @@ class RequestAuthorizer:
             if self._image() is None and self._needs_metadata(call, operation):
                 self._reject_until_loaded(call)
                 return False
-            if self._hook is not None and self._hook.defers(call, operation, self._image, resume):
+            if self._hook is not None and self._hook.start_authorization(
+                call, operation, self._image, resume
+            ):
                 return False
         if operation is None or self.permits(call)(operation, Resource.CLUSTER, CLUSTER_NAME):
             return True
@@ -129,7 +131,7 @@ class RequestAuthorizer:
         if isinstance(call.request, MetadataRequest) and call.request.topics == ():
             # Clients look for the active controller in this way, which needs no permission.
             return call.request.include_cluster_authorized_operations
-        if type(call.request) in INQUIRIES:
+        if type(call.request) in COLLECTORS_BY_REQUEST:
             return True
         return operation is not None and self._hook is None
 
@@ -144,7 +146,7 @@ class RequestAuthorizer:
             _log.info(
                 _NOT_LOADED, principal=call.principal, host=call.client_host, api=APIS[call.api_key].name
             )
-        call.reject_for_now(_NOT_LOADED)
+        call.reject_as_retriable(_NOT_LOADED)
 
     def permits(self, call: Call) -> Permits:
         """The caller's permissions. Each check uses the ACLs that are current at that time."""
@@ -208,7 +210,7 @@ class _Permissions:
             self._warnings.check_acls(self._principal, self._host, image.acls.index, resource, name)
         if not decision.allowed and log_if_denied and self._count_denial():
             why = self._why_former_spelling_fails(image, operation, resource, name)
-            self._log_denial(operation, resource, name, why or _why(decision.forbidden_by))
+            self._log_denial(operation, resource, name, why or _denial_reason(decision.forbidden_by))
         return decision.allowed
 
     def _count_denial(self) -> bool:
@@ -243,5 +245,5 @@ class _Permissions:
         return f"only its former spelling {granting.former} is allowed, and {FORMER_SPELLING_KEY} is not set"
 
 
-def _why(acl: object) -> str:
+def _denial_reason(acl: object) -> str:
     return "no ACL allows it" if acl is None else f"{acl}"

@@ -22,7 +22,7 @@ from quorate.metadata.server.access.authorizer import Authorizer
 from quorate.metadata.server.access.tokens import owns_or_renews
 
 MAX_WARNINGS: Final = 1_000
-_ABOUT_TOKENS: Final = frozenset(
+_TOKEN_API_KEYS: Final = frozenset(
     kind.api_key
     for kind in (DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest)
 )
@@ -50,7 +50,7 @@ class SpellingWarnings:
         entities = ((user,), (("client-id", call.client_id or ""), user), (("client-id", None), user))
         if image is not None and any(map(image.quotas.of, entities)):
             self._warn(principal, "a quota")
-        tokens = image.tokens.by_id.values() if image is not None and call.api_key in _ABOUT_TOKENS else ()
+        tokens = image.tokens.by_id.values() if image is not None and call.api_key in _TOKEN_API_KEYS else ()
         if any(owns_or_renews(principal.former, token) for token in tokens):
             self._warn(principal, "a delegation token")
 

@@ -23,7 +23,11 @@ from quorate.metadata.server.config.settings import (
 )
 
 MAX_FILE_BYTES: Final = 16 * 1024 * 1024
-_MARKS: Final = {codecs.BOM_UTF8: "utf-8", codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
+_BYTE_ORDER_MARKS: Final = {
+    codecs.BOM_UTF8: "utf-8",
+    codecs.BOM_UTF16_LE: "utf-16-le",
+    codecs.BOM_UTF16_BE: "utf-16-be",
+}
 _INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _LINE_END = re.compile(r"\r\n|\r|\n")
 _SUBSTITUTES: Final[dict[pathlib.Path, RawSettings]] = {}
@@ -110,8 +114,8 @@ def _content(path: pathlib.Path) -> str:
         raise unreadable(
             str(path), f"It is larger than {MAX_FILE_BYTES} bytes. Check that the path is right."
         )
-    bom = next((bom for bom in _MARKS if data.startswith(bom)), b"")
-    encoding = _MARKS.get(bom, "utf-8")
+    bom = next((bom for bom in _BYTE_ORDER_MARKS if data.startswith(bom)), b"")
+    encoding = _BYTE_ORDER_MARKS.get(bom, "utf-8")
     try:
         text = data.removeprefix(bom).decode(encoding, "surrogateescape" if encoding == "utf-8" else "strict")
     except UnicodeDecodeError as error:

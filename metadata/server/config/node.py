@@ -146,7 +146,7 @@ class NodeConfig:
         allowed=at_least(1),
     )
     max_connections_per_ip: int = setting("max.connections.per.ip")
-    max_connections_of_hosts: tuple[tuple[str, int], ...] = setting(
+    max_connections_per_ip_overrides: tuple[tuple[str, int], ...] = setting(
         "max.connections.per.ip.overrides", convert=node_checks.parse_host_limits
     )
     max_connection_creation_rate: int = setting("max.connection.creation.rate", allowed=at_least(1))
@@ -314,7 +314,7 @@ class NodeConfig:
                 # The brokers' release is not known yet, and 3.9 has the wider limits.
                 reader.read(settings.Setting(key=key, own=KAFKA_3_9.broker_keys.get(key)))
         node_checks.check_inherited(reader)
-        cls.check_place(reader, host_name)
+        cls.check_deployment(reader, host_name)
         node_checks.check_authorizer(reader)
         node_checks.check_host_limits(reader)
         check_timeouts(reader)
@@ -339,7 +339,7 @@ class NodeConfig:
         ), reader.warnings
 
     @classmethod
-    def check_place(cls, reader: Reader, host_name: str | None) -> None:
+    def check_deployment(cls, reader: Reader, host_name: str | None) -> None:
         """Checks the role, the quorum, the directory and the listeners."""
         node_checks.check_role(reader, cls.ROLE)
         node_checks.check_quorum(reader)

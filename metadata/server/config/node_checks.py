@@ -319,13 +319,15 @@ def _check_advertised(
             name: listener for name, listener in by_name.items() if name not in advertised
         }
     endpoints = tuple(
-        _reachable(reader, listener, host_name, is_controller) for listener in advertised.values()
+        _advertised_endpoint(reader, listener, host_name, is_controller) for listener in advertised.values()
     )
     if key not in {problem.key for problem in reader.problems}:
         reader.values[key] = endpoints
 
 
-def _reachable(reader: Reader, listener: Endpoint, host_name: str | None, is_controller: bool) -> Endpoint:
+def _advertised_endpoint(
+    reader: Reader, listener: Endpoint, host_name: str | None, is_controller: bool
+) -> Endpoint:
     """Returns the endpoint to advertise. The host name replaces an empty host, and on a controller any wildcard."""
     if not addresses.is_wildcard(listener.host):
         return listener

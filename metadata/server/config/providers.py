@@ -20,7 +20,7 @@ from quorate.metadata.server.config.files import read_properties, read_text
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, SettingProblem, Text
 
 PREFIX: Final = "config.providers."
-_NAMES: Final = "config.providers"
+_PROVIDERS_KEY: Final = "config.providers"
 _CLASSES: Final = "org.apache.kafka.common.config.provider."
 _STORE_PASSWORD = re.compile(r"(zookeeper\.)?ssl\.(key|keystore|truststore)\.password")
 _PLACEHOLDER = re.compile(r"\$\{([^}:]*):(?:([^}]*):)?([^}:]*)\}")
@@ -40,15 +40,17 @@ def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
     Raises:
         InvalidSettings: a provider is unknown, or does not have the value.
     """
-    names = raw.texts.get(_NAMES)
-    expanded = raw if names is None else attrs.evolve(raw, texts=_provided(raw, names, environ))
+    names = raw.texts.get(_PROVIDERS_KEY)
+    expanded = raw if names is None else attrs.evolve(raw, texts=_resolve_all(raw, names, environ))
     warnings = unresolved(expanded)
     return attrs.evolve(expanded, warnings=(*expanded.warnings, *warnings)) if warnings else expanded
 
 
 def unresolved(raw: RawSettings) -> list[SettingProblem]:
     """A warning for each key of resolved settings whose value still has a placeholder."""
-    why = "its ${…} is taken as plain text: " + (_NOT_REPLACED if _NAMES in raw.texts else _NO_PROVIDERS)
+    why = "its ${…} is taken as plain text: " + (
+        _NOT_REPLACED if _PROVIDERS_KEY in raw.texts else _NO_PROVIDERS
+    )
     return [
         SettingProblem(origin=text.origin, key=key, why=why, is_warning=True)
         for key, text in raw.texts.items()
@@ -68,7 +70,7 @@ def store_password_reader(
     }
     if not keys:
         return None
-    needed = {key: text for key, text in raw.texts.items() if key in keys or key.startswith(_NAMES)}
+    needed = {key: text for key, text in raw.texts.items() if key in keys or key.startswith(_PROVIDERS_KEY)}
 
     def read_passwords() -> Mapping[str, str]:
         try:
@@ -87,7 +89,7 @@ def _can_reread(text: Text) -> bool:
     return bool(text.files) and all(file.is_file() for file in text.files)
 
 
-def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:
+def _resolve_all(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:
     problems: list[SettingProblem] = []
     providers: dict[str, _Lookup] = {}
     for name in filter(None, (part.strip() for part in names.cleaned.split(","))):
@@ -96,7 +98,7 @@ def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict
         except ValueError as error:
             problems.append(SettingProblem(origin=names.origin, key=f"{PREFIX}{name}.class", why=f"{error}."))
     texts = {
-        key: text if key.startswith(_NAMES) else _replaced(key, text, providers, problems)
+        key: text if key.startswith(_PROVIDERS_KEY) else _resolve_value(key, text, providers, problems)
         for key, text in raw.texts.items()
     }
     if problems:
@@ -104,7 +106,9 @@ def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict
     return texts
 
 
-def _replaced(key: str, text: Text, providers: Mapping[str, _Lookup], problems: list[SettingProblem]) -> Text:
+def _resolve_value(
+    key: str, text: Text, providers: Mapping[str, _Lookup], problems: list[SettingProblem]
+) -> Text:
     files: dict[pathlib.Path, None] = {}
 
     def look_up(match: re.Match[str]) -> str:
@@ -137,9 +141,9 @@ def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Looku
         case "EnvVarConfigProvider":
             return _environment(environ, None if pattern is None else pattern.cleaned.strip())
         case "FileConfigProvider":
-            return lambda path, key: _from_file(_checked(path, allowed), key)
+            return lambda path, key: _from_file(_checked_path(path, allowed), key)
         case "DirectoryConfigProvider":
-            return lambda path, key: _from_directory(_checked(path, allowed), key)
+            return lambda path, key: _from_directory(_checked_path(path, allowed), key)
         case _:
             problem = "It is missing" if class_name is None else f"{class_name.value} cannot be loaded"
             raise ValueError(
@@ -170,7 +174,7 @@ def _from_file(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
     try:
         texts = read_properties(path)
     except InvalidSettings as error:
-        raise ValueError(_why(path, error)) from None
+        raise ValueError(_read_error_message(path, error)) from None
     if key not in texts:
         raise ValueError(f"{path} has no key {key}")
     return texts[key].value, path
@@ -183,11 +187,11 @@ def _from_directory(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
     try:
         text = read_text(path / key)
     except InvalidSettings as error:
-        raise ValueError(_why(path / key, error)) from None
+        raise ValueError(_read_error_message(path / key, error)) from None
     return re.sub(r"\r?\n\Z", "", text), path / key
 
 
-def _why(path: pathlib.Path, error: InvalidSettings) -> str:
+def _read_error_message(path: pathlib.Path, error: InvalidSettings) -> str:
     return f"{path} cannot be read: {error.problems[0].why.rstrip('.')}"
 
 
@@ -197,7 +201,7 @@ def _allowed_paths(text: Text | None) -> tuple[pathlib.Path, ...] | None:
     return tuple(pathlib.Path(part.strip()).resolve() for part in text.cleaned.split(",") if part.strip())
 
 
-def _checked(path: str, allowed: tuple[pathlib.Path, ...] | None) -> pathlib.Path:
+def _checked_path(path: str, allowed: tuple[pathlib.Path, ...] | None) -> pathlib.Path:
     location = pathlib.Path(path)
     if not path:
         raise ValueError("The placeholder has no path; write ${provider:path:key}")

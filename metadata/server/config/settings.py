@@ -430,18 +430,18 @@ class Reader:
             )
         )
 
-    def unknown(self, key: str, meant: str | None, role: str) -> None:
-        """Records a problem for a key that does not exist. `meant`: the key that it resembles."""
-        self._problems.setdefault(key, self._unknown(key, meant, role))
+    def unknown(self, key: str, suggestion: str | None, role: str) -> None:
+        """Records a problem for a key that does not exist. `suggestion`: the key that it resembles."""
+        self._problems.setdefault(key, self._unknown(key, suggestion, role))
 
-    def misspelt(self, key: str, meant: str, role: str) -> None:
+    def misspelt(self, key: str, suggestion: str, role: str) -> None:
         """Warns of a key that resembles a missing one. It is listed with any problems, which it may have caused."""
-        self._misspelt[key] = self._unknown(key, meant, role)
-        self.warn(key, f"a {role} has no such key, so it is ignored{_did_you_mean(meant)}")
+        self._misspelt[key] = self._unknown(key, suggestion, role)
+        self.warn(key, f"a {role} has no such key, so it is ignored{_did_you_mean(suggestion)}")
 
-    def _unknown(self, key: str, meant: str | None, role: str) -> SettingProblem:
+    def _unknown(self, key: str, suggestion: str | None, role: str) -> SettingProblem:
         """Builds the problem for an unknown key. Its value is hidden, because it may be a secret."""
-        return self._problem(key, f"A {role} has no such key{_did_you_mean(meant)}", hide=True)
+        return self._problem(key, f"A {role} has no such key{_did_you_mean(suggestion)}", hide=True)
 
     def check(self) -> None:
         """Raises InvalidSettings if anything was wrong."""
@@ -460,5 +460,5 @@ def closest_key(name: str, known_keys: Iterable[str]) -> str | None:
     return None if close is None else names[close]
 
 
-def _did_you_mean(meant: str | None) -> str:
-    return "." if meant is None else f". Did you mean {meant}?"
+def _did_you_mean(suggestion: str | None) -> str:
+    return "." if suggestion is None else f". Did you mean {suggestion}?"

@@ -18,7 +18,7 @@ class ConfigSource:
 
     raw: RawSettings = attrs.field(factory=lambda: RawSettings.of({}), eq=False, repr=False)
 
-    def provided_now(self, is_wanted: Callable[[str], bool]) -> dict[str, str]:
+    def current_values(self, is_wanted: Callable[[str], bool]) -> dict[str, str]:
         """Returns all of the node's settings. The keys that `is_wanted` selects are reread from their providers.
 
         Raises:
@@ -46,7 +46,7 @@ class ConfigSource:
         changed = set()
         # A file that is being written or is invalid has no values to compare.
         with contextlib.suppress(InvalidSettings):
-            provided = self.provided_now(lambda key: not is_reloaded(key))
+            provided = self.current_values(lambda key: not is_reloaded(key))
             changed |= {key for key, text in self.raw.texts.items() if provided[key] != text.value}
         if os.path.isfile(self.raw.file):
             with contextlib.suppress(InvalidSettings):

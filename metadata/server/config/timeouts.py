@@ -4,9 +4,9 @@ from typing import Final
 
 from quorate.metadata.server.config.settings import Reader
 
-SHORTEST_MS: Final = 100
+MIN_TIMEOUT_MS: Final = 100
 """A shorter timeout may end before a round trip with a flush does."""
-SHORTEST_IDLE_INTERVAL_MS: Final = 50
+MIN_IDLE_INTERVAL_MS: Final = 50
 _LONGEST_FETCH_WAIT_MS: Final = 500
 _FETCH_TIMEOUT: Final = "controller.quorum.fetch.timeout.ms"
 _RETRY_BACKOFF: Final = "controller.quorum.retry.backoff.ms"
@@ -29,17 +29,17 @@ def check_timeouts(reader: Reader) -> None:
     """Warns of legal values with which the node may never serve."""
     for key, consequence in _IF_TOO_SHORT.items():
         value = reader.values.get(key)
-        if value is not None and 0 < value < SHORTEST_MS:
-            reader.warn(key, f"at {value} ms, {consequence}; set it to at least {SHORTEST_MS}")
+        if value is not None and 0 < value < MIN_TIMEOUT_MS:
+            reader.warn(key, f"at {value} ms, {consequence}; set it to at least {MIN_TIMEOUT_MS}")
     idle = reader.values.get(_IDLE_INTERVAL)
-    if idle is not None and 0 < idle < SHORTEST_IDLE_INTERVAL_MS:
+    if idle is not None and 0 < idle < MIN_IDLE_INTERVAL_MS:
         reader.warn(
             _IDLE_INTERVAL,
             f"at {idle} ms, no-op records may be written faster than followers fetch them; set it to at least "
-            f"{SHORTEST_IDLE_INTERVAL_MS}, or to 0 for none",
+            f"{MIN_IDLE_INTERVAL_MS}, or to 0 for none",
         )
     backoff, fetch = reader.values.get(_RETRY_BACKOFF), reader.values.get(_FETCH_TIMEOUT)
-    if backoff is not None and fetch is not None and backoff >= fetch >= SHORTEST_MS:
+    if backoff is not None and fetch is not None and backoff >= fetch >= MIN_TIMEOUT_MS:
         reader.warn(
             _RETRY_BACKOFF,
             f"at {backoff} ms, a Fetch is not repeated within {_FETCH_TIMEOUT} ({fetch} ms): one failed request "

@@ -37,7 +37,7 @@ _ACCESS_KEYS: Final = frozenset({
 })  # fmt: skip
 """The security keys of a node that matter with every protocol."""
 
-_OF_LIBRDKAFKA: Final[Mapping[str, str]] = {
+_LIBRDKAFKA_EQUIVALENTS: Final[Mapping[str, str]] = {
     "sasl.password": "sasl.jaas.config",
     "sasl.username": "sasl.jaas.config",
     "ssl.ca.location": "ssl.truststore.location",
@@ -142,7 +142,7 @@ def check_unknown(
     reader: Reader, key: str, known_keys: Collection[str], protective: Collection[str], role: str
 ) -> None:
     """Checks a key that is not in `known_keys`. Misspelling one of the `protective` security keys is an error."""
-    suggestion = _OF_LIBRDKAFKA.get(key) or closest_key(key, known_keys)
+    suggestion = _LIBRDKAFKA_EQUIVALENTS.get(key) or closest_key(key, known_keys)
     if key.startswith("-"):
         reader.problem(key, "It is a command-line option. In a file, write only KEY=VALUE.", hide=True)
     elif key.startswith(OWN_PREFIX):

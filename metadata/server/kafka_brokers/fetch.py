@@ -92,13 +92,13 @@ class KafkaBatches:
     def __init__(self, limit: int = CACHE_BYTES, recent: RecentBatches | None = None) -> None:
         self._recent = recent or RecentBatches()
         self._limit = limit
-        self._kept: OrderedDict[tuple[Offset, Epoch], bytes] = OrderedDict()
+        self._cache: OrderedDict[tuple[Offset, Epoch], bytes] = OrderedDict()
         self._size = 0
         self.translated = 0
         """The number of conversions."""
 
     def __contains__(self, batch: RecordBatch) -> bool:
-        return batch.wraps_kafka_batch or (batch.base_offset, batch.epoch) in self._kept
+        return batch.wraps_kafka_batch or (batch.base_offset, batch.epoch) in self._cache
 
     def within(self, batches: Sequence[RecordBatch], records: int) -> Sequence[RecordBatch]:
         """Returns the leading batches whose conversion costs at most as much as `records` records. There may be
@@ -110,7 +110,7 @@ class KafkaBatches:
             if batch.wraps_kafka_batch:
                 continue
             if batch in self:
-                self._kept.move_to_end((batch.base_offset, batch.epoch))
+                self._cache.move_to_end((batch.base_offset, batch.epoch))
             else:
                 records -= max(batch.record_count, len(batch.data) // _BYTES_PER_RECORD)
                 if records < 0:
@@ -120,29 +120,29 @@ class KafkaBatches:
     def convert(self, batch: RecordBatch) -> Iterator[None]:
         """Puts a batch into the cache, in steps."""
         if batch not in self:
-            self._keep(batch, (yield from self._steps(batch)))
+            self._add_to_cache(batch, (yield from self._steps(batch)))
 
     def bytes_of(self, batch: RecordBatch) -> bytes:
         """Returns a batch in Kafka's format. Offset and epoch identify a batch for ever (Raft's log matching)."""
         if batch.wraps_kafka_batch:
             return bytes(batch.payload)
         key = (batch.base_offset, batch.epoch)
-        if key not in self._kept:
-            self._keep(batch, finish(self._steps(batch)))
-        self._kept.move_to_end(key)
-        return self._kept[key]
+        if key not in self._cache:
+            self._add_to_cache(batch, finish(self._steps(batch)))
+        self._cache.move_to_end(key)
+        return self._cache[key]
 
     def _steps(self, batch: RecordBatch) -> Steps[bytes]:
         records = self._recent.take(batch)
         return _convert(batch) if records is None else encode_in_steps(batch, records)
 
-    def _keep(self, batch: RecordBatch, data: bytes) -> None:
+    def _add_to_cache(self, batch: RecordBatch, data: bytes) -> None:
         key = (batch.base_offset, batch.epoch)
         self.translated += 1
-        self._size += len(data) - len(self._kept.pop(key, b""))
-        self._kept[key] = data
-        while (self._size > self._limit or len(self._kept) > CACHE_BATCHES) and len(self._kept) > 1:
-            _, dropped = self._kept.popitem(last=False)
+        self._size += len(data) - len(self._cache.pop(key, b""))
+        self._cache[key] = data
+        while (self._size > self._limit or len(self._cache) > CACHE_BATCHES) and len(self._cache) > 1:
+            _, dropped = self._cache.popitem(last=False)
             self._size -= len(dropped)
 
 
@@ -157,12 +157,14 @@ def in_kafka_format(batch: RecordBatch) -> bytes:
 
 def _convert(batch: RecordBatch) -> Steps[bytes]:
     records = (
-        [*map(_as_kafka_reads, batch.records())] if batch.is_control else (yield from read_in_steps(batch))
+        [*map(_downgrade_leader_change, batch.records())]
+        if batch.is_control
+        else (yield from read_in_steps(batch))
     )
     return (yield from encode_in_steps(batch, records))
 
 
-def _as_kafka_reads(record: AnyRecord) -> AnyRecord:
+def _downgrade_leader_change(record: AnyRecord) -> AnyRecord:
     """Downgrades a LeaderChange record to version 0, and returns other records unchanged.
 
     Kafka parses it as version 0 whatever its version field says (ControlRecordUtils of 3.9 to 4.4). Version 1

@@ -49,8 +49,8 @@ from quorate.metadata.server.kafka_brokers.fetch import (
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.slices import in_fair_slices
 
-_PAUSE_S: Final = 0.1
-RECORDS_AT_ONCE: Final = 256
+_UNKNOWN_EPOCH_DELAY_S: Final = 0.1
+MAX_INLINE_RECORDS: Final = 256
 """The most records that are converted inline, within one turn of the node. They take a few milliseconds."""
 RECORDS_PER_RESPONSE: Final = 5_000
 """The most records that are converted for one response, unless its first batch has more."""
@@ -70,13 +70,13 @@ class KafkaBrokerService:
         refusal: Callable[[FetchRequest | FetchSnapshotRequest], str | None] = lambda _: None,
     ) -> None:
         """`refusal` returns why a broker must not get the log now, or None."""
-        self._refusal = refusal
+        self._rejection_reason = refusal
         self._node = node
         self._snapshots = snapshots
         self._cluster_id = cluster_id
         self._batches = KafkaBatches(recent=recent)
-        self._later: deque[tuple[float, Call, FetchRequest, FetchResponse]] = deque()
-        self._wanted = trio.lowlevel.ParkingLot()
+        self._delayed_responses: deque[tuple[float, Call, FetchRequest, FetchResponse]] = deque()
+        self._delay_wakeup = trio.lowlevel.ParkingLot()
         self._unconverted: deque[tuple[Call, FetchRequest, FetchResponse]] = deque()
         self._ahead: Sequence[RecordBatch] = ()
         """The batches to convert in advance: those left out of the last shortened response."""
@@ -94,12 +94,12 @@ class KafkaBrokerService:
             nursery.start_soon(self._snapshots.run)
             nursery.start_soon(self._convert)
             while True:
-                if not self._later:
-                    await self._wanted.park()
+                if not self._delayed_responses:
+                    await self._delay_wakeup.park()
                     continue
-                due, call, request, response = self._later[0]
+                due, call, request, response = self._delayed_responses[0]
                 await trio.sleep_until(due)
-                self._later.popleft()
+                self._delayed_responses.popleft()
                 call.guard(self._send_fetched)(call, request, response, ())
 
     def handles(self, request: Any) -> bool:
@@ -117,7 +117,7 @@ class KafkaBrokerService:
             call.reject(rejection.code, rejection.message)
 
     def _fetch(self, call: Call, request: FetchRequest) -> None:
-        self._remember(call, request.replica)
+        self._record_replica(call, request.replica)
         self._check_not_refused(call, request)
         if call.request.cluster_id == self._cluster_id:
             self.on_fetch(request, call.connected)
@@ -131,8 +131,10 @@ class KafkaBrokerService:
         if not isinstance(response, FetchResponse):
             self._reject_cluster(call)
         elif response.error is ErrorCode.unknown_leader_epoch:
-            self._later.append((trio.current_time() + _PAUSE_S, call, request, response))
-            self._wanted.unpark()
+            self._delayed_responses.append(
+                (trio.current_time() + _UNKNOWN_EPOCH_DELAY_S, call, request, response)
+            )
+            self._delay_wakeup.unpark()
         elif not self._send_if_cheap(call, request, response):
             # A broker that has timed out closes its connection, and asks again on another.
             self._unconverted = deque(pending for pending in self._unconverted if pending[0].connected())
@@ -145,7 +147,7 @@ class KafkaBrokerService:
     def _send_if_cheap(self, call: Call, request: FetchRequest, response: FetchResponse) -> bool:
         """Sends the response if it is cheap to convert, or its cached beginning. Returns whether it sent anything."""
         batches = response.batches
-        cheap = self._batches.within(batches, RECORDS_AT_ONCE)
+        cheap = self._batches.within(batches, MAX_INLINE_RECORDS)
         if len(cheap) < len(batches) and batches[0] not in self._batches:
             return False
         self._send_fetched(call, request, response, cheap)
@@ -202,7 +204,7 @@ class KafkaBrokerService:
             self._converter.unpark()
 
     def _fetch_snapshot(self, call: Call, request: FetchSnapshotRequest) -> None:
-        self._remember(call, request.replica)
+        self._record_replica(call, request.replica)
         self._check_not_refused(call, request)
         respond = partial(self._send_chunk, call, request)
         self._snapshots.fetch(self._node, call, request, self._quorum_name(call), respond)
@@ -219,7 +221,7 @@ class KafkaBrokerService:
     def _is_of_this_cluster(self, call: Call) -> bool:
         return call.request.cluster_id in (None, self._cluster_id)
 
-    def _remember(self, call: Call, replica: ReplicaKey) -> None:
+    def _record_replica(self, call: Call, replica: ReplicaKey) -> None:
         if not self._is_of_this_cluster(call):
             return  # it may have the id of a voter, which would then count as a Kafka controller
         if len(self.replicas) >= self._node.config.replicas_max:
@@ -235,7 +237,7 @@ class KafkaBrokerService:
         Raises:
             RequestRejected: BROKER_NOT_AVAILABLE, after which a Kafka broker asks again.
         """
-        if self._is_of_this_cluster(call) and (why := self._refusal(request)) is not None:
+        if self._is_of_this_cluster(call) and (why := self._rejection_reason(request)) is not None:
             raise RequestRejected(ErrorCode.broker_not_available, why)
 
     def _reject_cluster(self, call: Call) -> None:

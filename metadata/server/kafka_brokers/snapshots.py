@@ -48,14 +48,14 @@ def snapshot_in_kafka_format(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
     header, data = first
     yield in_kafka_format(header)
     content, offset = PackedContent(stored_format(first)), header.end_offset
-    for values in _in_batches(map(_Values(content).of, chain([data], rest))):
+    for values in _in_batches(map(_RecordValueEncoder(content).of, chain([data], rest))):
         yield seal_entries(attrs.evolve(data, base_offset=offset), len(values), _as_entries(values))
         offset = Offset(offset + len(values))
     if content.footer is not None:
         yield in_kafka_format(attrs.evolve(content.footer, base_offset=offset))
 
 
-class _Values:
+class _RecordValueEncoder:
     """Converts a snapshot's stored batches to Kafka record values. Topics use byte templates (`image.stencils`)."""
 
     def __init__(self, content: PackedContent) -> None:

@@ -15,7 +15,7 @@ from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 
-_READER: Final = ReplicaKey(NodeId(-1), None)
+_ANONYMOUS_REPLICA: Final = ReplicaKey(NodeId(-1), None)
 """An anonymous replica. Kafka serves its Fetch like any other, but does not count it as an acknowledgement."""
 
 
@@ -32,7 +32,7 @@ class KafkaDialect:
 
     def fetch_to_wire(self, request: FetchRequest | FetchSnapshotRequest, cluster_id: str) -> Any:
         """Returns the request for Kafka's topic, without Quorate's own fields."""
-        replica = request.replica if self._may_name_itself() else _READER
+        replica = request.replica if self._may_name_itself() else _ANONYMOUS_REPLICA
         message: Any
         if isinstance(request, FetchRequest):
             fetch = attrs.evolve(

@@ -26,7 +26,7 @@ from quorate.metadata.server.metrics import health
 
 _TARGET: Final = re.compile(r"/(?:metrics|(?P<probe>livez|readyz)(?:/(?P<only>[^?]*))?)(?:\?(?P<query>.*))?")
 _READ_BYTES: Final = 4096
-_FRESH_S: Final = 0.5
+_PAGE_CACHE_S: Final = 0.5
 """A page is reused for this long."""
 _LINGER_S: Final = 0.25
 _TEXT: Final = "text/plain; charset=utf-8"
@@ -193,7 +193,7 @@ class Endpoint(HttpServer):
 
     def _current_page(self) -> HttpResponse:
         now = trio.current_time()
-        if self._page is None or now - self._page_at >= _FRESH_S:
+        if self._page is None or now - self._page_at >= _PAGE_CACHE_S:
             self._page = self._new_page()
             self._page_at = now
         return self._page

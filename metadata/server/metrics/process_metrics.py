@@ -31,17 +31,19 @@ LINES_DROPPED: Final = counter(
 )
 
 
-def _of_the_library(name: str, meaning: str, unit: str, kind: Kind = Kind.GAUGE) -> Family:
+def _client_library_metric(name: str, meaning: str, unit: str, kind: Kind = Kind.GAUGE) -> Family:
     return Family(name=f"process_{name}", kind=kind, meaning=meaning, unit=unit)
 
 
-OF_THE_LIBRARY: Final[tuple[Family, ...]] = (
-    _of_the_library("virtual_memory_bytes", "Virtual memory size.", "bytes"),
-    _of_the_library("resident_memory_bytes", "Resident memory size.", "bytes"),
-    _of_the_library("start_time_seconds", "When the process started, since the Unix epoch.", "seconds"),
-    _of_the_library("cpu_seconds_total", "User and system time spent.", "seconds", Kind.COUNTER),
-    _of_the_library("open_fds", "Open file descriptors.", ""),
-    _of_the_library("max_fds", "Limit on open file descriptors.", ""),
+PROMETHEUS_CLIENT_METRICS: Final[tuple[Family, ...]] = (
+    _client_library_metric("virtual_memory_bytes", "Virtual memory size.", "bytes"),
+    _client_library_metric("resident_memory_bytes", "Resident memory size.", "bytes"),
+    _client_library_metric(
+        "start_time_seconds", "When the process started, since the Unix epoch.", "seconds"
+    ),
+    _client_library_metric("cpu_seconds_total", "User and system time spent.", "seconds", Kind.COUNTER),
+    _client_library_metric("open_fds", "Open file descriptors.", ""),
+    _client_library_metric("max_fds", "Limit on open file descriptors.", ""),
 )
 """The process metrics that prometheus-client provides, on Linux only."""
 

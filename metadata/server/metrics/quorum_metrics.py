@@ -55,7 +55,7 @@ REPLICA_LAG: Final = gauge(
     labels=_REPLICA,
     kafka="DescribeQuorum: lag",
 )
-REPLICA_SILENCE: Final = gauge(
+REPLICA_FETCH_AGE: Final = gauge(
     "quorum_replica_fetch_age_seconds",
     "Time since a voter or observer last fetched. Exported wherever the replica lag is.",
     unit="seconds",
@@ -140,5 +140,5 @@ def _followers(leader: LeaderMetrics) -> Iterator[Sample]:
             if follower.lag is not None:
                 yield REPLICA_LAG.of(follower.lag, *labels)
             if follower.silence_ms is not None:
-                yield REPLICA_SILENCE.of(follower.silence_ms / 1000, *labels)
+                yield REPLICA_FETCH_AGE.of(follower.silence_ms / 1000, *labels)
     yield OBSERVERS.of(leader.observer_count)

@@ -28,7 +28,7 @@ async def serve_metrics(
     image: Callable[[], MetadataImage | None],
     listeners: Callable[[], Sequence[CountedListener]],
     certificates: HasCertificates,
-    of_the_role: Source,
+    role_metrics: Source,
     readiness: Callable[[], Checks],
     stop: trio.Event,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
@@ -43,7 +43,7 @@ async def serve_metrics(
             ProcessMetrics(lag).samples,
             *(() if node is None else (partial(node_samples, node),)),
             lambda: () if (current := image()) is None else image_samples(current),
-            of_the_role,
+            role_metrics,
             partial(certificate_samples, certificates),
             lambda: listener_samples([*listeners(), endpoint]),
         ]

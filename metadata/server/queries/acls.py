@@ -37,12 +37,12 @@ def describe_acls_response(image: MetadataImage, request: DescribeAclsRequest) -
                 resource_type=resource_type,
                 resource_name=name,
                 pattern_type=pattern_type,
-                acls=tuple(sorted(acls, key=_in_order)),
+                acls=tuple(sorted(acls, key=_sort_key)),
             )
             for (resource_type, name, pattern_type), acls in sorted(by_resource.items())
         )
     )
 
 
-def _in_order(acl: AclDescription) -> tuple[str, str, int, int]:
+def _sort_key(acl: AclDescription) -> tuple[str, str, int, int]:
     return acl.principal, acl.host, acl.operation, acl.permission_type

@@ -11,7 +11,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.cluster import (
-    NOT_ASKED,
+    AUTHORIZED_OPERATIONS_OMITTED,
     DescribeClusterBroker,
     DescribeClusterRequest,
     DescribeClusterResponse,
@@ -97,7 +97,9 @@ def _described(
             )
             for node in nodes
         ),
-        cluster_authorized_operations=operations_on_cluster(permits) if with_operations else NOT_ASKED,
+        cluster_authorized_operations=operations_on_cluster(permits)
+        if with_operations
+        else AUTHORIZED_OPERATIONS_OMITTED,
     )
 
 

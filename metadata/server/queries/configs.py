@@ -160,17 +160,17 @@ class _Describer:
         overrides = _dynamic_configs(self._image, kind, name)
         match kind:
             case ResourceType.TOPIC:
-                return self._of_topic(overrides, keys or frozenset())
+                return self._topic_configs(overrides, keys or frozenset())
             case ResourceType.BROKER:
-                return self._shown(self._of_broker(name, keys))
+                return self._to_wire(self._broker_configs(name, keys))
             case ResourceType.GROUP:
                 _check_named(name, "A group")
-                return self._shown(effective_group_configs(overrides, self._node_configs, keys))
+                return self._to_wire(effective_group_configs(overrides, self._node_configs, keys))
             case ResourceType.CLIENT_METRICS:
                 _check_named(name, "A client metrics subscription")
-                return self._shown(effective_client_metrics_configs(overrides, keys))
+                return self._to_wire(effective_client_metrics_configs(overrides, keys))
             case ResourceType.BROKER_LOGGER:
-                return self._shown(self._of_loggers(name, keys))
+                return self._to_wire(self._logger_configs(name, keys))
             case _:
                 known_types = ", ".join(f"{member.value} ({member.name})" for member in ResourceType)
                 raise RequestRejected(
@@ -178,33 +178,33 @@ class _Describer:
                     f"Resource type {kind} is not known. The known types are {known_types}.",
                 )
 
-    def _of_topic(
+    def _topic_configs(
         self, overrides: Mapping[str, str], keys: frozenset[str]
     ) -> tuple[DescribeConfigsResourceResult, ...]:
         inherited = self._inherited.get(keys)
         if inherited is None:
-            defaults = self._shown(effective_topic_configs({}, self._node_configs, keys))
+            defaults = self._to_wire(effective_topic_configs({}, self._node_configs, keys))
             inherited = self._inherited[keys] = {config.name: config for config in defaults}
         overridden_keys = [name for name in overrides if not keys or name in keys]
         if not overridden_keys:
             return tuple(inherited.values())
-        overridden = self._shown(effective_topic_configs(overrides, self._node_configs, overridden_keys))
+        overridden = self._to_wire(effective_topic_configs(overrides, self._node_configs, overridden_keys))
         by_name = inherited | {config.name: config for config in overridden}
         return tuple(by_name[name] for name in sorted(by_name))
 
-    def _of_broker(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
+    def _broker_configs(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
         if name == _CLUSTER_DEFAULT:
             return cluster_default_configs(
                 self._node_configs.cluster_dynamic, keys, self._node_configs.release
             )
         if name != str(self._node.node_id) and name in map(str, self._image.awaited_brokers):
-            return self._of_awaited_broker(name, keys)
+            return self._awaited_broker_configs(name, keys)
         self._check_is_this_node(name)
         configs = effective_broker_configs(self._node_configs, keys, self._node.own_keys)
         observed = self._node.observed() if keys else {}
         return configs + [_observed(name, observed[name]) for name in observed if name in (keys or ())]
 
-    def _of_awaited_broker(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
+    def _awaited_broker_configs(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
         """Returns the dynamic configs of a broker that has not returned after a recovery.
 
         They are corrected before it starts. Its static configuration is unknown here.
@@ -214,7 +214,7 @@ class _Describer:
         dynamic = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
         return [config for config in effective_broker_configs(configs, keys, {}) if config.source in dynamic]
 
-    def _of_loggers(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
+    def _logger_configs(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
         if self._node.log_levels is None:
             raise RequestRejected(
                 ErrorCode.invalid_request,
@@ -233,8 +233,8 @@ class _Describer:
                 f"empty name, the cluster's defaults. Send the request to node {name}.",
             )
 
-    def _shown(self, configs: Iterable[EffectiveConfig]) -> tuple[DescribeConfigsResourceResult, ...]:
-        results = tuple(_shown(config, self._request) for config in configs)
+    def _to_wire(self, configs: Iterable[EffectiveConfig]) -> tuple[DescribeConfigsResourceResult, ...]:
+        results = tuple(_to_wire(config, self._request) for config in configs)
         self._count += max(len(results), 1)
         return results
 
@@ -276,7 +276,7 @@ def _check_named(name: str, what: str) -> None:
         raise RequestRejected(ErrorCode.invalid_request, f"{what} needs a name.")
 
 
-def _shown(config: EffectiveConfig, request: DescribeConfigsRequest) -> DescribeConfigsResourceResult:
+def _to_wire(config: EffectiveConfig, request: DescribeConfigsRequest) -> DescribeConfigsResourceResult:
     return DescribeConfigsResourceResult(
         name=config.name,
         value=config.value,

@@ -45,10 +45,10 @@ def cost_of(request: Any, image: MetadataImage, *, authorizes: bool = False) -> 
     """Estimates the cost of a read. `authorizes` says whether ACLs decide which topics the client sees."""
     match request:
         case MetadataRequest():
-            return _of_metadata(request, image, authorizes)
+            return _metadata_cost(request, image, authorizes)
         case DescribeConfigsRequest():
             return sum(
-                [_of_resource(resource, image) for resource in request.resources[: SLOW_RESOURCES + 1]]
+                [_resource_cost(resource, image) for resource in request.resources[: SLOW_RESOURCES + 1]]
             )
         case DescribeTopicPartitionsRequest():
             # A page skips the topics that the client may not see, however many there are.
@@ -71,10 +71,10 @@ def cost_of(request: Any, image: MetadataImage, *, authorizes: bool = False) -> 
                 [per_key + len(key) // _KEY_CHARACTERS_PER_UNIT for key in request.coordinator_keys[:_SLOW]]
             )
         case _:
-            return _of_listing(request, image)
+            return _listing_cost(request, image)
 
 
-def _of_listing(request: Any, image: MetadataImage) -> int:
+def _listing_cost(request: Any, image: MetadataImage) -> int:
     match request:
         case DescribeClusterRequest():
             return len(image.cluster.brokers)
@@ -98,7 +98,7 @@ def _of_listing(request: Any, image: MetadataImage) -> int:
             return 0
 
 
-def _of_metadata(request: MetadataRequest, image: MetadataImage, authorizes: bool) -> int:
+def _metadata_cost(request: MetadataRequest, image: MetadataImage, authorizes: bool) -> int:
     topics = image.topics
     per_topic = _PER_AUTHORIZED_TOPIC if authorizes and request.include_topic_authorized_operations else 0
     brokers = len(image.cluster.brokers)
@@ -110,7 +110,7 @@ def _of_metadata(request: MetadataRequest, image: MetadataImage, authorizes: boo
     return brokers + sum([per_topic + (1 if topic is None else topic.partition_count) for topic in named])
 
 
-def _of_resource(resource: DescribeConfigsResource, image: MetadataImage) -> int:
+def _resource_cost(resource: DescribeConfigsResource, image: MetadataImage) -> int:
     base_cost = _PER_BROKER_RESOURCE if resource.resource_type == ResourceType.BROKER else _PER_RESOURCE
     overrides = image.configs.of(resource.resource_type, resource.resource_name)
     return base_cost + len(overrides) + len(resource.configuration_keys or ())

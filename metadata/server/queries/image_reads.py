@@ -29,7 +29,7 @@ from quorate.metadata.server.queries.config_resources import list_config_resourc
 from quorate.metadata.server.queries.configs import DescribingNode, describe_configs_response
 from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
 from quorate.metadata.server.queries.credentials import user_scram_credentials_response
-from quorate.metadata.server.queries.metadata import may_create, metadata_response, unknown_names
+from quorate.metadata.server.queries.metadata import auto_creatable_topic_names, may_create, metadata_response
 from quorate.metadata.server.queries.quotas import client_quotas_response
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler, sources_of
 from quorate.metadata.server.queries.reassignments import partition_reassignments_response
@@ -37,7 +37,7 @@ from quorate.metadata.server.queries.tokens import describe_tokens_response
 from quorate.metadata.server.queries.topic_partitions import topic_partitions_response
 from quorate.metadata.server.queries.viewpoint import Viewpoint
 
-SAME_EVERYWHERE: Final[Mapping[type, Callable[[MetadataImage, Any], Any]]] = {
+IMAGE_ONLY_READS: Final[Mapping[type, Callable[[MetadataImage, Any], Any]]] = {
     DescribeAclsRequest: describe_acls_response,
     DescribeClientQuotasRequest: client_quotas_response,
     DescribeUserScramCredentialsRequest: user_scram_credentials_response,
@@ -81,7 +81,7 @@ class ImageReads:
             topics.DescribeTopicPartitionsRequest: self._describe_topic_partitions,
             configs.DescribeConfigsRequest: self._describe_configs,
             tokens.DescribeDelegationTokenRequest: self._describe_tokens,
-            **dict.fromkeys(SAME_EVERYWHERE, _same_everywhere),
+            **dict.fromkeys(IMAGE_ONLY_READS, _image_only_read),
             **(more or {}),
         }
         self.kinds: Final = frozenset(self._reads)
@@ -104,13 +104,13 @@ class ImageReads:
             self._create_topics(call, image, create_topic)
         cost = cost_of(request, image, authorizes=context.authorizer.authorizes)
         if cost > SLOW_PARTITIONS:
-            asked_from = (
+            client_key = (
                 context.viewpoint(call),
                 context.authorizer.cache_key(call),
                 forwarded_configs(call),
             )
             # A custom authorizer's decisions may change while the image stays the same.
-            sources = sources_of(request, image, asked_from) if call.verdicts is None else None
+            sources = sources_of(request, image, client_key) if call.verdicts is None else None
             self._scheduler.submit_slow(call, lambda: read(call, image), sources)
         else:
             self._scheduler.submit_quick(call, lambda call: read(call, image), cost + call.elements)
@@ -129,7 +129,7 @@ class ImageReads:
 
     def _topics_to_create(self, call: Call, image: MetadataImage) -> list[str]:
         permits = self._context.authorizer.permits(call)
-        names = unknown_names(image, call.request, permits)
+        names = auto_creatable_topic_names(image, call.request, permits)
         allowed = (name for name in names if may_create(permits, name, log_if_denied=False))
         return [*itertools.islice(allowed, MAX_AUTO_CREATED_TOPICS)]
 
@@ -140,7 +140,7 @@ class ImageReads:
         permits = self._context.authorizer.permits(call)
         denied: frozenset[str] = frozenset()
         if permits is not permit_everything and self._creates_topics(call.request):
-            names = unknown_names(image, call.request, permits)
+            names = auto_creatable_topic_names(image, call.request, permits)
             denied = frozenset(name for name in names if not may_create(permits, name))
         return metadata_response(
             image,
@@ -180,5 +180,5 @@ class ImageReads:
         )
 
 
-def _same_everywhere(call: Call, image: MetadataImage) -> Any:
-    return SAME_EVERYWHERE[type(call.request)](image, call.request)
+def _image_only_read(call: Call, image: MetadataImage) -> Any:
+    return IMAGE_ONLY_READS[type(call.request)](image, call.request)

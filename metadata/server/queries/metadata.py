@@ -15,7 +15,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import Topic
 from quorate.metadata.protocol.cluster import (
-    NOT_ASKED,
+    AUTHORIZED_OPERATIONS_OMITTED,
     MetadataRequest,
     MetadataRequestTopic,
     MetadataResponse,
@@ -62,12 +62,14 @@ def metadata_response(
         controller_id=controller_id,
         topics=describer.topics(),
         cluster_authorized_operations=(
-            operations_on_cluster(permits) if request.include_cluster_authorized_operations else NOT_ASKED
+            operations_on_cluster(permits)
+            if request.include_cluster_authorized_operations
+            else AUTHORIZED_OPERATIONS_OMITTED
         ),
     )
 
 
-def unknown_names(
+def auto_creatable_topic_names(
     image: MetadataImage, request: MetadataRequest, permits: Permits = permit_everything
 ) -> tuple[str, ...]:
     """Returns the requested topics that may be auto-created: those that are valid, missing and visible to the
@@ -110,7 +112,7 @@ class _TopicDescriber:
         self._version = api_version
         self._view = PartitionView(image, viewpoint)
         self._permits = permits
-        self._may_not_make = may_not_create
+        self._may_not_create = may_not_create
 
     def topics(self) -> tuple[MetadataResponseTopic, ...]:
         return _format(self._version).listed(
@@ -121,23 +123,23 @@ class _TopicDescriber:
         requested = self._request.topics
         # v0 has no null: there an empty list asks for all.
         if requested is None or (self._version == 0 and not requested):
-            return self._all()
+            return self._all_visible_topics()
         for topic in requested:
             if self._version < _FIRST_WITH_TOPIC_IDS and (topic.topic_id != ZERO_UUID or topic.name is None):
                 raise RequestRejected(
                     ErrorCode.invalid_request,
                     f"Metadata version {self._version} cannot ask for topics by id; use version 12 or names",
                 )
-        return tuple(map(self._one, dict.fromkeys(requested)))
+        return tuple(map(self._requested_topic, dict.fromkeys(requested)))
 
-    def _all(self) -> list[Topic]:
+    def _all_visible_topics(self) -> list[Topic]:
         return [
             topic
             for topic in self._image.topics.stored()
             if self._permits(Operation.DESCRIBE, Resource.TOPIC, topic.name, log_if_denied=False)
         ]
 
-    def _one(self, requested: MetadataRequestTopic) -> Topic | MetadataResponseTopic:
+    def _requested_topic(self, requested: MetadataRequestTopic) -> Topic | MetadataResponseTopic:
         if requested.topic_id != ZERO_UUID:
             topic = self._image.topics.by_id(requested.topic_id)
             error = ErrorCode.unknown_topic_id
@@ -149,7 +151,7 @@ class _TopicDescriber:
             return _unauthorized(requested)
         if topic is not None:
             return self._image.topics.by_key[topic.key]
-        if requested.name in self._may_not_make:
+        if requested.name in self._may_not_create:
             return _unauthorized(requested)
         return MetadataResponseTopic(
             error_code=error,
@@ -161,7 +163,7 @@ class _TopicDescriber:
     def _operations(self, name: str) -> int:
         if self._request.include_topic_authorized_operations:
             return operations_on_topic(self._permits, name)
-        return NOT_ASKED
+        return AUTHORIZED_OPERATIONS_OMITTED
 
 
 @cache

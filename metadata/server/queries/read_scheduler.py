@@ -54,26 +54,26 @@ _log = structlog.get_logger(__name__)
 class Sources:
     """What a response depends on, besides the request and its version."""
 
-    asked_from: Hashable
+    client_key: Hashable
     """The client's viewpoint, and its identity if the response depends on it."""
     parts: tuple[object, ...]
     """The parts of the image that were read; compared by identity."""
 
 
-def sources_of(request: Any, image: MetadataImage, asked_from: Hashable) -> Sources | None:
+def sources_of(request: Any, image: MetadataImage, client_key: Hashable) -> Sources | None:
     """What the response to a slow request depends on; None if it must not be cached."""
     match request:
         case MetadataRequest():
-            return Sources(asked_from=asked_from, parts=(image.topics, image.cluster, image.acls))
+            return Sources(client_key=client_key, parts=(image.topics, image.cluster, image.acls))
         case DescribeConfigsRequest():
             parts = (image.topics, image.configs, image.acls, image.cluster.kafka_release)
-            return Sources(asked_from=asked_from, parts=parts)
+            return Sources(client_key=client_key, parts=parts)
         case ListConfigResourcesRequest():
-            return Sources(asked_from=asked_from, parts=(image.topics, image.configs, image.cluster))
+            return Sources(client_key=client_key, parts=(image.topics, image.configs, image.cluster))
         case DescribeAclsRequest():
-            return Sources(asked_from=asked_from, parts=(image.acls,))
+            return Sources(client_key=client_key, parts=(image.acls,))
         case ListPartitionReassignmentsRequest():
-            return Sources(asked_from=asked_from, parts=(image.topics,))
+            return Sources(client_key=client_key, parts=(image.topics,))
         case _:
             return None
 
@@ -86,13 +86,13 @@ class _Key:
     api_version: int
     own_tags: bool
     body_digest: bytes
-    asked_from: Hashable
+    client_key: Hashable
 
     @classmethod
     def of(cls, call: Call, sources: Sources) -> "_Key":
         body = memoryview(call.frame)[decode_header(call.frame)[1] :]
         return cls(
-            call.api_key, call.api_version, call.own_tags, hashlib.sha256(body).digest(), sources.asked_from
+            call.api_key, call.api_version, call.own_tags, hashlib.sha256(body).digest(), sources.client_key
         )
 
 
@@ -160,7 +160,7 @@ class ReadScheduler:
         self.faults = 0
         """Requests that got UNKNOWN_SERVER_ERROR because of a bug."""
         self._waiting: deque[_SlowRead] = deque()
-        self._wanted = trio.lowlevel.ParkingLot()
+        self._wakeup = trio.lowlevel.ParkingLot()
         self._cache = _Cache()
         self._cost = 0
         """The cost of the quick reads since `_run_postponed` last ran."""
@@ -212,10 +212,10 @@ class ReadScheduler:
             )
             return
         self._waiting.append(read)
-        call.on_gone = lambda: self._forget(call)
-        self._wanted.unpark()
+        call.on_gone = lambda: self._drop_waiting(call)
+        self._wakeup.unpark()
 
-    def _forget(self, call: Call) -> None:
+    def _drop_waiting(self, call: Call) -> None:
         self._waiting = deque(read for read in self._waiting if read.call is not call)
 
     async def run(self) -> None:
@@ -226,7 +226,7 @@ class ReadScheduler:
                 if self._waiting:
                     await self._run_next()
                 else:
-                    await self._wanted.park()
+                    await self._wakeup.park()
 
     async def _run_next(self) -> None:
         read = self._waiting.popleft()

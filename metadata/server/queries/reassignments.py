@@ -17,7 +17,11 @@ def partition_reassignments_response(
     image: MetadataImage, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
     """The reassignments of the requested partitions, or of all. Unknown partitions are left out."""
-    by_topic = _everywhere(image) if request.topics is None else _named(image, request)
+    by_topic = (
+        _all_reassigning_partitions(image)
+        if request.topics is None
+        else _requested_partitions(image, request)
+    )
     return ListPartitionReassignmentsResponse(
         topics=tuple(
             OngoingTopicReassignment(name=name, partitions=partitions)
@@ -27,13 +31,15 @@ def partition_reassignments_response(
     )
 
 
-def _everywhere(image: MetadataImage) -> Iterator[tuple[str, Iterable[tuple[int, PartitionRegistration]]]]:
+def _all_reassigning_partitions(
+    image: MetadataImage,
+) -> Iterator[tuple[str, Iterable[tuple[int, PartitionRegistration]]]]:
     for topic in image.topics if image.topics.table.count(Trait.REASSIGNING) else ():
         indexes = topic.indexes_with(Trait.REASSIGNING)
         yield topic.name, [(index, partition) for index in indexes if (partition := topic.partition(index))]
 
 
-def _named(
+def _requested_partitions(
     image: MetadataImage, request: ListPartitionReassignmentsRequest
 ) -> Iterator[tuple[str, Iterable[tuple[int, PartitionRegistration]]]]:
     for requested in request.topics or ():

@@ -49,12 +49,12 @@ def describe_tokens_response(
         tokens=tuple(
             _described(token_id, token, secret)
             for token_id, token in image.tokens.sorted()
-            if _is_asked_for(token, owners) and may_describe_token(token_id, token, principal, permits)
+            if _matches_owners(token, owners) and may_describe_token(token_id, token, principal, permits)
         )
     )
 
 
-def _is_asked_for(token: DelegationToken, owners: set[str] | None) -> bool:
+def _matches_owners(token: DelegationToken, owners: set[str] | None) -> bool:
     return owners is None or token.owner in owners or not owners.isdisjoint(token.renewers)
 
 

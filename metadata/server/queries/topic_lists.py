@@ -57,7 +57,7 @@ class TopicListFormat(Generic[_T]):
         self._topic_plan = _nested(message_plan(response, version, is_request=False), "topics")
         self._partition_plan = _nested(self._topic_plan, "partitions")
         self._row_templates = RowTemplates[_RowKind](has_directories=False)
-        self._topic_templates = Memo(self._learn_topic, small_entry)
+        self._topic_templates = Memo(self._derive_topic_template, small_entry)
 
     def listed(
         self,
@@ -138,7 +138,7 @@ class TopicListFormat(Generic[_T]):
     def _encode_row(self, view: PartitionView, page: Page, slot: int) -> bytes:
         return _encode(self._partition_plan, self._partition(view, page, slot))
 
-    def _learn_topic(self, kind: _TopicKind) -> TopicTemplate:
+    def _derive_topic_template(self, kind: _TopicKind) -> TopicTemplate:
         name_bytes, is_internal, count, operations = kind
 
         def encode(name: str, key: bytes, rows: bytes) -> bytes:

@@ -58,7 +58,7 @@ class LaggingCluster:
     """The login may not describe these."""
     unlisted: Collection[int] = ()
     """These brokers lack the client's listener."""
-    cluster_operations: int = cluster.NOT_ASKED
+    cluster_operations: int = cluster.AUTHORIZED_OPERATIONS_OMITTED
     shown: list[Any] = attrs.Factory(list)
     logs: dict[int, tuple[int, int] | ErrorCode | None] = attrs.Factory(dict)
     """The end offset and the last written epoch of all logs on a broker, or its error. None: it does not respond."""

@@ -21,7 +21,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.validators import InRange
 from quorate.metadata.server.config.settings import settings_of
-from quorate.metadata.server.config.timeouts import SHORTEST_IDLE_INTERVAL_MS
+from quorate.metadata.server.config.timeouts import MIN_IDLE_INTERVAL_MS
 from tests.e2e.disks import MEBIBYTE
 
 Values = Mapping[str, int]
@@ -78,7 +78,7 @@ KEYS: Final = (
     Key("socket.listen.backlog.size", 1_000, least=16),
     Key("connections.max.idle.ms", 60_000, least=1_000, off=-1),
     Key("quorate.slow.flush.ms", 1_000),
-    Key("metadata.max.idle.interval.ms", 2_000, least=SHORTEST_IDLE_INTERVAL_MS, off=0),
+    Key("metadata.max.idle.interval.ms", 2_000, least=MIN_IDLE_INTERVAL_MS, off=0),
     Key("leader.imbalance.check.interval.seconds", 30),
     Key("unclean.leader.election.interval.ms", 30_000),
     _timeout("controller.quorum.election.timeout.ms", 250, 3_000),

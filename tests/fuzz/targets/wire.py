@@ -129,7 +129,7 @@ def _filled(plan: StructPlan) -> Any:
 def _value(field: WireField) -> Any:
     one = _SCALARS.get(field.kind, 0) if field.nested is None else _filled(field.nested)
     value = (one,) if field.is_array else one
-    return value if field.old_form is None else field.old_form.read(value)
+    return value if field.legacy_encoding is None else field.legacy_encoding.read(value)
 
 
 def _request_seeds() -> Iterator[bytes]:

@@ -10,7 +10,7 @@ import structlog.testing
 
 from quorate.metadata.acls.spellings import RespelledPrincipal, all_spellings
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
-from quorate.metadata.network.call import Call, decoded_ahead, envelope_of, open_envelope, respond_to_read
+from quorate.metadata.network.call import Call, envelope_of, open_envelope, predecode, respond_to_read
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.principal import decode_principal
@@ -238,7 +238,7 @@ def test_a_request_that_fails_to_decode_is_freed_without_a_garbage_collection(ve
     gc.disable()
     try:
         with pytest.raises(RemoteProtocolError):
-            decoded_ahead(frame)(frame)
+            predecode(frame)(frame)
         assert sys.getrefcount(frame) == references
     finally:
         gc.enable()

@@ -84,7 +84,7 @@ def test_connections_above_the_creation_rate_wait() -> None:
 
 
 def test_connection_with_most_unread_bytes_is_closed_at_the_total_limit() -> None:
-    limiter = ConnectionLimiter(Limits(unread_bytes_of_all=100))
+    limiter = ConnectionLimiter(Limits(total_unread_bytes=100))
     slow, other = entering(limiter, "a"), entering(limiter, "b")
     limiter.add_unread(slow, 60)
     limiter.add_unread(other, 40)
@@ -219,7 +219,7 @@ def test_client_of_a_full_address_is_refused_and_delays_no_other_address() -> No
 
 
 def test_replicas_have_a_limited_reserve_of_unread_bytes_beyond_that_of_clients() -> None:
-    limiter = ConnectionLimiter(Limits(unread_bytes_of_all=100))
+    limiter = ConnectionLimiter(Limits(total_unread_bytes=100))
     peer, client = Client(), Client()
     for one, kind in ((peer, ConnectionKind.PEER), (client, ConnectionKind.CLIENT)):
         limiter.add(one, "host")
@@ -236,7 +236,7 @@ def test_replicas_have_a_limited_reserve_of_unread_bytes_beyond_that_of_clients(
 
 
 def test_only_listed_addresses_are_accepted_if_the_limit_is_zero() -> None:
-    limits = Limits(connections_per_address=0, connections_of_addresses={"10.0.0.1": 1}, spare_connections=2)
+    limits = Limits(connections_per_address=0, per_address_overrides={"10.0.0.1": 1}, spare_connections=2)
     limiter = ConnectionLimiter(limits)
 
     assert limiter.refusal("10.0.0.1") is None

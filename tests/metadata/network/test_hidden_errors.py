@@ -23,7 +23,7 @@ def test_a_rejected_listing_shows_its_error_or_gets_no_response(listing):
     api = APIS[listing.api_key]
     for version in range(max(api.first, 1 if api.name == "Metadata" else 0), api.last + 1):
         sent = Sent(listing, version)
-        sent.call.reject_for_now("busy")
+        sent.call.reject_as_retriable("busy")
 
         assert sent.is_abandoned or has_error(sent.response, ErrorCode.request_timed_out), version
 

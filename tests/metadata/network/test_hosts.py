@@ -13,7 +13,7 @@ from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.network.connection import ConnectFailed, Failure, FailureKind, connect
-from quorate.metadata.network.hosts import LOOK_AGAIN_S, MAX_HOSTS
+from quorate.metadata.network.hosts import MAX_HOSTS, RESOLVE_AGAIN_AFTER_S
 from quorate.metadata.protocol.brokers import (
     BrokerHeartbeatRequest,
     BrokerHeartbeatResponse,
@@ -104,7 +104,7 @@ async def test_a_connection_that_is_passed_over_ends_its_requests_and_closes(nam
     assert (await connect(ADDRESS, timeout_ms=2_000)).route.host == "10.0.0.2"
 
 
-@pytest.mark.parametrize(("every_s", "is_kept"), [(2, False), (LOOK_AGAIN_S + 1, True)])
+@pytest.mark.parametrize(("every_s", "is_kept"), [(2, False), (RESOLVE_AGAIN_AFTER_S + 1, True)])
 async def test_a_name_with_one_address_is_looked_up_again_if_its_node_stays_useless(
     names, autojump_clock, every_s, is_kept
 ):

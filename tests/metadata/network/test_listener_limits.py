@@ -65,7 +65,7 @@ async def test_client_is_not_read_from_while_it_leaves_too_much_unread() -> None
 
 async def test_client_with_most_unread_bytes_is_closed_and_its_memory_released() -> None:
     """A replica or a client that keeps sending and never reads: the node's memory does not grow with it."""
-    async with serving(unread_bytes_of_all=200_000) as served:
+    async with serving(total_unread_bytes=200_000) as served:
         slow = served.connect_over_socket(4_096)
         await slow.stream.send_all(b"".join(encode_request(unregister(n), 0, n, None) for n in range(50)))
         good = served.connect()

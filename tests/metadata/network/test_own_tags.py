@@ -40,7 +40,7 @@ def filled(plan):
     """A value with one element in each list, and with every tagged field set."""
     values = {}
     for field in (*plan.fields, *plan.tagged):
-        if field.old_form is not None:
+        if field.legacy_encoding is not None:
             continue
         if field.nested is not None:
             values[field.name] = (filled(field.nested),) if field.is_array else filled(field.nested)

@@ -75,4 +75,4 @@ def _field(field: WireField) -> st.SearchStrategy[Any]:
         one = st.lists(one, max_size=3).map(tuple)
     if field.nullable:
         one = st.none() | one
-    return one if field.old_form is None else one.map(field.old_form.read)
+    return one if field.legacy_encoding is None else one.map(field.legacy_encoding.read)

@@ -7,7 +7,7 @@ import pytest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol import brokers, cluster, features, raft, topics
-from quorate.metadata.protocol.convert import IGNORABLE, OLD_FORMS, UnencodableValue
+from quorate.metadata.protocol.convert import IGNORABLE, LEGACY_ENCODINGS, UnencodableValue
 from quorate.metadata.protocol.table import (
     APIS,
     decode_request,
@@ -183,7 +183,7 @@ def test_conversion_tables_name_only_existing_fields() -> None:
     }
     for class_name, field in IGNORABLE:
         assert field in {a.name for a in classes[class_name].__attrs_attrs__}
-    for (class_name, _), form in OLD_FORMS.items():
+    for (class_name, _), form in LEGACY_ENCODINGS.items():
         assert form.field in {a.name for a in classes[class_name].__attrs_attrs__}
     assert {name for name, _ in IGNORABLE} >= {"FetchPartition", "VoteRequest"}
     assert set(APIS) >= {1, 3, 18, 19, 52, 62}

@@ -14,7 +14,7 @@ from kio.serial import entity_reader, entity_writer
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import ZERO_UUID
-from quorate.metadata.protocol.convert import OLD_FORMS
+from quorate.metadata.protocol.convert import LEGACY_ENCODINGS
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.reading import read_message
 from quorate.metadata.protocol.schemas import load_request_schema, load_response_schema
@@ -89,8 +89,8 @@ def assert_same(theirs: Any, ours: Any, version: int) -> None:
             name, found = field.name.rstrip("_"), getattr(theirs, field.name)
             if isinstance(found, datetime.timedelta | datetime.datetime):
                 name += "_ms"
-            old_form = OLD_FORMS.get((type(ours).__name__, name))
-            if old_form is None or version > old_form.last:
+            legacy_encoding = LEGACY_ENCODINGS.get((type(ours).__name__, name))
+            if legacy_encoding is None or version > legacy_encoding.last:
                 assert_same(found, getattr(ours, name), version)
     elif isinstance(theirs, datetime.timedelta):
         assert theirs == datetime.timedelta(milliseconds=ours)

@@ -11,8 +11,8 @@ from quorate.metadata.raft.status.readiness import readiness_checks
 from quorate.metadata.server.metrics.image_metrics import image_samples
 from quorate.metadata.server.metrics.quorum_metrics import (
     OBSERVERS,
+    REPLICA_FETCH_AGE,
     REPLICA_LAG,
-    REPLICA_SILENCE,
     quorum_samples,
 )
 from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
@@ -43,7 +43,7 @@ def test_a_scrape_lists_the_voters_and_only_the_observers_furthest_behind() -> N
 
     samples = list(quorum_samples(replica_metrics(rig.core, rig.now_ms)))
 
-    for family in (REPLICA_LAG, REPLICA_SILENCE):
+    for family in (REPLICA_LAG, REPLICA_FETCH_AGE):
         listed = {int(sample.labels[0]) for sample in samples if sample.family is family}
         assert listed == {2, *range(150, 100 + count)}
     assert [sample.value for sample in samples if sample.family is OBSERVERS] == [count]

@@ -131,4 +131,4 @@ async def test_an_idle_leader_responds_to_a_fetch_before_it_times_out(
 def test_an_unknown_host_costs_only_its_own_limit_of_connections(tmp_path: pathlib.Path) -> None:
     settings = config(tmp_path, 0, max_connections_per_ip_overrides="empty..label:3,127.0.0.1:5")
 
-    assert connection_limiter(settings).limits.connections_of_addresses == {"127.0.0.1": 5}
+    assert connection_limiter(settings).limits.per_address_overrides == {"127.0.0.1": 5}

@@ -53,7 +53,7 @@ def _gssapi() -> Any:
 
 
 @contextlib.contextmanager
-def _explained(what: str) -> Iterator[None]:
+def _as_kerberos_error(what: str) -> Iterator[None]:
     """Turns an error of the library into a KerberosError that begins with `what`."""
     gssapi = _gssapi()
     try:
@@ -148,11 +148,11 @@ class _Context:
         self._context: Any = None
 
     def wrap(self, message: bytes) -> bytes:
-        with _explained("a message cannot be signed"):
+        with _as_kerberos_error("a message cannot be signed"):
             return bytes(_gssapi().wrap(self._context, message, confidential=False).message)
 
     def unwrap(self, token: bytes) -> bytes:
-        with _explained("a signature is wrong"):
+        with _as_kerberos_error("a signature is wrong"):
             return bytes(_gssapi().unwrap(self._context, token).message)
 
 
@@ -162,7 +162,7 @@ class _ServerContext(_Context):
         self._key = key
 
     def step(self, token: bytes) -> bytes:
-        with _explained("the ticket is not accepted"), self._key.credentials() as credentials:
+        with _as_kerberos_error("the ticket is not accepted"), self._key.credentials() as credentials:
             result = _gssapi().accept_sec_context(token, credentials, self._context)
             self._context = result.context
             if not result.more_steps:
@@ -182,7 +182,7 @@ class _ClientContext(_Context):
 
     def step(self, token: bytes) -> bytes:
         gssapi = _gssapi()
-        with _explained(f"cannot authenticate with Kerberos to {_name_text(self._server)}"):
+        with _as_kerberos_error(f"cannot authenticate with Kerberos to {_name_text(self._server)}"):
             result = gssapi.init_sec_context(
                 self._server,
                 self._credentials,
@@ -210,7 +210,7 @@ class ServerKey:
         self._content = _read_keytab(keytab)
         """The keytab as it was when it last had keys."""
         principal = _with_host(principal)
-        with _explained(f"The keytab {keytab} has no usable key of {principal}"):
+        with _as_kerberos_error(f"The keytab {keytab} has no usable key of {principal}"):
             self._name = _principal_name(principal)
             self._credentials = _accepting_credentials(keytab, self._name)
             name = gssapi.canonicalize_name(_principal_name(principal), gssapi.MechType.kerberos)
@@ -255,7 +255,7 @@ def _fetch_ticket(keytab: str, principal: str | None, server: Any) -> Ticket:
         ServerKey(keytab, principal)  # If the keytab is at fault, this says how.
     cache = f"MEMORY:quorate-{uuid.uuid4()}".encode()
     try:
-        with _explained("there is no Kerberos ticket"):
+        with _as_kerberos_error("there is no Kerberos ticket"):
             credentials = gssapi.acquire_cred_from(
                 {b"client_keytab": _keytab_name(keytab), b"ccache": cache},
                 _client_name(principal),
@@ -355,14 +355,14 @@ class ClientKey:
         if self.keytab is not None:
             ticket = _TICKETS.use(self, self.keytab, server).get(patience_s)
             return _ClientContext(ticket.credentials, server, ticket)
-        with _explained("there is no Kerberos ticket"):
+        with _as_kerberos_error("there is no Kerberos ticket"):
             name = _client_name(self.principal)
             acquired = gssapi.acquire_cred(name, mechs=[gssapi.MechType.kerberos], usage="initiate")
         return _ClientContext(acquired.creds, server)
 
     def _server_name(self, host: str) -> Any:
         gssapi = _gssapi()
-        with _explained("the server's principal is invalid"):
+        with _as_kerberos_error("the server's principal is invalid"):
             if self.server_principal is None:
                 return gssapi.import_name(f"{_SERVICE}@{host}".encode(), gssapi.NameType.hostbased_service)
             return _principal_name(_with_host(self.server_principal, host))

@@ -32,7 +32,7 @@ class _Substitution:
 
     pattern: JavaPattern
     replacement: Replacement
-    is_everywhere: bool
+    is_global: bool
 
     def apply(self, text: str) -> str:
         """Replaces as Java does, which unlike `re.sub` moves on by a character after an empty match."""
@@ -49,13 +49,13 @@ class _Substitution:
                 replaced += part if isinstance(part, str) else match[part] or ""
             copied = match.end()
             position = max(match.end(), match.start() + 1)
-            if not self.is_everywhere:
+            if not self.is_global:
                 break
         return replaced + text[copied:]
 
 
 @attrs.frozen
-class _WrittenRule:
+class _TemplateRule:
     """An `auth_to_local` rule of the form `RULE:[n:template](filter)s/pattern/replacement/`."""
 
     components: int
@@ -80,7 +80,7 @@ class _DefaultRule:
         return components[0] if realm == default_realm else None
 
 
-Rules = tuple[_WrittenRule | _DefaultRule, ...]
+Rules = tuple[_TemplateRule | _DefaultRule, ...]
 DEFAULT_RULES: Final[Rules] = (_DefaultRule(),)
 
 
@@ -131,7 +131,7 @@ def parse_rules(text: str) -> Rules:
     Raises:
         ValueError: with the reason.
     """
-    rules: list[_WrittenRule | _DefaultRule] = []
+    rules: list[_TemplateRule | _DefaultRule] = []
     remaining = text.strip()
     while remaining:
         match = _RULE.match(remaining)
@@ -140,12 +140,12 @@ def parse_rules(text: str) -> Rules:
                 f"The text at {remaining[:40]!r} is not a rule. A rule is DEFAULT, or has the form "
                 "RULE:[2:$1@$0](FILTER)s/PATTERN/REPLACEMENT/"
             )
-        rules.append(_DefaultRule() if match["components"] is None else _written_rule(match))
+        rules.append(_DefaultRule() if match["components"] is None else _template_rule(match))
         remaining = remaining[match.end() :]
     return tuple(rules)
 
 
-def _written_rule(parts: re.Match[str]) -> _WrittenRule:
+def _template_rule(parts: re.Match[str]) -> _TemplateRule:
     components = int(parts["components"])
     for number in _PARAMETER.findall(parts["template"]):
         if not number or int(number) > components:
@@ -154,9 +154,9 @@ def _written_rule(parts: re.Match[str]) -> _WrittenRule:
     if parts["pattern"] is not None:
         pattern = _compile(parts["pattern"])
         replacement = parse_replacement(parts["replacement"], pattern, parts["pattern"])
-        substitution = _Substitution(pattern, replacement, is_everywhere=parts["everywhere"] is not None)
+        substitution = _Substitution(pattern, replacement, is_global=parts["everywhere"] is not None)
     name_filter = None if parts["filter"] is None else _compile(parts["filter"])
-    return _WrittenRule(components, parts["template"], name_filter, substitution)
+    return _TemplateRule(components, parts["template"], name_filter, substitution)
 
 
 def _compile(pattern: str) -> JavaPattern:
@@ -168,7 +168,7 @@ def _compile(pattern: str) -> JavaPattern:
 
 def _as_in_java(pattern: JavaPattern, text: str) -> re.Pattern[str]:
     """Returns the compiled pattern, or raises ValueError: a guess could give a client the identity of another one."""
-    if not pattern.decides(text):
+    if not pattern.agrees_with_java(text):
         raise ValueError(
             f"a rule of auth_to_local may treat the characters of {text!r:.200} differently in Java"
         )

@@ -74,7 +74,7 @@ class _KerberosClient:
         return self._ticket
 
     def next(self, token: bytes) -> bytes | None:
-        if self._gssapi.has_chosen:
+        if self._gssapi.has_chosen_layer:
             return None
         try:
             return self._gssapi.respond(token)

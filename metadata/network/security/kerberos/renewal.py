@@ -20,7 +20,7 @@ SHORT_WAIT_S: Final = 1.0
 """How long an authentication that will be retried waits for the KDC. A member gives up a connection after 2 s."""
 _MIN_PAUSE_S: Final = 1.0
 _MAX_RETRY_S: Final = 60.0
-_BETWEEN_REFUSALS_S: Final = 2.0
+_MIN_REPLACEMENT_INTERVAL_S: Final = 2.0
 """The minimum interval between KDC requests that rejections trigger. A rejected member retries much more often."""
 
 
@@ -56,7 +56,7 @@ class RenewedTicket:
         self._ticket: Ticket | None = None
         self._failure: KerberosError | None = None
         """Why the latest request has failed."""
-        self._asked_s: float | None = None
+        self._requested_s: float | None = None
         """When the pending request began. This and the next two are times of the monotonic clock."""
         self._due_s = -math.inf
         self._refused_s = -math.inf
@@ -92,8 +92,8 @@ class RenewedTicket:
             # After a rejection, wait briefly for the replacement ticket.
             deadline_s = self._refused_s + SHORT_WAIT_S
             if self._valid_ticket() is None:
-                deadline_s = self._ask() + patience_s
-            self._changed.wait_for(lambda: self._asked_s is None, max(0.0, deadline_s - time.monotonic()))
+                deadline_s = self._request_ticket() + patience_s
+            self._changed.wait_for(lambda: self._requested_s is None, max(0.0, deadline_s - time.monotonic()))
             ticket = self._valid_ticket()
             if ticket is not None:
                 return ticket
@@ -106,21 +106,21 @@ class RenewedTicket:
     def replace(self) -> None:
         """Asks for a new ticket after a refusal. The present one stays in use if the KDC gives none."""
         with self._changed:
-            if time.monotonic() >= self._refused_s + _BETWEEN_REFUSALS_S:
+            if time.monotonic() >= self._refused_s + _MIN_REPLACEMENT_INTERVAL_S:
                 # A pending request keeps its start time. Otherwise each rejection would restart the wait for an
                 # unresponsive KDC.
-                self._refused_s = self._ask()
+                self._refused_s = self._request_ticket()
 
     def _valid_ticket(self) -> Ticket | None:
         return self._ticket if self._ticket is not None and self._ticket.remaining_s > 0 else None
 
-    def _ask(self) -> float:
+    def _request_ticket(self) -> float:
         """Begins a request unless one is pending, and returns when that began."""
         self._start_thread()
-        if self._asked_s is None:
-            self._asked_s = time.monotonic()
+        if self._requested_s is None:
+            self._requested_s = time.monotonic()
             self._changed.notify_all()
-        return self._asked_s
+        return self._requested_s
 
     def _start_thread(self) -> None:
         if self._has_thread:
@@ -145,13 +145,13 @@ class RenewedTicket:
     def _await_request(self) -> bool:
         """Waits until the KDC is to be asked. Returns False if the thread is no longer needed."""
         with self._changed:
-            while self._asked_s is None:
+            while self._requested_s is None:
                 if not self._users:
                     self._has_thread = False
                     return False
                 pause_s = self._due_s - time.monotonic()
                 if pause_s <= 0:
-                    self._ask()
+                    self._request_ticket()
                 else:
                     self._changed.wait(min(pause_s, _MAX_RETRY_S))  # Nothing announces a collected user.
             return True
@@ -177,6 +177,6 @@ class RenewedTicket:
             )
 
     def _end_request(self, pause_s: float) -> None:
-        self._asked_s = None
+        self._requested_s = None
         self._due_s = time.monotonic() + max(_MIN_PAUSE_S, pause_s)
         self._changed.notify_all()

@@ -95,10 +95,10 @@ class GssapiServer:
 
 
 class GssapiClient:
-    """The client's side of one GSSAPI authentication. It has made its last token when `has_chosen` is true."""
+    """The client's side of one GSSAPI authentication. It has made its last token when `has_chosen_layer` is true."""
 
     def __init__(self, context: SecurityContext) -> None:
-        self.has_chosen = False
+        self.has_chosen_layer = False
         self._context = context
 
     def ticket(self) -> bytes:
@@ -124,7 +124,7 @@ class GssapiClient:
         offer = self._context.unwrap(challenge)
         if len(offer) != len(_WITHOUT_LAYER) or not offer[0] & _NO_LAYER:
             raise KerberosError("the server requires a SASL security layer, which is not offered")
-        self.has_chosen = True
+        self.has_chosen_layer = True
         return self._context.wrap(_WITHOUT_LAYER)
 
 
@@ -136,5 +136,5 @@ def authenticate(context: SecurityContext, exchange: Callable[[bytes], bytes | N
     """
     client = GssapiClient(context)
     challenge = exchange(client.ticket())
-    while not client.has_chosen:
+    while not client.has_chosen_layer:
         challenge = exchange(client.respond(challenge))

@@ -12,7 +12,7 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.network.security import peer_verification
 from quorate.metadata.network.security.callers import check_caller
 from quorate.metadata.network.security.host_names import host_mismatch
-from quorate.metadata.network.security.peer_chains import chain_refusal
+from quorate.metadata.network.security.peer_chains import chain_rejection_reason
 from quorate.metadata.network.security.settings import StoreSource, TlsSettings
 from quorate.metadata.network.security.tls import make_context, read_stores
 from tests.rigs.odd_certificates import AUTHORITY, Plan, extension, key_usage, name
@@ -99,7 +99,7 @@ def test_peer_is_refused_if_python_does_not_show_its_chain():
 def test_identifier_beyond_javas_limit_is_not_decoded():
     def refusal(size):
         unknown = {"1.2" + ".1" * (size - 1): (False, b"\5\0")}
-        return chain_refusal(
+        return chain_rejection_reason(
             [GOOD.certificate, Plan(name("x"), unknown).signed().certificate], [GOOD.certificate]
         )
 

@@ -37,7 +37,10 @@ def test_bmp_string_does_not_give_the_principal_of_its_text():
 
 @pytest.mark.parametrize("name", ["CN=a\u0301", "CN=ª"])
 def test_name_for_which_javas_result_is_not_known_does_not_reach_a_later_rule(name):
-    assert parse_rules(r"RULE:^CN=(\p{IsAlphabetic}+)$/$1/,DEFAULT").in_kafka(ClientName(name, name)) is None
+    assert (
+        parse_rules(r"RULE:^CN=(\p{IsAlphabetic}+)$/$1/,DEFAULT").kafka_principal(ClientName(name, name))
+        is None
+    )
 
 
 def test_certificate_that_is_cut_off_raises_value_error():
@@ -50,7 +53,9 @@ def test_certificate_that_is_cut_off_raises_value_error():
 
 @pytest.mark.parametrize(("rules", "name", "user"), RULES)
 def test_rules_give_the_user_that_kafka_gives(rules, name, user):
-    assert parse_rules(rules).in_kafka(ClientName(name, name)) == (None if user is None else f"User:{user}")
+    assert parse_rules(rules).kafka_principal(ClientName(name, name)) == (
+        None if user is None else f"User:{user}"
+    )
 
 
 POSTAL = ClientName("CN=jo,2.5.4.17=#0c0431323334", "CN=jo,postalCode=1234")

@@ -11,7 +11,7 @@ from quorate.metadata.protocol import cluster, configs, coordinators, tokens, to
 from quorate.metadata.protocol.table import APIS, Access
 from quorate.metadata.records import DelegationTokenRecord
 from quorate.metadata.server.access import actions
-from quorate.metadata.server.access.actions import INQUIRIES, Inquiry
+from quorate.metadata.server.access.actions import COLLECTORS_BY_REQUEST, DecisionCollector
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.log_levels import LOG_LEVELS
 from tests.broker import authorizing_broker
@@ -76,8 +76,8 @@ REQUESTS = [
 
 
 def verdicts_for(request, rule, image=STATE.image):
-    inquiry = Inquiry(lambda batch: [rule(*one) for one in batch], image)
-    INQUIRIES[type(request)](inquiry, request)
+    inquiry = DecisionCollector(lambda batch: [rule(*one) for one in batch], image)
+    COLLECTORS_BY_REQUEST[type(request)](inquiry, request)
     return inquiry.verdicts
 
 
@@ -87,7 +87,11 @@ def test_every_api_that_is_authorized_by_resource_has_an_inquiry_and_a_request_h
     }
     by_resource &= authorizing_broker.AuthorizingBroker().server.serves | {kind.api_key for kind in HANDLERS}
 
-    assert {kind.api_key for kind in INQUIRIES} == by_resource == {request.api_key for request, _ in REQUESTS}
+    assert (
+        {kind.api_key for kind in COLLECTORS_BY_REQUEST}
+        == by_resource
+        == {request.api_key for request, _ in REQUESTS}
+    )
 
 
 @pytest.mark.parametrize("rule", RULES.values(), ids=RULES)

@@ -23,8 +23,8 @@ from quorate.metadata.server.metrics.quorum_metrics import (
     OBSERVERS,
     PRE_VOTES,
     RECORDS,
+    REPLICA_FETCH_AGE,
     REPLICA_LAG,
-    REPLICA_SILENCE,
     ROLE,
     SNAPSHOT_END,
     SNAPSHOT_EPOCH,
@@ -146,7 +146,7 @@ def test_the_leader_reports_the_lag_and_fetch_age_of_each_replica() -> None:
     observer = ("4", directory(4), "observer")
 
     assert metrics[REPLICA_LAG] == {voter: 5, observer: 5}
-    assert metrics[REPLICA_SILENCE] == {voter: 0.3, observer: 0.0}
+    assert metrics[REPLICA_FETCH_AGE] == {voter: 0.3, observer: 0.0}
     assert metrics[OBSERVERS] == 1
     assert (metrics[LOG_END], metrics[FLUSHED_END], metrics[HIGH_WATERMARK]) == (start + 5, start + 5, start)
 
@@ -168,7 +168,7 @@ def test_a_silent_observer_loses_its_series_but_a_silent_voter_does_not() -> Non
     metrics = values(rig)
 
     assert metrics[OBSERVERS] == 0
-    assert metrics[REPLICA_SILENCE] == {("2", directory(2), "voter"): 300.001}
+    assert metrics[REPLICA_FETCH_AGE] == {("2", directory(2), "voter"): 300.001}
 
 
 def test_the_flushed_end_excludes_unflushed_records() -> None:

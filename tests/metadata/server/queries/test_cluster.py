@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.cluster import (
-    NOT_ASKED,
+    AUTHORIZED_OPERATIONS_OMITTED,
     DescribeClusterRequest,
     DescribeClusterResponse,
     MetadataRequest,
@@ -107,7 +107,7 @@ def test_a_broker_with_the_active_controllers_id_is_listed_only_with_fenced_brok
 
 
 def test_operations_are_reported_only_if_asked_for() -> None:
-    assert ask(AT_BROKER).cluster_authorized_operations == NOT_ASKED
+    assert ask(AT_BROKER).cluster_authorized_operations == AUTHORIZED_OPERATIONS_OMITTED
     assert ask(AT_BROKER, include_cluster_authorized_operations=True).cluster_authorized_operations == 8096
 
 

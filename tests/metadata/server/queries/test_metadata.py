@@ -11,7 +11,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.cluster import (
-    NOT_ASKED,
+    AUTHORIZED_OPERATIONS_OMITTED,
     MetadataRequest,
     MetadataRequestTopic,
     MetadataResponse,
@@ -19,7 +19,7 @@ from quorate.metadata.protocol.cluster import (
 from quorate.metadata.protocol.table import decode_response, encode_response
 from quorate.metadata.protocol.writing import TooLongToWrite
 from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
-from quorate.metadata.server.queries.metadata import metadata_response, unknown_names
+from quorate.metadata.server.queries.metadata import auto_creatable_topic_names, metadata_response
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from tests.metadata.server.queries import naive
 from tests.metadata.server.queries.small_clusters import (
@@ -177,7 +177,7 @@ def test_operations_are_reported_only_if_asked_for() -> None:
     assert {
         silent.cluster_authorized_operations,
         *(t.topic_authorized_operations for t in silent.topics),
-    } == {NOT_ASKED}
+    } == {AUTHORIZED_OPERATIONS_OMITTED}
     asked = attrs.evolve(
         ALL, include_topic_authorized_operations=True, include_cluster_authorized_operations=True
     )
@@ -193,8 +193,8 @@ def test_only_valid_topic_names_are_auto_created() -> None:
             MetadataRequestTopic(name=name) for name in ("a", "new", "new", "not legal", "..", "n" * 250)
         )
     )
-    assert unknown_names(TWO.image(), request) == ("new",)
-    assert unknown_names(MetadataImage.EMPTY, ALL) == ()
+    assert auto_creatable_topic_names(TWO.image(), request) == ("new",)
+    assert auto_creatable_topic_names(MetadataImage.EMPTY, ALL) == ()
 
 
 @pytest.fixture(scope="module")

@@ -271,8 +271,8 @@ async def test_the_cache_evicts_the_oldest_response_at_its_size_limit(reads: Rea
         node = MetadataResponseBroker(node_id=1, host="h" * 30_000, port=1)
         return attrs.evolve(client.work(), brokers=(node,) * brokers)
 
-    def at(asked_from: int) -> Sources:
-        return Sources(asked_from=asked_from, parts=(image.topics,))
+    def at(client_key: int) -> Sources:
+        return Sources(client_key=client_key, parts=(image.topics,))
 
     assert [await client.number_returned(at(n), large) for n in (1, 2, 3)] == [1, 2, 3]
     assert await client.number_returned(at(1), large) == 1

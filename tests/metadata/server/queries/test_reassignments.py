@@ -6,7 +6,7 @@ from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsTopics,
 )
-from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
+from quorate.metadata.server.queries.image_reads import IMAGE_ONLY_READS
 from quorate.metadata.server.queries.reassignments import partition_reassignments_response
 from tests.controller.cluster_state import ClusterState
 
@@ -58,4 +58,4 @@ def test_a_reassignment_lists_its_adding_and_removing_replicas(cluster: ClusterS
 
 
 def answer_of(cluster: ClusterState, request: ListPartitionReassignmentsRequest):
-    return SAME_EVERYWHERE[type(request)](cluster.image, request).topics
+    return IMAGE_ONLY_READS[type(request)](cluster.image, request).topics
