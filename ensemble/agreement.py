@@ -36,11 +36,11 @@ from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.log.successors import FORGET, MetSuccessors
 from quorate.metadata.zookeeper.lineage import replaces
 
-_ASK_EVERY_TIMEOUTS: Final = 5
+_POLL_INTERVAL_TIMEOUTS: Final = 5
 """The interval between DescribeMember requests to a healthy peer, as a multiple of the fetch timeout."""
-_ASK_AGAIN_S: Final = 0.5
+_FAST_POLL_INTERVAL_S: Final = 0.5
 """The interval between requests while the next response may change whether the member can serve."""
-_NOT_ASKED: Final = "it has not asked the other members yet"
+_PEERS_NOT_POLLED: Final = "it has not asked the other members yet"
 _ENABLE_SASL: Final = (
     f"Set {ENABLE}=true and {LEARNER_REQUIRES}=true, with the JAAS file of the other members"
 )
@@ -118,7 +118,9 @@ async def _call(connection: Connection, request: DescribeMemberRequest, timeout_
     return response
 
 
-async def ask_peers(config: MemberConfig, security: ClientSecurity, timeout_ms: int | None = None) -> Answers:
+async def describe_peers(
+    config: MemberConfig, security: ClientSecurity, timeout_ms: int | None = None
+) -> Answers:
     """Asks all peers at once, and returns their answers in the order of their ids."""
     answers: dict[NodeId, Answer] = {}
 
@@ -305,7 +307,7 @@ class Rivals:
         self._own_members = {config.member_id}
         """The listed servers that belong to this member's ensemble."""
         self._rivals: set[NodeId] = set()
-        self._unasked = set(config.peers)
+        self._unpolled_peers = set(config.peers)
         """The peers whose first request has neither succeeded nor failed yet."""
         self._successors = MetSuccessors(config.directory, cluster_id)
         """The cluster id of each peer that belongs to a successor. It outlasts a restart."""
@@ -318,7 +320,7 @@ class Rivals:
 
     def note(self, peer: NodeId, answer: Answer) -> None:
         """Records the latest answer from a peer's address."""
-        self._unasked.discard(peer)
+        self._unpolled_peers.discard(peer)
         self._reported_successors.pop(peer, None)  # a report holds only while the peer repeats it
         if isinstance(answer, str):
             return
@@ -346,7 +348,7 @@ class Rivals:
     @property
     def stands_down(self) -> bool:
         """Tells whether a successor exists or may exist: a peer that was not asked yet may belong to one."""
-        return bool(self._unasked or self._successors.by_address or self._reported_successors)
+        return bool(self._unpolled_peers or self._successors.by_address or self._reported_successors)
 
     @property
     def why_replaced(self) -> str | None:
@@ -378,7 +380,7 @@ class Rivals:
         Without a rival it needs no majority: when a single server grows, its new peers are still empty, or down.
         """
         if self.stands_down:
-            return self.why_replaced or _NOT_ASKED
+            return self.why_replaced or _PEERS_NOT_POLLED
         if self.has_majority or not self._rivals:
             return None
         participants = self._config.settings.voters
@@ -393,7 +395,7 @@ class Rivals:
     @property
     def problem(self) -> str | None:
         """The reason for not serving, if an operator must act on it. Waiting for the first answers is no problem."""
-        if self._unasked:
+        if self._unpolled_peers:
             return self.why_replaced
         return self.why_not_serving
 
@@ -411,7 +413,7 @@ class Findings:
         self._config = config
         self._cluster_id = cluster_id
         self._answers: dict[NodeId, Answer] = {}
-        """The latest answer that `keep_asking` has got from each peer."""
+        """The latest answer that `poll_peers` has got from each peer."""
         self._logged: set[str] = set()
         """The findings of the previous `update`. One that goes away and returns is logged again."""
 
@@ -439,7 +441,7 @@ class Findings:
                 _log.warning(finding, member=config.member_id)
         self._logged = set(findings)
 
-    async def keep_asking(
+    async def poll_peers(
         self,
         security: ClientSecurity,
         voters: Callable[[], VoterSet],
@@ -455,7 +457,7 @@ class Findings:
         """
         config = self._config
 
-        async def follow(peer: NodeId) -> None:
+        async def poll_peer(peer: NodeId) -> None:
             while True:
                 answer = await ask(config, peer, security, config.quorum.request_timeout_ms)
                 why_before = self.rivals.why_not_serving
@@ -466,7 +468,7 @@ class Findings:
                 self.update(dict(sorted(self._answers.items())), voters())
                 may_serve = self.rivals.why_not_serving is None
                 allow_clients(may_serve)
-                if may_serve and why_before not in (None, _NOT_ASKED):
+                if may_serve and why_before not in (None, _PEERS_NOT_POLLED):
                     _log.info(
                         "no other ensemble keeps it from serving clients any more", member=config.member_id
                     )
@@ -474,16 +476,16 @@ class Findings:
 
         async with trio.open_nursery() as nursery:
             for peer in config.peers:
-                nursery.start_soon(follow, peer)
+                nursery.start_soon(poll_peer, peer)
 
     async def _pause_after(self, answer: Answer) -> None:
         """Waits until the peer is to be asked again. A long pause ends early if the ensemble loses its majority."""
-        due = trio.current_time() + _ASK_EVERY_TIMEOUTS * self._config.fetch_timeout_ms / 1000
-        await trio.sleep(_ASK_AGAIN_S)
+        due = trio.current_time() + _POLL_INTERVAL_TIMEOUTS * self._config.fetch_timeout_ms / 1000
+        await trio.sleep(_FAST_POLL_INTERVAL_S)
         if not self._is_settled(answer):
             return
         while self.rivals.has_majority and trio.current_time() < due:  # noqa: ASYNC110
-            await trio.sleep(_ASK_AGAIN_S)
+            await trio.sleep(_FAST_POLL_INTERVAL_S)
 
     def _is_settled(self, answer: Answer) -> bool:
         """Tells whether the peer's next answer is unlikely to matter, so that it can be asked seldom."""

@@ -45,18 +45,18 @@ from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.messages import read_connect
 
-_CONNECT_S: Final = 10.0
+_CONNECT_TIMEOUT_S: Final = 10.0
 """The time in which a new connection must finish TLS and send its first message."""
-_ASIDE_S: Final = 5.0
+_TICKET_CHECK_TIMEOUT_S: Final = 5.0
 """Authenticating clients are disconnected if no ticket check finishes in this time. One takes under 1 ms."""
-_CONNECT_BYTES: Final = 1024
+_MAX_CONNECT_BYTES: Final = 1024
 """The size limit of a connection's first message, which usually has 45 bytes."""
 _PREFIX_BYTES: Final = 4
 """A connection begins with the length of its first message, or with a four letter word in the length's place."""
 _TRACE_MASK_BYTES: Final = 8
 _TLS_HANDSHAKE: Final = b"\x16"
 """The first byte of a TLS handshake. No four letter word begins with it, and no connect request is that long."""
-_ACCEPTED_AT_ONCE: Final = 64
+_ACCEPT_BATCH_SIZE: Final = 64
 """After accepting this many waiting connections, the task lets the others run."""
 _BUFFERS_FULL: Final = (
     "the connection with the fullest buffers was closed, because all buffers exceed the limit"
@@ -68,7 +68,7 @@ _SLOW_TICKET_CHECK: Final = (
 _INVALID_INPUT: Final = "a connection was closed after invalid input"
 
 
-class _Started(NamedTuple):
+class _RunningMember(NamedTuple):
     """The parts that exist only once the member has opened its log."""
 
     member: Member
@@ -97,16 +97,16 @@ class ClientPorts:
         """The reason that `srvr` gives until `attach`."""
         self._config = config
         self._warnings = warnings
-        self._started: _Started | None = None
+        self._started: _RunningMember | None = None
         self._ports = {"clientPort": -1, "secureClientPort": -1}
         """The numbers of the open ports, as the word `conf` reports them."""
         self._sockets: dict[Connection, ClientSocket] = {}
-        self._silent: dict[ClientSocket, None] = {}
+        self._awaiting_first_message: dict[ClientSocket, None] = {}
         """The sockets that have not sent their first message, the oldest first. The dictionary is an ordered set."""
         self._by_host: Counter[str] = Counter()
         """The number of `_sockets` from each client address."""
         self._directory_sizes = DirectorySizes(config.data_dir or config.directory, config.directory)
-        self._thread_aside = QueueThread(_ASIDE_S)
+        self._ticket_thread = QueueThread(_TICKET_CHECK_TIMEOUT_S)
         self._trace_mask = four_letter_words.DEFAULT_TRACE_MASK
         self._max_per_host = config.max_connections_per_host
         self._max_connections = max(1, connection_budget().connections - reserved)
@@ -115,7 +115,7 @@ class ClientPorts:
 
     def attach(self, member: Member, node: RaftNode, rivals: Rivals) -> None:
         """Passes clients to this member from now on."""
-        self._started = _Started(member, node, rivals)
+        self._started = _RunningMember(member, node, rivals)
 
     @property
     def connections(self) -> int:
@@ -156,7 +156,7 @@ class ClientPorts:
             while True:
                 first = await accept(source, self._warnings)
                 self._start_connection(first, tls, nursery)
-                for _ in range(_ACCEPTED_AT_ONCE - 1):
+                for _ in range(_ACCEPT_BATCH_SIZE - 1):
                     stream = accept_now(source)
                     if stream is None:
                         break
@@ -187,18 +187,18 @@ class ClientPorts:
             self._warnings.warn(_TOO_MANY_OF_HOST, client=host, limit=self._max_per_host)
             return None
         if len(self._sockets) >= self._max_connections:
-            if not self._silent:
+            if not self._awaiting_first_message:
                 self._warnings.warn(TOO_MANY, limit=self._max_connections)
                 return None
             self._warnings.warn(DISPLACED, limit=self._max_connections)
-            oldest = next(iter(self._silent))
-            del self._silent[oldest]
+            oldest = next(iter(self._awaiting_first_message))
+            del self._awaiting_first_message[oldest]
             oldest.abort()
         start_writer = partial(self._start_writer, nursery)
-        start_aside = partial(self._start_aside, nursery)
-        socket = ClientSocket(stream, host, port, self.buffers, start_writer, start_aside)
+        start_in_thread = partial(self._start_in_thread, nursery)
+        socket = ClientSocket(stream, host, port, self.buffers, start_writer, start_in_thread)
         self._sockets[socket.connection] = socket
-        self._silent[socket] = None
+        self._awaiting_first_message[socket] = None
         self._by_host[host] += 1
         return socket
 
@@ -209,10 +209,10 @@ class ClientPorts:
         else:
             nursery.start_soon(socket.run_writer, self._started.member)
 
-    def _start_aside(self, nursery: trio.Nursery, socket: ClientSocket, work: Callable[[], None]) -> None:
-        nursery.start_soon(self._run_aside, socket, work)
+    def _start_in_thread(self, nursery: trio.Nursery, socket: ClientSocket, work: Callable[[], None]) -> None:
+        nursery.start_soon(self._run_in_thread, socket, work)
 
-    async def _run_aside(self, socket: ClientSocket, work: Callable[[], None]) -> None:
+    async def _run_in_thread(self, socket: ClientSocket, work: Callable[[], None]) -> None:
         """Checks a Kerberos ticket in a thread. If that stalls, closes the connection so that the client tries
         another member.
         """
@@ -224,11 +224,13 @@ class ClientPorts:
 
         with surviving(f"checking the ticket of {socket.connection.address}"):
             try:
-                await self._thread_aside.run(check_unless_gone)
+                await self._ticket_thread.run(check_unless_gone)
             except Stalled:
-                self._warnings.warn(_SLOW_TICKET_CHECK, client=socket.connection.address, limit_s=_ASIDE_S)
+                self._warnings.warn(
+                    _SLOW_TICKET_CHECK, client=socket.connection.address, limit_s=_TICKET_CHECK_TIMEOUT_S
+                )
             else:
-                self._started.member.on_done_aside(socket.connection)
+                self._started.member.on_thread_work_done(socket.connection)
                 return
         socket.abort()
 
@@ -246,7 +248,7 @@ class ClientPorts:
         except Exception as error:  # noqa: BLE001  `survive` decides
             survive(f"serving {connection.address}", error)
         finally:
-            self._silent.pop(socket, None)
+            self._awaiting_first_message.pop(socket, None)
             try:
                 linger_ms = LINGER_MS
                 if self._started is not None:
@@ -262,7 +264,7 @@ class ClientPorts:
     async def _open(self, socket: ClientSocket, tls: Callable[[], ssl.SSLContext] | None) -> Member | None:
         """Does TLS and reads the first message. Returns the member that got the connect request, or None to close."""
         message = None
-        with trio.move_on_after(_CONNECT_S):
+        with trio.move_on_after(_CONNECT_TIMEOUT_S):
             if tls is None and self._config.unifies_client_port:
                 first_byte = await socket.peek()
                 if first_byte == _TLS_HANDSHAKE:
@@ -274,7 +276,7 @@ class ClientPorts:
             message = await self._first_message(socket)
         if message is None or self._started is None:
             return None
-        self._silent.pop(socket, None)
+        self._awaiting_first_message.pop(socket, None)
         self._started.member.connect(socket.connection, read_connect(message))
         return self._started.member
 
@@ -290,7 +292,7 @@ class ClientPorts:
             frames.feed(data[_PREFIX_BYTES:])
             await self._answer_word(socket, prefix.decode())
             return None
-        if int.from_bytes(prefix, "big") > _CONNECT_BYTES:
+        if int.from_bytes(prefix, "big") > _MAX_CONNECT_BYTES:
             raise RemoteProtocolError(f"{prefix!r} begins neither a connect request nor a four letter word")
         frames.feed(data)
         while True:

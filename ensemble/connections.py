@@ -3,7 +3,7 @@
 `connection/__init__.py` shows the way of one request. This module takes what clients send, answers them when the log
 has their records, and passes their output to the sockets. Three parts work for it:
 
-- `Serving` gives the connections their turns, in which reads are answered and writes are numbered.
+- `RequestScheduler` gives the connections their turns, in which reads are answered and writes are numbered.
 - `Forwarder` brings handshakes and writes to the leader.
 - `Leases` says whether output may leave, and closes a connection before its session can expire.
 
@@ -24,9 +24,9 @@ from quorate.ensemble.forwarder import Forwarder
 from quorate.ensemble.leases import Leases, may_send
 from quorate.ensemble.reads import Reads
 from quorate.ensemble.records import Entry
-from quorate.ensemble.serving import Serving
+from quorate.ensemble.serving import RequestScheduler
 from quorate.ensemble.settings import MemberSettings
-from quorate.ensemble.turns import Share
+from quorate.ensemble.turns import ClientTimeShare
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper import messages
@@ -40,13 +40,13 @@ from quorate.metadata.zookeeper.znodes import ErrorCode, MultiFailed, WatchEvent
 Warn = Callable[..., None]
 """Logs a warning. It takes one of a fixed set of messages, and details by name."""
 
-_FLUSHED_AT_ONCE: Final = 256
+_MAX_SOCKETS_PER_FLUSH: Final = 256
 """The most sockets that one flush writes to."""
 _FOREIGN_WRITE: Final = (
     "a connection was closed, because the log has a write of its session that it did not send"
 )
 _MANY_EVENTS: Final = "a connection was closed, because one transaction has too many watch events"
-_HELD_TOO_MUCH: Final = "a connection was closed, because its watch events exceed the limit in bytes"
+_EVENT_BYTES_EXCEEDED: Final = "a connection was closed, because its watch events exceed the limit in bytes"
 _REFUSED_HANDSHAKES: Final = {
     ErrorCode.CONNECTION_LOSS: "a connection was closed, because its client has seen a later zxid than the leader",
     ErrorCode.QUOTA_EXCEEDED: "a connection was closed, because the ensemble has too many sessions",
@@ -64,7 +64,7 @@ class Connections:
         state: ServerState[Connection],
         settings: MemberSettings,
         traffic: Traffic,
-        share: Share,
+        share: ClientTimeShare,
         *,
         send: Send,
         now_ms: Callable[[], int],
@@ -82,7 +82,7 @@ class Connections:
         reads = Reads(state, settings, self, rng)
         self._authenticator = reads.authenticator
         self.forwarder: Final = Forwarder(settings.limits, send, self.close, now_ms)
-        self.serving: Final = Serving(self, reads, self.forwarder, share, settings.limits, now_ms)
+        self.serving: Final = RequestScheduler(self, reads, self.forwarder, share, settings.limits, now_ms)
         self.leases: Final = Leases(send, self.close, self._on_renewed, now_ms)
         self.leases.on_applied(state.last_zxid)
         self._by_ticket: dict[int, Connection] = {}
@@ -143,7 +143,7 @@ class Connections:
             connection.is_full = True
             self.leases.on_full(connection, now_ms)
         if connection.session:
-            self.leases.on_heard(connection, now_ms)
+            self.leases.on_heartbeat(connection, now_ms)
 
     def answer_at_once(self, connection: Connection, frame: bytes) -> bool:
         """Answers a short read directly, bypassing the queue and the outbox.
@@ -156,7 +156,7 @@ class Connections:
         if not connection.is_idle or not self.leases.is_touch_planned(connection):
             return False
         now_ms = self._now_ms()
-        self.leases.on_heard(connection, now_ms)
+        self.leases.on_heartbeat(connection, now_ms)
         response = self.serving.respond_at_once(connection, frame, now_ms)
         if response is None:
             return False
@@ -202,7 +202,7 @@ class Connections:
         """Resumes serving a client whose socket has accepted output."""
         if connection.is_full:
             # Its pings are not read, so accepting output counts as its heartbeat.
-            self.leases.on_heard(connection, self._now_ms())
+            self.leases.on_heartbeat(connection, self._now_ms())
         self.serving.wake(connection)
 
     def on_answered(self, connection: Connection, frame: bytes, now_ms: int) -> None:
@@ -237,7 +237,7 @@ class Connections:
                 self.warn(_MANY_EVENTS, connection, limit=limits.transaction_events)
                 self.close(connection)
             elif connection.outbox.size_bytes > limits.client_queue_bytes + limits.response_bytes:
-                self.warn(_HELD_TOO_MUCH, connection, limit=limits.client_queue_bytes)
+                self.warn(_EVENT_BYTES_EXCEEDED, connection, limit=limits.client_queue_bytes)
                 self.close(connection)
             else:
                 self.send(connection, data)
@@ -247,10 +247,10 @@ class Connections:
         connection = self._by_session.get(entry.transaction.session)
         return connection if connection is not None and connection.attachment == entry.origin else None
 
-    def owed_reads(self, entry: Entry) -> Connection | None:
+    def connection_with_overtaken_reads(self, entry: Entry) -> Connection | None:
         """Returns the connection that sent this record's write, if the write overtook reads that are unanswered."""
         connection = self.client_of(entry)
-        if connection is None or not connection.requests.passed_count:
+        if connection is None or not connection.requests.overtaken_read_count:
             return None
         write = connection.requests.forwarded[0]
         return connection if write.number == entry.number and write.passed.frames else None
@@ -283,7 +283,8 @@ class Connections:
             return
         request = write.request
         self.send(
-            connection, messages.write_written(request.xid, entry.transaction.zxid, request.kind, results[0])
+            connection,
+            messages.write_single_result(request.xid, entry.transaction.zxid, request.kind, results[0]),
         )
         self._on_write_answered(connection, write)
 
@@ -355,7 +356,7 @@ class Connections:
         if not self._unflushed:
             return
         now_ms = self._now_ms()
-        for connection in list(islice(self._unflushed, _FLUSHED_AT_ONCE)):
+        for connection in list(islice(self._unflushed, _MAX_SOCKETS_PER_FLUSH)):
             del self._unflushed[connection]
             if may_send(connection, now_ms):
                 _flush_outbox(connection)
@@ -438,4 +439,4 @@ def _response(request: Request, entry: Entry, results: list[Applied]) -> Steps[l
         return (yield from messages.write_multi(xid, zxid, body.kinds, results))
     if isinstance(body, str):  # The body of a sync is its path.
         return (yield from messages.write_synced(xid, zxid, body))
-    return [messages.write_written(xid, zxid, request.kind, results[0])]
+    return [messages.write_single_result(xid, zxid, request.kind, results[0])]

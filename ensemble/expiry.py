@@ -60,7 +60,7 @@ class SessionExpiry:
 
     def pop_expired(self, now_ms: int) -> int | None:
         """Removes and returns a session that must expire now, if there is one."""
-        while (session := self._queue.pop_ended(now_ms)) is not None:
+        while (session := self._queue.pop_due(now_ms)) is not None:
             timeout_ms = self._timeouts_ms.pop(session)
             stall = self._last_stall_for(timeout_ms)
             if stall is None or _ends_ms(timeout_ms, stall.ended_ms) <= now_ms:

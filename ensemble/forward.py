@@ -25,7 +25,7 @@ from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Create
 MAX_ITEMS: Final = 10_000
 """The most items in each list of a Forward."""
 LIGHT_WORK: Final = 8
-"""The most work, counted in short writes, that a *light* connection has to send; see `Turns` and `Intake`."""
+"""The most work, counted in short writes, that a *light* connection has to send; see `TurnQueue` and `Intake`."""
 RETRY_MS: Final = 10
 """The delay before a member retries a Forward that the leader has not accepted."""
 _MAX_IDENTITIES: Final = 1024
@@ -39,19 +39,19 @@ _DATA_BYTES: Final = 4096
 """The amount of data that costs about as much as one short write."""
 
 
-def work_of(frame: bytes) -> int:
+def write_cost(frame: bytes) -> int:
     """Estimates a write's cost without decoding it, as an equivalent number of short writes."""
     bytes_per_unit = _OP_BYTES if frame[_TYPE] == _MULTI else _DATA_BYTES
     return 1 + len(frame) // bytes_per_unit
 
 
-def decoded_work_of(request: Request, frame: bytes) -> int:
-    """Estimates a decoded write's cost, counting the operations of a multi. The result is at most `work_of`."""
+def decoded_write_cost(request: Request, frame: bytes) -> int:
+    """Estimates a decoded write's cost, counting the operations of a multi. The result is at most `write_cost`."""
     if not isinstance(request.body, Multi):
-        return work_of(frame)
+        return write_cost(frame)
     ops = request.body.ops
     acl_entries = sum([len(op.acl) for op in ops if isinstance(op, Create) and op.acl is not OPEN])
-    return min(1 + len(ops) + acl_entries + len(frame) // _DATA_BYTES, work_of(frame))
+    return min(1 + len(ops) + acl_entries + len(frame) // _DATA_BYTES, write_cost(frame))
 
 
 class Handshake(NamedTuple):
@@ -105,7 +105,7 @@ class Forward(NamedTuple):
     touches: Sequence[Touch] = ()
 
 
-class Taken(NamedTuple):
+class Accepted(NamedTuple):
     """The result of an accepted Forward.
 
     The leader has queued the handshakes and writes, and extended the touched sessions.
@@ -117,14 +117,14 @@ class Taken(NamedTuple):
     """The touched sessions that have ended or moved to another connection."""
 
 
-class NotTaken(enum.Enum):
+class NotAccepted(enum.Enum):
     """The result of a Forward that the leader is not known to have accepted."""
 
     REFUSED = "the node does not lead, is busy, or was not reached"
     UNKNOWN = "no response came: the Forward may have been taken"
 
 
-Result: TypeAlias = Taken | NotTaken
+Result: TypeAlias = Accepted | NotAccepted
 OnResult: TypeAlias = Callable[[Result], None]
 Send: TypeAlias = Callable[[LeaderAndEpoch, Forward, OnResult], None]
 """Sends a Forward to the leader. It calls `OnResult` exactly once, possibly before it returns."""
@@ -207,17 +207,17 @@ def _read_writes(reader: Reader, max_frames: int) -> Writes:
     return Writes(session, attachment, identities, first_number, frames)
 
 
-def write_taken(result: Taken) -> bytes:
+def write_accepted(result: Accepted) -> bytes:
     writer = Writer().i64(result.zxid).i32(len(result.refused))
     for session in result.refused:
         writer.i64(session)
     return writer.done()
 
 
-def read_taken(data: bytes) -> Taken:
+def read_accepted(data: bytes) -> Accepted:
     """Decodes the leader's result. Raises RemoteProtocolError if it is malformed."""
     reader = Reader(data)
-    return Taken(reader.i64(), [reader.i64() for _ in _items(reader, MAX_ITEMS)])
+    return Accepted(reader.i64(), [reader.i64() for _ in _items(reader, MAX_ITEMS)])
 
 
 def _items(reader: Reader, limit: int) -> range:

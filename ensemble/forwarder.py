@@ -19,16 +19,25 @@ from typing import Final, NamedTuple
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.connection.request_queue import Forwarded
-from quorate.ensemble.forward import LIGHT_WORK, RETRY_MS, Forward, NotTaken, Result, Send, Taken, Writes
+from quorate.ensemble.forward import (
+    LIGHT_WORK,
+    RETRY_MS,
+    Accepted,
+    Forward,
+    NotAccepted,
+    Result,
+    Send,
+    Writes,
+)
 from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
-from quorate.ensemble.turns import Turns
+from quorate.ensemble.turns import TurnQueue
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 _FORWARD_BYTES: Final = 256 * 1024
 """A Forward ends with the request that reaches this size."""
 
 
-class _Sent(NamedTuple):
+class _SentPart(NamedTuple):
     """One connection's part in a Forward."""
 
     connection: Connection
@@ -40,10 +49,10 @@ class _Channel:
     """The connections that wait to send one kind of Forward, and the Forward in flight."""
 
     def __init__(self) -> None:
-        self.waiting: Final = Turns()
+        self.waiting: Final = TurnQueue()
         self.refused: Final[deque[Connection]] = deque()
         """The connections whose last Forward was refused. They go first, or a heavy one could starve."""
-        self.in_flight: list[_Sent] | None = None
+        self.in_flight: list[_SentPart] | None = None
         """The parts of the Forward that the leader has not answered yet."""
         self.retry_ms = 0
         """No Forward is sent before this time."""
@@ -129,7 +138,7 @@ class Forwarder:
             if connection.handshake is not None and not connection.is_closed:
                 connection.delivery.is_handshake_sent = True
                 handshakes.append(connection.handshake)
-                sent.append(_Sent(connection))
+                sent.append(_SentPart(connection))
         if sent:
             self._handshakes.in_flight = sent
             self._send(leader, Forward(leader.epoch, handshakes), partial(self._on_handshakes_result, sent))
@@ -145,7 +154,7 @@ class Forwarder:
         bytes_left = _FORWARD_BYTES
         work_for_each = max(LIGHT_WORK, work_left // (len(channel.waiting) + len(channel.refused)))
         all_writes: list[Writes] = []
-        sent: list[_Sent] = []
+        sent: list[_SentPart] = []
         has_long_write = False
         while work_left > 0 and bytes_left > 0:
             connection = channel.pop()
@@ -163,7 +172,7 @@ class Forwarder:
             work_left -= work
             bytes_left -= size_bytes
             all_writes.append(writes)
-            sent.append(_Sent(connection, earlier_number=writes.first_number - 1))
+            sent.append(_SentPart(connection, earlier_number=writes.first_number - 1))
             connection.delivery.sent_number = writes.first_number - 1 + len(writes.frames)
         for connection, _ in sent:
             if _has_unsent_numbers(connection):
@@ -176,29 +185,29 @@ class Forwarder:
 
     # ---- the leader's answers ------------------------------------------------------------------------
 
-    def _on_handshakes_result(self, sent: list[_Sent], result: Result) -> None:
+    def _on_handshakes_result(self, sent: list[_SentPart], result: Result) -> None:
         channel = self._handshakes
         if sent is not channel.in_flight:
             return  # It went to a former leader.
         channel.in_flight = None
-        if isinstance(result, Taken):
+        if isinstance(result, Accepted):
             return
         channel.retry_ms = self._now_ms() + RETRY_MS
         for connection, _ in reversed(sent):
             if connection.handshake is None or connection.is_closed:
                 continue  # Its record arrived before the response, or the connection is closed.
-            if result is NotTaken.UNKNOWN:
+            if result is NotAccepted.UNKNOWN:
                 self._close(connection)
             else:
                 connection.delivery.is_handshake_sent = False
                 channel.refused.appendleft(connection)
 
-    def _on_writes_result(self, sent: list[_Sent], result: Result) -> None:
+    def _on_writes_result(self, sent: list[_SentPart], result: Result) -> None:
         channel = self._writes
         if sent is not channel.in_flight:
             return  # It went to a former leader.
         channel.in_flight = None
-        if isinstance(result, Taken):
+        if isinstance(result, Accepted):
             return
         channel.retry_ms = self._now_ms() + RETRY_MS
         # A connection that was both refused and waiting is there twice. In reverse, its lower number comes last.

@@ -23,7 +23,7 @@ from quorate.ensemble.agreement import (
     Answers,
     Findings,
     Rivals,
-    ask_peers,
+    describe_peers,
     identity_conflicts,
     membership_conflicts,
     responses,
@@ -71,7 +71,7 @@ async def wait_for_peers(
     async with background_tasks() as nursery:
         await nursery.start(security.listener(service, config).serve, sources)
         while True:
-            answers = await ask_peers(config, security.client_security)
+            answers = await describe_peers(config, security.client_security)
             findings.update(answers)
             answers = without_unrelated(config, cluster_id, answers)
             config = with_reported_host(config, answers)
@@ -98,7 +98,7 @@ async def look_for_successor(
     config: MemberConfig, rivals: Rivals, security: PeerSecurity, timeout_ms: int | None = None
 ) -> None:
     """Queries every peer once, and records the responses in `rivals`."""
-    answers = await ask_peers(config, security.client_security, timeout_ms)
+    answers = await describe_peers(config, security.client_security, timeout_ms)
     for peer, answer in answers.items():
         rivals.note(peer, answer)
 
@@ -126,7 +126,7 @@ async def wait_while_replaced(
 
 async def is_awaited(config: MemberConfig, security: PeerSecurity) -> bool:
     """Tells whether a recovered or restored ensemble still lacks this member, which is then meant to be empty."""
-    answers = await ask_peers(config, security.client_security)
+    answers = await describe_peers(config, security.client_security)
     return any(response.awaits_sender for response in responses(answers).values())
 
 

@@ -38,7 +38,7 @@ class MemoryLink:
     def send(self, data: bytes) -> None:
         self._frames.feed(data)
 
-    def run_aside(self, work: Callable[[], None]) -> None:
+    def run_in_thread(self, work: Callable[[], None]) -> None:
         work()
 
     def resume(self) -> None:

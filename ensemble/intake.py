@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from quorate.ensemble.forward import LIGHT_WORK, Forward, NotTaken, OnResult, Taken, Writes, work_of
+from quorate.ensemble.forward import LIGHT_WORK, Accepted, Forward, NotAccepted, OnResult, Writes, write_cost
 from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
 from quorate.metadata.values import value_class
 
@@ -33,7 +33,7 @@ class Queued:
     work: int
 
 
-class _Held(NamedTuple):
+class _HeldForward(NamedTuple):
     forward: Forward
     respond: OnResult
     until_ms: int
@@ -60,7 +60,7 @@ class Intake:
         """The heavy writes of the newest round, which are processed last."""
         self._heavy_sessions: Final[set[int]] = set()
         """The sessions that have had heavy writes in the newest round."""
-        self._held: deque[_Held] = deque()
+        self._held_forwards: deque[_HeldForward] = deque()
         self._rounds = 0
         """The number of rounds that have begun."""
         self._refused_in_round: dict[int, int] = {}
@@ -73,23 +73,23 @@ class Intake:
     @property
     def due_ms(self) -> int | None:
         """Returns the time at which `poll` has work."""
-        return self._held[0].until_ms if self._held else None
+        return self._held_forwards[0].until_ms if self._held_forwards else None
 
     def offer(self, forward: Forward, respond: OnResult, now_ms: int) -> None:
         """Queues, holds or refuses the writes of a member."""
         refused_in_round = self._refused_in_round.pop(_sender_key(forward), None)
         has_missed_round = refused_in_round is not None and refused_in_round < self._rounds
-        if self._has_room() and not self._held:
+        if self._has_room() and not self._held_forwards:
             self._begin_round()
-            self._take(forward, respond)
+            self._accept(forward, respond)
         elif has_missed_round and self.size_bytes <= self._limits.uncommitted_bytes:
             # Its hold ran out, a round took the others' Forwards while this retry was on its way, and the queue is long
             # again. If it were held once more, the same could happen in every round.
-            self._take(forward, respond)
-        elif len(self._held) < _MAX_HELD:
-            self._held.append(_Held(forward, respond, now_ms + HOLD_MS))
+            self._accept(forward, respond)
+        elif len(self._held_forwards) < _MAX_HELD:
+            self._held_forwards.append(_HeldForward(forward, respond, now_ms + HOLD_MS))
         else:
-            respond(NotTaken.REFUSED)
+            respond(NotAccepted.REFUSED)
 
     def add(self, forward: Forward) -> None:
         """Queues the writes of a Forward in the newest round, however long the queue is."""
@@ -107,7 +107,7 @@ class Intake:
         for number, frame in enumerate(writes.frames, writes.first_number):
             is_claimed = self._claim_number(writes, number)
             if is_claimed:
-                work = work_of(frame)
+                work = write_cost(frame)
                 claimed.append(Queued(writes, number, frame, work))
                 total_work += work
                 self.size_bytes += MESSAGE_OVERHEAD + len(frame)
@@ -127,15 +127,15 @@ class Intake:
 
     def poll(self, now_ms: int) -> None:
         """Begins a round if there is room, and refuses the Forwards whose hold has run out."""
-        if self._held and self._has_room():
-            self._take_all_held()
-        while self._held and self._held[0].until_ms <= now_ms:
-            self._refuse(self._held.popleft())
+        if self._held_forwards and self._has_room():
+            self._accept_all_held()
+        while self._held_forwards and self._held_forwards[0].until_ms <= now_ms:
+            self._refuse(self._held_forwards.popleft())
 
     def close(self) -> None:
         """Refuses all held Forwards, because the leadership has ended."""
-        while self._held:
-            self._held.popleft().respond(NotTaken.REFUSED)
+        while self._held_forwards:
+            self._held_forwards.popleft().respond(NotAccepted.REFUSED)
 
     def _has_room(self) -> bool:
         return self.work < self._limits.forward_requests and self.size_bytes <= self._limits.uncommitted_bytes
@@ -146,21 +146,21 @@ class Intake:
         self._heavy.clear()
         self._heavy_sessions.clear()
 
-    def _take_all_held(self) -> None:
+    def _accept_all_held(self) -> None:
         # The leader's own member may offer its next Forward within `respond`. That one waits for the next round.
-        this_round = self._held
-        self._held = deque()
+        this_round = self._held_forwards
+        self._held_forwards = deque()
         self._begin_round()
         for held_forward in this_round:
-            self._take(held_forward.forward, held_forward.respond)
+            self._accept(held_forward.forward, held_forward.respond)
 
-    def _take(self, forward: Forward, respond: OnResult) -> None:
+    def _accept(self, forward: Forward, respond: OnResult) -> None:
         self.add(forward)
-        respond(Taken())
+        respond(Accepted())
 
-    def _refuse(self, held_forward: _Held) -> None:
+    def _refuse(self, held_forward: _HeldForward) -> None:
         self._refused_in_round[_sender_key(held_forward.forward)] = self._rounds
         if len(self._refused_in_round) > _MAX_HELD:
             oldest = next(iter(self._refused_in_round))
             del self._refused_in_round[oldest]
-        held_forward.respond(NotTaken.REFUSED)
+        held_forward.respond(NotAccepted.REFUSED)

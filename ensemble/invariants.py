@@ -9,7 +9,7 @@ from typing import Final
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.connections import Connections
-from quorate.ensemble.leases import Leases, closes_ms, lease_duration_ms
+from quorate.ensemble.leases import Leases, close_deadline_ms, lease_duration_ms
 from quorate.metadata.errors import check
 
 
@@ -81,7 +81,7 @@ def wait_for_records_is_limited(connection: Connection) -> None:
 
 def timer_rings_in_time(connection: Connection, leases: Leases) -> None:
     check(
-        leases.timer_ms(connection) <= closes_ms(connection),
+        leases.timer_ms(connection) <= close_deadline_ms(connection),
         "the timer of a connection fires after it must be closed",
     )
 
@@ -124,8 +124,11 @@ def passed_reads_are_counted(connection: Connection) -> None:
     """Checks the counts of passed reads, which bound those reads and get them answered before their write."""
     queue = connection.requests
     count = sum([len(write.passed.frames) for write in queue.forwarded])
-    owed_bytes = sum([write.passed.response_bytes for write in queue.forwarded])
-    check((queue.passed_count, queue.owed_bytes) == (count, owed_bytes), "passed reads are miscounted")
+    reserved_response_bytes = sum([write.passed.response_bytes for write in queue.forwarded])
+    check(
+        (queue.overtaken_read_count, queue.reserved_response_bytes) == (count, reserved_response_bytes),
+        "passed reads are miscounted",
+    )
 
 
 def full_connection_has_requests(connection: Connection) -> None:

@@ -19,7 +19,7 @@ import attrs
 import trio
 
 from quorate.ensemble.config.member_config import MemberConfig
-from quorate.ensemble.forward import Forward, NotTaken, OnResult, Result, read_taken, write_forward
+from quorate.ensemble.forward import Forward, NotAccepted, OnResult, Result, read_accepted, write_forward
 from quorate.ensemble.member import Member
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
@@ -114,26 +114,26 @@ class ForwardLinks:
         self._timeout_ms = config.quorum.request_timeout_ms
         self._warnings = RateLimitedWarnings(LISTENER)
         self._channels: dict[_Kind, _Channel] = {}
-        self._channels_lead_to: tuple[int, Endpoint] | None = None
+        self._channel_target: tuple[int, Endpoint] | None = None
         """The epoch and address of the leader to which `_channels` connect."""
         self.pool: Final = LinkPool(self._connect, self._send_on, _fail, timeout_ms=self._timeout_ms)
 
     def send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
         """Sends a Forward to the leader. `on_result` is called once, and at once if the leader has no address."""
-        if self._turn_to(leader):
+        if self._switch_to_leader(leader):
             self._submit(_Forwarding(self._channels[_kind_of(forward)], forward, on_result))
         else:
-            on_result(NotTaken.REFUSED)
+            on_result(NotAccepted.REFUSED)
 
-    def _turn_to(self, leader: LeaderAndEpoch) -> bool:
+    def _switch_to_leader(self, leader: LeaderAndEpoch) -> bool:
         """Points `_channels` at this leader. Returns False if the leader has no address."""
         endpoint = leader.endpoint
         if endpoint is None and leader.leader_id is not None:
             endpoint = self._node().voters.last.endpoint(leader.leader_id)
         if endpoint is None:
             return False
-        if self._channels_lead_to != (leader.epoch, endpoint):
-            self._channels_lead_to = (leader.epoch, endpoint)
+        if self._channel_target != (leader.epoch, endpoint):
+            self._channel_target = (leader.epoch, endpoint)
             self._channels = {kind: _Channel(_Destination(endpoint, kind)) for kind in _Kind}
         return True
 
@@ -144,8 +144,8 @@ class ForwardLinks:
         while True:
             leader = member.known_leader
             if leader is None or leader.leader_id == self._config.member_id:
-                self._channels_lead_to = None
-            elif self._turn_to(leader):
+                self._channel_target = None
+            elif self._switch_to_leader(leader):
                 for channel in self._channels.values():
                     if self._needs_probe(channel):
                         self._submit(_Probe(channel, leader))
@@ -253,12 +253,12 @@ def _fail(pending: _Forwarding | _Probe, failure: Failure) -> None:
 def _result_of(response: ForwardResponse | Failure) -> Result:
     """Translates a response. The result is REFUSED only where it is certain that the leader has taken nothing."""
     if isinstance(response, Failure):
-        return NotTaken.UNKNOWN if response.written else NotTaken.REFUSED
+        return NotAccepted.UNKNOWN if response.written else NotAccepted.REFUSED
     if response.error_code is ErrorCode.not_leader_or_follower:
-        return NotTaken.REFUSED
+        return NotAccepted.REFUSED
     if response.error_code is not ErrorCode.none:
-        return NotTaken.UNKNOWN
+        return NotAccepted.UNKNOWN
     try:
-        return read_taken(response.data)
+        return read_accepted(response.data)
     except RemoteProtocolError:
-        return NotTaken.UNKNOWN
+        return NotAccepted.UNKNOWN

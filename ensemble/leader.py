@@ -20,13 +20,13 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from quorate.ensemble.forward import (
     MAX_ITEMS,
+    Accepted,
     Forward,
     Handshake,
-    NotTaken,
+    NotAccepted,
     OnResult,
-    Taken,
     Touch,
-    decoded_work_of,
+    decoded_write_cost,
 )
 from quorate.ensemble.intake import Intake, Queued
 from quorate.ensemble.live_sessions import LiveSessions
@@ -76,11 +76,11 @@ _BATCH_BYTES: Final = 512 * 1024
 """A turn ends with the record that reaches this size. `MAX_REQUEST_BYTES` bounds that record."""
 _REQUESTS_PER_STEP: Final = 32
 """A step of a long job takes as long as this many short writes."""
-_PULSE_MS: Final = 250
+_TICK_MS: Final = 250
 """A leader with sessions takes a turn this often, and so notices a pause of its process."""
 _VERSION_LINE: Final = b"\nversion="
 _NO_SESSION: Final = 0
-_AT_ONCE: Final = 0
+_IMMEDIATELY: Final = 0
 """A deadline that has always passed."""
 
 
@@ -109,7 +109,7 @@ class LeaderHost(Protocol):
     def note(self, text: str) -> None: ...
 
 
-class _Appended(NamedTuple):
+class _UncommittedBatch(NamedTuple):
     """A batch that is not known to be committed."""
 
     end_offset: Offset
@@ -142,7 +142,7 @@ class Leader:
         self._formats = formats
         self._now_ms = host.now_ms()
         """The time at which the last turn began."""
-        self._pulse_ms = self._now_ms
+        self._next_tick_ms = self._now_ms
         """The next turn should begin by this time. If it is much later, the process was paused."""
 
         # What waits for a job.
@@ -169,7 +169,7 @@ class Leader:
         self._records: list[bytes] = []
         """The encoded records that become the batch of this turn."""
         self._record_bytes = 0
-        self._appended: deque[_Appended] = deque()
+        self._appended: deque[_UncommittedBatch] = deque()
 
     # ---- what members send ---------------------------------------------------------------------------
 
@@ -184,11 +184,11 @@ class Leader:
         # Only a member of release 0.2 sends writes together with handshakes. Such a Forward is never held.
         has_too_many_writes = bool(forward.writes) and self.intake.size_bytes > self._limits.uncommitted_bytes
         if has_too_many_writes or len(self._handshakes) >= MAX_ITEMS:
-            respond(NotTaken.REFUSED)
+            respond(NotAccepted.REFUSED)
             return
         self._handshakes += forward.handshakes
         self.intake.add(forward)
-        respond(Taken())
+        respond(Accepted())
 
     def touch(self, touches: Sequence[Touch]) -> list[int]:
         """Extends these sessions, and returns the ids of those that it cannot extend."""
@@ -209,13 +209,13 @@ class Leader:
     def next_deadline(self) -> int | None:
         """Returns the time of the next turn that has work."""
         if self._job is not None or self._has_write():
-            return _AT_ONCE
+            return _IMMEDIATELY
         deadlines = [self.intake.due_ms]
         if self._sessions:
-            deadlines.append(self._pulse_ms)
+            deadlines.append(self._next_tick_ms)
         if self._may_propose():
             if self._handshakes or self._unchecked_paths is not None or self._have_voters_changed():
-                return _AT_ONCE
+                return _IMMEDIATELY
             if self._sessions:
                 deadlines.append(self._sessions.expiry.due_ms)
             if self._state.tree.with_lifetime:
@@ -256,18 +256,18 @@ class Leader:
         )
         self._records = []
         self._record_bytes = 0
-        self._appended.append(_Appended(batch.end_offset, self._encoded_zxid, now_ms))
+        self._appended.append(_UncommittedBatch(batch.end_offset, self._encoded_zxid, now_ms))
         return (batch,)
 
     def _note_stall(self, now_ms: int) -> None:
         """Reports to the session expiry how long this process was paused, or its commits have been late."""
-        paused_ms = now_ms - self._pulse_ms if self._sessions else 0
+        paused_ms = now_ms - self._next_tick_ms if self._sessions else 0
         self._drop_committed_batches()
         uncommitted_ms = now_ms - self._appended[0].since_ms if self._appended else 0
         self._sessions.expiry.on_stall(max(paused_ms, uncommitted_ms), now_ms)
         self._now_ms = now_ms
-        if now_ms >= self._pulse_ms:
-            self._pulse_ms = now_ms + _PULSE_MS
+        if now_ms >= self._next_tick_ms:
+            self._next_tick_ms = now_ms + _TICK_MS
 
     def _run_jobs(self) -> None:
         self._turn_number += 1
@@ -306,7 +306,7 @@ class Leader:
         paths = list(islice(self._unchecked_paths, _REQUESTS_PER_STEP))
         if len(paths) < _REQUESTS_PER_STEP:
             self._unchecked_paths = None
-        return self._delete_outlived(paths)
+        return self._delete_expired(paths)
 
     def _next_job(self) -> Steps[None] | None:
         """Takes the next expiry, handshake or write out of its queue."""
@@ -335,7 +335,7 @@ class Leader:
         Safety rule: only this record tells a client that its session has expired. A member that lags may not know a
         young session, and its client would give up locks that it still holds.
         """
-        error_code = self._refusal(handshake)
+        error_code = self._handshake_error(handshake)
         if error_code is not None:
             yield from self._propose(_NO_SESSION, origin=handshake.ticket, error=error_code)
             return
@@ -349,7 +349,7 @@ class Leader:
         self._sessions.attach(session_id, self._next_zxid(), handshake.timeout_ms, self._now_ms)
         yield from self._propose(session_id, [change], origin=handshake.ticket)
 
-    def _refusal(self, handshake: Handshake) -> ErrorCode | None:
+    def _handshake_error(self, handshake: Handshake) -> ErrorCode | None:
         """Returns the error with which to reject the handshake, or None to accept it."""
         if handshake.last_zxid > self._issued_zxid:
             return (
@@ -412,7 +412,7 @@ class Leader:
             if isinstance(request.body, Write):
                 changes = (pending.add(request.body),)
             elif isinstance(request.body, Multi):
-                work = decoded_work_of(request, queued.frame)
+                work = decoded_write_cost(request, queued.frame)
                 changes = yield from pending.add_all(request.body.ops)
             if len(queued.frame) > JUTE_MAXBUFFER:
                 yield from self._require_readable_by_all(changes, pending)
@@ -485,19 +485,19 @@ class Leader:
 
     # ---- housekeeping --------------------------------------------------------------------------------
 
-    def _delete_outlived(self, paths: Sequence[str]) -> Steps[None]:
+    def _delete_expired(self, paths: Sequence[str]) -> Steps[None]:
         """Deletes the emptied containers and expired TTL nodes among these paths."""
         wall_ms = self._host.wall_ms()
         for path in paths:
             node = self._state.tree.nodes.get(path)
-            if node is None or not self._is_settled(path) or not _has_outlived(node, wall_ms):
+            if node is None or not self._has_no_pending_change(path) or not _is_expired(node, wall_ms):
                 continue
             pending = self._pending_write(_NO_SESSION)
             yield from self._propose(_NO_SESSION, [pending.remove(path)], pending)
             if self._record_bytes >= _BATCH_BYTES:
                 yield
 
-    def _is_settled(self, path: str) -> bool:
+    def _has_no_pending_change(self, path: str) -> bool:
         """Tells whether no uncommitted record changes the znode, or gives it a child."""
         return path not in self.overlay.nodes
 
@@ -527,7 +527,7 @@ class Leader:
             yield from self._propose(_NO_SESSION, changes, pending)
 
     def _has_published(self, lines: bytes) -> bool:
-        return self._is_settled(CONFIG) and self._published_lines() == lines
+        return self._has_no_pending_change(CONFIG) and self._published_lines() == lines
 
     def _published_lines(self) -> bytes:
         published = self._state.tree.nodes[CONFIG].data or b""
@@ -578,7 +578,7 @@ def _decoded_at_once(queued: Queued) -> Request | None:
     return None if isinstance(request.body, Multi) else request
 
 
-def _has_outlived(node: Node, wall_ms: int) -> bool:
+def _is_expired(node: Node, wall_ms: int) -> bool:
     """Tells whether a childless znode is due for deletion.
 
     That applies to a container that has had children, and to an expired TTL node.

@@ -45,14 +45,14 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from quorate.ensemble.connection import Connection
-from quorate.ensemble.forward import MAX_ITEMS, RETRY_MS, Forward, Result, Send, Taken, Touch
+from quorate.ensemble.forward import MAX_ITEMS, RETRY_MS, Accepted, Forward, Result, Send, Touch
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.sessions import ExpiryQueue
 
 LINGER_MS: Final = 5000
 """How long a client without a live session may take to read its last responses."""
 _MAX_GRACE_MS: Final = 2000
-_MIN_PATIENCE_MS: Final = 1000
+_MIN_LEADER_WAIT_MS: Final = 1000
 _PROBE_DELAY_MS: Final = 20
 """However many clients probe, they cause at most one round of touches in this time."""
 
@@ -73,9 +73,9 @@ def _touch_delay_ms(timeout_ms: int) -> int:
     return grace_ms(timeout_ms) // 4
 
 
-def _patience_ms(timeout_ms: int) -> int:
+def _leader_wait_ms(timeout_ms: int) -> int:
     """Returns how long a client may wait for the leader, so that it still has time to try another member."""
-    return max(timeout_ms // 3, _MIN_PATIENCE_MS)
+    return max(timeout_ms // 3, _MIN_LEADER_WAIT_MS)
 
 
 # ---- what a lease allows -----------------------------------------------------------------------------
@@ -90,7 +90,7 @@ def may_send(connection: Connection, now_ms: int) -> bool:
     """
     if now_ms < connection.lease.ends_ms:
         return True
-    return _is_quiet(connection) and now_ms < _silence_ends_ms(connection)
+    return _is_quiet(connection) and now_ms < _session_deadline_ms(connection)
 
 
 def _is_quiet(connection: Connection) -> bool:
@@ -113,18 +113,18 @@ def is_confirmed(connection: Connection, arrived_by_ms: int) -> bool:
     return arrived_by_ms <= connection.lease.confirmed_ms
 
 
-def _silence_ends_ms(connection: Connection) -> int:
+def _session_deadline_ms(connection: Connection) -> int:
     """Returns the last moment at which the session is certainly alive, with half the grace to spare."""
     return connection.lease.confirmed_ms + connection.timeout_ms + grace_ms(connection.timeout_ms) // 2
 
 
-def closes_ms(connection: Connection) -> int:
+def close_deadline_ms(connection: Connection) -> int:
     """Returns the time at which the connection is closed, unless the leader confirms a heartbeat before."""
     lease = connection.lease
-    patience_ms = _patience_ms(connection.timeout_ms)
+    patience_ms = _leader_wait_ms(connection.timeout_ms)
     deadlines = []
     if connection.session:
-        deadlines.append(_silence_ends_ms(connection))
+        deadlines.append(_session_deadline_ms(connection))
     if lease.awaits_leader_since_ms is not None:
         # While the lease lasts, the client is served without the leader.
         deadlines.append(max(lease.awaits_leader_since_ms + patience_ms, lease.ends_ms))
@@ -139,7 +139,7 @@ def closes_ms(connection: Connection) -> int:
 
 class _Heartbeat(NamedTuple):
     connection: Connection
-    sign_ms: int
+    received_ms: int
     """When the member received the heartbeat. The client's lease may have later heartbeats by now."""
 
 
@@ -180,7 +180,7 @@ class Leases:
         self._awaited_records: deque[_AwaitedRecords] = deque()
         """The pending waits, oldest first. A connection is in at most one of them."""
         self._timers: Final = ExpiryQueue()
-        """One timer per open connection, keyed by its ticket. It fires no later than `closes_ms`."""
+        """One timer per open connection, keyed by its ticket. It fires no later than `close_deadline_ms`."""
         self._by_ticket: Final[dict[int, Connection]] = {}
 
     # ---- the life of a connection --------------------------------------------------------------------
@@ -197,9 +197,9 @@ class Leases:
         connection.lease.caught_up_ms = connection.opened_ms
         # The client counts its timeout from the response. If that is late, the session must be extended from now.
         if now_ms - connection.opened_ms > _touch_delay_ms(connection.timeout_ms):
-            self.on_heard(connection, now_ms)
+            self.on_heartbeat(connection, now_ms)
 
-    def on_heard(self, connection: Connection, now_ms: int) -> None:
+    def on_heartbeat(self, connection: Connection, now_ms: int) -> None:
         """Records a heartbeat, and schedules the touch that reports it to the leader."""
         connection.lease.heard_ms = now_ms
         if connection in self._unreported or connection.is_gone:
@@ -214,7 +214,7 @@ class Leases:
             self._touch_due_ms = due_ms
 
     def is_touch_planned(self, connection: Connection) -> bool:
-        """Tells whether the next touches will report this connection, so that `on_heard` would set no timer."""
+        """Tells whether the next touches will report this connection, so that `on_heartbeat` would set no timer."""
         return connection in self._unreported
 
     def on_probe(self, connection: Connection, now_ms: int) -> None:
@@ -264,9 +264,9 @@ class Leases:
 
     def poll(self, now_ms: int) -> None:
         """Closes the connections whose deadline has passed, and sends the touches that are due."""
-        while (ticket := self._timers.pop_ended(now_ms)) is not None:
+        while (ticket := self._timers.pop_due(now_ms)) is not None:
             connection = self._by_ticket[ticket]
-            if closes_ms(connection) <= now_ms:
+            if close_deadline_ms(connection) <= now_ms:
                 self._close(connection)
                 continue
             if connection.is_full and connection.session:
@@ -277,7 +277,7 @@ class Leases:
             self._send_touches(self._leader, now_ms)
 
     def _set_timer(self, connection: Connection, now_ms: int) -> None:
-        fires_ms = closes_ms(connection)
+        fires_ms = close_deadline_ms(connection)
         if connection.is_full:
             # The extra millisecond keeps a very short timeout from firing again in the same `poll`.
             next_watch_ms = now_ms + _touch_delay_ms(connection.timeout_ms) + 1
@@ -293,7 +293,7 @@ class Leases:
         # Otherwise the member is the slow one, and any waiting byte may be a ping.
         known_bytes = unread_before if connection.link.is_congested else 0
         if unread_now > known_bytes:
-            self.on_heard(connection, now_ms)
+            self.on_heartbeat(connection, now_ms)
 
     # ---- touches -------------------------------------------------------------------------------------
 
@@ -308,7 +308,8 @@ class Leases:
             del self._unreported[connection]
         self._touch_due_ms = now_ms if self._unreported else None
         heartbeats = [
-            _Heartbeat(connection, connection.lease.heard_ms) for connection in _newest(connections)
+            _Heartbeat(connection, connection.lease.heard_ms)
+            for connection in _newest_per_session(connections)
         ]
         self._in_flight = heartbeats
         self._sent_ms = now_ms
@@ -329,7 +330,7 @@ class Leases:
         if heartbeats is not self._in_flight:
             return  # They went to a former leader, and have been reported again.
         now_ms = self._now_ms()
-        if not isinstance(result, Taken):
+        if not isinstance(result, Accepted):
             self._report_again(heartbeats, now_ms + RETRY_MS)
             return
         self._in_flight = None
@@ -341,7 +342,7 @@ class Leases:
             if connection.is_closed or connection.session in refused_sessions:
                 continue
             self._confirm(connection, heartbeat_ms, now_ms)
-            self._vouch_if_unable_to_answer(connection, now_ms)
+            self._heartbeat_for_blocked_client(connection, now_ms)
             renewed.append(connection)
         # A connection that waits for records already keeps its zxid. With a new one each time, it might never catch up.
         not_waiting = [
@@ -380,7 +381,7 @@ class Leases:
             lease.awaits_leader_since_ms = None
         self._set_timer(connection, now_ms)
 
-    def _vouch_if_unable_to_answer(self, connection: Connection, now_ms: int) -> None:
+    def _heartbeat_for_blocked_client(self, connection: Connection, now_ms: int) -> None:
         """Records a heartbeat on a client's behalf if a slow leader has left it no way to show that it is alive.
 
         The client of a full connection shows that by taking responses, and those need a lease. If the lease is over
@@ -388,7 +389,7 @@ class Leases:
         expiry, which is safe, and it ends as soon as one confirmation comes in time.
         """
         if connection.is_full and connection.lease.ends_ms <= now_ms:
-            self.on_heard(connection, now_ms)
+            self.on_heartbeat(connection, now_ms)
 
     # ---- catching up with committed records ----------------------------------------------------------
 
@@ -422,7 +423,7 @@ class Leases:
             self._set_timer(connection, now_ms)
 
 
-def _newest(connections: list[Connection]) -> list[Connection]:
+def _newest_per_session(connections: list[Connection]) -> list[Connection]:
     """Leaves out each connection whose session has a later one among these.
 
     The leader refuses the touch of a replaced connection by naming its session. That would void its successor's too.

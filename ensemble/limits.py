@@ -58,6 +58,6 @@ class ServerLimits:
 
     # These bound the work of one turn. The simulator uses small values.
     forward_requests: int = 1000
-    """The most writes in a Forward, weighted by `forward.work_of`. A leader takes none while as many are queued."""
+    """The most writes in a Forward, weighted by `forward.write_cost`. A leader takes none while as many are queued."""
     turn_requests: int = 256
     """The most requests that a leader validates, or a member serves, in one turn."""

@@ -25,7 +25,7 @@ import attrs
 import structlog
 import trio
 
-from quorate.ensemble.agreement import Findings, Rivals, ask, ask_peers
+from quorate.ensemble.agreement import Findings, Rivals, ask, describe_peers
 from quorate.ensemble.clients import ClientPorts, is_current
 from quorate.ensemble.config.member_config import MemberConfig, standalone_config
 from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE
@@ -42,7 +42,7 @@ from quorate.ensemble.member import REPLICA_LIMITS, Member
 from quorate.ensemble.peers import PeerSecurity, PeerService
 from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import prepare_directory
-from quorate.ensemble.storage.log_trace import LogMissing, leave_trace
+from quorate.ensemble.storage.log_trace import LogMissing, update_trace_file
 from quorate.ensemble.storage.new_ensemble import has_empty_log, remove_log
 from quorate.metadata.network.accepting import RateLimitedWarnings
 from quorate.metadata.network.addresses import Address, is_wildcard
@@ -82,12 +82,12 @@ from quorate.metadata.server.startup import (
 from quorate.metadata.zookeeper.sessions import TICK_MS
 
 _POLL_S: Final = 0.005
-_DUPLICATE_MS: Final = 500
+_DUPLICATE_CHECK_TIMEOUT_MS: Final = 500
 """How long a starting member waits for an answer from its own address, where another process may have its id."""
-_SUCCESSOR_MS: Final = 500
+_SUCCESSOR_CHECK_TIMEOUT_MS: Final = 500
 """How long a starting member waits for a peer that may belong to a successor. A silent peer delays Raft's start by
 this much. A slower successor is still found before any client is served."""
-_REJOIN: Final = "run `quorate storage set-aside`, and start the member"
+_REJOIN_ADVICE: Final = "run `quorate storage set-aside`, and start the member"
 """The advice for a member whose directory was reverted to an older copy."""
 
 _log = structlog.get_logger("zookeeper")
@@ -184,7 +184,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
         outer.enter_context(tcp_keepalive(enabled=config.tcp_keepalive))
         # These two reword the failures of the tasks, which speak of controllers.
         outer.enter_context(with_ensemble_remedies())
-        outer.enter_context(explaining_reverted_log(config.directory, _REJOIN))
+        outer.enter_context(explaining_reverted_log(config.directory, _REJOIN_ADVICE))
         nursery = await outer.enter_async_context(background_tasks())
         with with_ensemble_remedies():
             notes = await _prepare(config, files, security)
@@ -207,7 +207,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
             if plan is not None:
                 format_directory(plan, rng, files)
             directory = stack.enter_context(contextlib.closing(_open(config, files)))
-            notes += leave_trace(config, files)
+            notes += update_trace_file(config, files)
         if config.has_wildcard_host:
             async with _probes_while_waiting(config, metrics_sources):
                 config = await _with_own_name(stack, config, directory, security)
@@ -254,7 +254,7 @@ async def _yield_to_successor(
 ) -> None:
     """Keeps the log closed while a successor has replaced this member's ensemble. All probes give the reason."""
     rivals = Rivals(config, cluster_id)
-    await look_for_successor(config, rivals, security, _SUCCESSOR_MS)
+    await look_for_successor(config, rivals, security, _SUCCESSOR_CHECK_TIMEOUT_MS)
     if rivals.why_replaced is None:
         return
     ports.why_waiting = rivals.why_replaced
@@ -394,7 +394,7 @@ async def _refuse_duplicate(config: MemberConfig, security: PeerSecurity) -> Non
         return
     own_id = config.member_id
     address = config.address(own_id)
-    answer = await ask(config, own_id, security.client_security, _DUPLICATE_MS)
+    answer = await ask(config, own_id, security.client_security, _DUPLICATE_CHECK_TIMEOUT_MS)
     if not isinstance(answer, str) and answer.member_id == own_id:
         raise CannotListen(
             f"Another process is member {own_id} already",
@@ -418,7 +418,7 @@ async def _with_own_name(
             config, directory.meta.cluster_id, sources, security, random.Random()
         )
         return config
-    answers = await ask_peers(config, security.client_security)
+    answers = await describe_peers(config, security.client_security)
     config = with_reported_host(config, answers)
     if config.has_wildcard_host:
         return config.with_own_host(logged_endpoint.host)
@@ -488,7 +488,7 @@ async def _start(
         auto_join=not config.is_observer,
         client_security=security.client_security,
         limits=REPLICA_LIMITS,
-        transport=_ToPeers(config, lambda: parts.links),
+        transport=_PeerTransport(config, lambda: parts.links),
     )
     member.run_on(parts.node)
     findings = Findings(config, directory.meta.cluster_id)
@@ -514,7 +514,7 @@ async def _start(
 
 
 @attrs.frozen
-class _ToPeers:
+class _PeerTransport:
     """The `Transport` of a member. It drops the requests that have no real address to go to.
 
     A starting voter sends a request to its own address in the log. For a standalone server that is `NO_ENDPOINT`.
@@ -545,7 +545,7 @@ async def _serve_peers(
     listener = security.listener(PeerService(config, node, running.member, findings), config)
     await nursery.start(listener.serve, sources)
     poll = partial(
-        findings.keep_asking,
+        findings.poll_peers,
         security.client_security,
         lambda: node.voters.last,
         running.member.allow_clients,

@@ -4,7 +4,7 @@ Every member applies the committed records to its tree, and answers its own clie
 that tree; after a `sync` they are linearizable. The active leader also has a `Leader`, which makes the records.
 
 Three parties call a member: the sockets of its clients, its peers, and its replica. The replica calls it in *turns*. A
-call of the other two serves what it can at once, and asks for a turn if work is left (`_settle`).
+call of the other two serves what it can at once, and asks for a turn if work is left (`_serve_and_schedule`).
 
 A transaction is applied in steps (`prepare`), so a replica must call that for every batch. `REPLICA_LIMITS` sees to it.
 """
@@ -17,13 +17,22 @@ from typing import Final, NamedTuple, Protocol
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.connection.traffic import Traffic
 from quorate.ensemble.connections import Connections, Warn
-from quorate.ensemble.forward import Forward, NotTaken, OnResult, Result, Send, Taken, Touch, in_format_1
+from quorate.ensemble.forward import (
+    Accepted,
+    Forward,
+    NotAccepted,
+    OnResult,
+    Result,
+    Send,
+    Touch,
+    in_format_1,
+)
 from quorate.ensemble.leader import Leader, LeaderHost
 from quorate.ensemble.leases import LINGER_MS, may_send
 from quorate.ensemble.records import FORMAT, LARGE_FORMAT, Entry, read_entry
 from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.snapshot import SnapshotEncoder, load_state
-from quorate.ensemble.turns import Share
+from quorate.ensemble.turns import ClientTimeShare
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
@@ -43,7 +52,7 @@ _SHORT_RECORD_BYTES: Final = 2048
 """Up to this size, neither the paths of a record nor the response to it need steps."""
 _REQUESTS_PER_SHARED_STEP: Final = 4
 """The clients' share has `turn_requests` / 4 steps. A replica's turn has `turn_requests` / 32, so a share is eight."""
-_ELECTION_MS: Final = 1000
+_ELECTION_WAIT_MS: Final = 1000
 """A new client waits this long for an election. After that it is turned away at once, and tries another member."""
 _LEADER_TOO_OLD: Final = (
     "a request above 1 MiB was refused, because the leader is not known to run release 0.3"
@@ -65,7 +74,7 @@ class Host(LeaderHost, Protocol):
     def await_commit(self) -> None: ...
 
 
-class Sizes(NamedTuple):
+class BatchSizes(NamedTuple):
     """The sizes of a series of batches, in bytes. As in ZooKeeper's reports, each is -1 before the first batch."""
 
     last: int = -1
@@ -74,7 +83,7 @@ class Sizes(NamedTuple):
 
     def after(self, size: int) -> "Sizes":
         lowest = size if self.lowest < 0 else min(self.lowest, size)
-        return Sizes(last=size, lowest=lowest, highest=max(self.highest, size))
+        return BatchSizes(last=size, lowest=lowest, highest=max(self.highest, size))
 
 
 class Member(StateMachine):
@@ -89,14 +98,14 @@ class Member(StateMachine):
         self.traffic: Final = Traffic()
         self.leader: Leader | None = None
         """The leader's state while this member is the active leader, and otherwise None."""
-        self.proposal_sizes = Sizes()
+        self.proposal_sizes = BatchSizes()
         """The sizes of the batches of its last leadership."""
         self.formats: Final[dict[NodeId, int]] = {}
         """The newest format that each peer reads, according to that peer's last response."""
         self.end = LOG_START
         """The log is applied up to here."""
         self.known_leader: LeaderAndEpoch | None = None
-        self.why_cut_off: str | None = None
+        self.why_leader_unreachable: str | None = None
         """Why one of the connections to that leader is broken (`lanes`), or None."""
         self._send_to_peer = send
         self._warn = warn
@@ -104,7 +113,7 @@ class Member(StateMachine):
         self._append_time_ms = 0
         """The append time of the last applied batch."""
         self._leader_lost_ms = 0
-        self._begun: RecordBatch | None = None
+        self._current_batch: RecordBatch | None = None
         """The batch that `prepare` is applying or has applied. It is None between batches."""
         self._is_loading = False
         self._allows_clients = True
@@ -125,7 +134,7 @@ class Member(StateMachine):
 
     def replace_state(self, state: ServerState[Connection]) -> None:
         self.state = state
-        share = Share(
+        share = ClientTimeShare(
             steps=max(1, self.settings.limits.turn_requests // _REQUESTS_PER_SHARED_STEP),
             committed=lambda: self._host.high_watermark or 0,
             applied=lambda: self.end.offset,
@@ -147,9 +156,9 @@ class Member(StateMachine):
         """Tells whether it accepts a new connection."""
         if self._is_loading or not self.state.is_bootstrapped or not self._allows_clients:
             return False
-        if self.why_cut_off is not None:
+        if self.why_leader_unreachable is not None:
             return False
-        return self.has_leader or self._host.now_ms() - self._leader_lost_ms < _ELECTION_MS
+        return self.has_leader or self._host.now_ms() - self._leader_lost_ms < _ELECTION_WAIT_MS
 
     @property
     def has_leader(self) -> bool:
@@ -178,7 +187,7 @@ class Member(StateMachine):
         self._allows_clients = is_allowed
         if not is_allowed:
             self._close_all()
-            self._settle()
+            self._serve_and_schedule()
 
     def connect(self, connection: Connection, request: Connect) -> None:
         """Handles a connect request, or closes the connection if the member cannot serve it."""
@@ -186,7 +195,7 @@ class Member(StateMachine):
             self.connections.connect(connection, request)
         else:
             self.connections.close(connection)
-        self._settle()
+        self._serve_and_schedule()
 
     def receive(self, connection: Connection, frames: Sequence[bytes]) -> None:
         """Handles a client's requests, without their length prefixes. The connection may become full.
@@ -200,19 +209,19 @@ class Member(StateMachine):
             if is_answered:
                 return
         self.connections.receive(connection, frames)
-        self._settle()
+        self._serve_and_schedule()
 
     def on_writable(self, connection: Connection) -> None:
         """Resumes serving a client whose socket has accepted queued output."""
         if not connection.is_closed:
             self.connections.on_writable(connection)
-            self._settle()
+            self._serve_and_schedule()
 
-    def on_done_aside(self, connection: Connection) -> None:
-        """Resumes serving a client whose request has waited for `Link.run_aside`."""
+    def on_thread_work_done(self, connection: Connection) -> None:
+        """Resumes serving a client whose request has waited for `Link.run_in_thread`."""
         if not connection.is_closed:
             self.connections.serving.wake(connection)
-            self._settle()
+            self._serve_and_schedule()
 
     def may_send(self, connection: Connection) -> bool:
         """Tells whether output that has waited in the link may leave now. Without a session, no lock is at stake."""
@@ -229,9 +238,9 @@ class Member(StateMachine):
         """Takes note that the connection's socket is closed."""
         if not connection.is_closed:
             self.connections.on_gone(connection)
-            self._settle()
+            self._serve_and_schedule()
 
-    def _settle(self) -> None:
+    def _serve_and_schedule(self) -> None:
         """Serves what it can after a call from outside a turn, and requests a turn for the rest.
 
         The requested turn may run before this method returns.
@@ -267,7 +276,7 @@ class Member(StateMachine):
     def _send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
         """Sends a Forward to the leader, which may be this member."""
         if leader.leader_id == self._host.id:
-            self._take(forward, on_result)
+            self._handle_forward(forward, on_result)
             return
         readable = forward
         if leader.leader_id is not None and self.formats.get(leader.leader_id, FORMAT) < LARGE_FORMAT:
@@ -285,39 +294,39 @@ class Member(StateMachine):
 
     def _on_result(self, on_result: OnResult, result: Result) -> None:
         on_result(result)
-        self._settle()
+        self._serve_and_schedule()
 
     def on_channels_checked(self, why_broken: str | None, *, writes_hang: bool) -> None:
         """Records the health of the connections to the leader. While one is broken, no new client is accepted.
 
         A client whose write hangs is disconnected. Its pings are answered, so it would never try another member.
         """
-        self.why_cut_off = why_broken
+        self.why_leader_unreachable = why_broken
         if writes_hang:
             for connection in self.connections.all():
                 if connection.requests.forwarded:
                     self.connections.close(connection)
-            self._settle()
+            self._serve_and_schedule()
 
     def serve_forward(self, forward: Forward, respond: OnResult) -> None:
         """Handles another member's Forward."""
-        self._take(forward, respond)
-        self._settle()
+        self._handle_forward(forward, respond)
+        self._serve_and_schedule()
 
-    def _take(self, forward: Forward, respond: OnResult) -> None:
+    def _handle_forward(self, forward: Forward, respond: OnResult) -> None:
         if self.leader is None or self.leader.epoch != forward.epoch:
-            respond(NotTaken.REFUSED)
+            respond(NotAccepted.REFUSED)
         elif forward.touches:
-            self._take_touches(self.leader, forward.touches, respond)
+            self._handle_touches(self.leader, forward.touches, respond)
         else:
             self._has_proposals = True
             self.leader.take(forward, respond)
 
-    def _take_touches(self, leader: Leader, touches: Sequence[Touch], respond: OnResult) -> None:
+    def _handle_touches(self, leader: Leader, touches: Sequence[Touch], respond: OnResult) -> None:
         refused = leader.touch(touches)
 
         def on_confirmed(still_leads: bool) -> None:
-            respond(Taken(leader.committed_zxid(), refused) if still_leads else NotTaken.REFUSED)
+            respond(Accepted(leader.committed_zxid(), refused) if still_leads else NotAccepted.REFUSED)
 
         self._confirm(on_confirmed)
 
@@ -340,12 +349,12 @@ class Member(StateMachine):
         if self.known_leader is not None:
             self._leader_lost_ms = self._host.now_ms()
         self.known_leader = None if leader.leader_id is None else leader
-        self.why_cut_off = None
+        self.why_leader_unreachable = None
         self.connections.on_leader_change(self.known_leader)
 
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         self._leads_since_ms = self._host.now_ms()
-        self.proposal_sizes = Sizes()
+        self.proposal_sizes = BatchSizes()
         self.leader = Leader(self.state, epoch, self.settings, self._host, self._rng, self.formats)
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
@@ -382,7 +391,7 @@ class Member(StateMachine):
 
     def prepare(self, batch: RecordBatch) -> Steps[None]:
         """Applies the batch, which is committed. Each record is visible as soon as it is applied."""
-        self._begun = batch
+        self._current_batch = batch
         if batch.is_control:
             return
         try:
@@ -411,7 +420,7 @@ class Member(StateMachine):
         if not entry.number or not changes or self.connections.serving.is_in_turn:
             return False
         client = self.connections.client_of(entry)
-        if client is not None and client.requests.passed_count:
+        if client is not None and client.requests.overtaken_read_count:
             return False
         return self.state.is_quiet(changes)
 
@@ -421,8 +430,8 @@ class Member(StateMachine):
         This saves a fifth of a write's cost. A test checks that it agrees with `_apply`.
         """
         client = self.connections.client_of(entry)
-        results = self.state.apply_quiet(entry.transaction, with_results=client is not None)
-        self._note_number(entry)
+        results = self.state.apply_unwatched(entry.transaction, with_results=client is not None)
+        self._record_write_number(entry)
         if client is not None:
             self.connections.answer_short_write(client, entry, results)
 
@@ -434,10 +443,10 @@ class Member(StateMachine):
         serving = self.connections.serving
         transaction = entry.transaction
         yield from serving.pause()
-        reader = self.connections.owed_reads(entry)
+        reader = self.connections.connection_with_overtaken_reads(entry)
         was_long = False
         if reader is not None:
-            for _ in serving.answer_passed_reads(reader):
+            for _ in serving.answer_overtaken_reads(reader):
                 was_long = True
                 yield
         steps = self.state.apply(transaction, self.connections.notify)
@@ -450,7 +459,7 @@ class Member(StateMachine):
             was_long = True
             serving.remove_some_watches()
             yield
-        self._note_number(entry)
+        self._record_write_number(entry)
         yield from self.connections.on_applied(entry, results)
         if self.leader is not None:
             yield from self.leader.overlay.remove_applied(transaction.zxid)
@@ -458,7 +467,7 @@ class Member(StateMachine):
             yield from serving.serve_round()
         serving.resume()
 
-    def _note_number(self, entry: Entry) -> None:
+    def _record_write_number(self, entry: Entry) -> None:
         """Stores the write's number in its session, from which the next leader learns which write comes next."""
         session = self.state.sessions.get(entry.transaction.session)
         if entry.number and session is not None:
@@ -466,9 +475,9 @@ class Member(StateMachine):
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         for batch in batches:
-            if batch is not self._begun:
+            if batch is not self._current_batch:
                 finish(self.prepare(batch))
-        self._begun = None
+        self._current_batch = None
         self.end = batches[-1].end
         self._append_time_ms = batches[-1].append_time_ms
         self.connections.leases.on_applied(self.state.last_zxid)
@@ -481,7 +490,7 @@ class Member(StateMachine):
         state = yield from load_state(batches)
         self.replace_state(state)
         self._is_loading = False
-        self._begun = None
+        self._current_batch = None
         self.end = snapshot_id
 
     def _close_all(self) -> None:
@@ -490,7 +499,7 @@ class Member(StateMachine):
 
     def snapshot_source(self) -> SnapshotSource | None:
         """Returns the source for a snapshot, or None while the tree does not correspond to a single log offset."""
-        if self._begun is not None or self._is_loading or not self.end.offset:
+        if self._current_batch is not None or self._is_loading or not self.end.offset:
             return None
         encoder = SnapshotEncoder(self.state)
         append_time_ms = self._append_time_ms or self._host.wall_ms()

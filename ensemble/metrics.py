@@ -47,7 +47,7 @@ def member_samples(member: Member, ports: ClientPorts) -> Iterator[Sample]:
     yield RECEIVED.of(traffic.received)
     yield SENT.of(traffic.sent)
     yield WRITES.of(traffic.writes)
-    yield WRITE_TIME.of(traffic.all_writes_ms / 1000)
+    yield WRITE_TIME.of(traffic.total_write_ms / 1000)
 
 
 def readiness(node: RaftNode, member: Member, rivals: Rivals, *, is_observer: bool) -> Checks:
@@ -65,4 +65,4 @@ def _why_not_serving(member: Member, rivals: Rivals) -> str | None:
         return rivals.why_not_serving
     if not member.state.is_bootstrapped:
         return "not every member has joined yet"
-    return member.why_cut_off or "it has no leader or no current tree"
+    return member.why_leader_unreachable or "it has no leader or no current tree"

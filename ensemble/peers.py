@@ -18,11 +18,11 @@ import attrs
 from quorate.ensemble.agreement import Findings, Rivals, describe_member
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.forward import (
+    Accepted,
     Forward,
     Result,
-    Taken,
     read_forward,
-    write_taken,
+    write_accepted,
 )
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.member import Member
@@ -80,8 +80,8 @@ _MIB: Final = 1024 * 1024
 _MAX_FRAME_BYTES: Final = MAX_REQUEST_BYTES + _MIB
 """The largest frame is a Forward that has the largest request after some shorter ones."""
 _FORWARD_REJECTED: Final = "a member's Forward was rejected"
-_DESCRIBING: Final = (DescribeMemberRequest, DescribeQuorumRequest, MetadataRequest)
-_OWN_REQUESTS: Final = (*_DESCRIBING, ForwardRequest, DescribeClusterRequest, DescribeConfigsRequest)
+_DESCRIBE_REQUESTS: Final = (DescribeMemberRequest, DescribeQuorumRequest, MetadataRequest)
+_OWN_REQUESTS: Final = (*_DESCRIBE_REQUESTS, ForwardRequest, DescribeClusterRequest, DescribeConfigsRequest)
 
 
 class PeerSecurity:
@@ -129,7 +129,7 @@ class WaitingService:
 
     def __init__(self, config: MemberConfig, cluster_id: str, rivals: Rivals) -> None:
         """`cluster_id` is empty if the member has no log."""
-        self.serves = frozenset(kind.api_key for kind in _DESCRIBING)
+        self.serves = frozenset(kind.api_key for kind in _DESCRIBE_REQUESTS)
         self.why = "it asks its peers"
         """The reason for waiting, which `quorate quorum status` shows. `founding` keeps it current."""
         self._config = config
@@ -201,8 +201,10 @@ class PeerService:
         """Returns a controller's response, with the problems and warnings that only an ensemble can have."""
         response = self._quorum.describe_quorum(request)
         remarks = [*response.remarks.splitlines(), *self._findings.problems]
-        if self._member.why_cut_off is not None:
-            remarks.append(f"member {self._config.member_id} accepts no clients: {self._member.why_cut_off}")
+        if self._member.why_leader_unreachable is not None:
+            remarks.append(
+                f"member {self._config.member_id} accepts no clients: {self._member.why_leader_unreachable}"
+            )
         warnings = [*response.warnings.splitlines(), *self._findings.warnings, *self._missing_votes()]
         return attrs.evolve(response, remarks="\n".join(remarks), warnings="\n".join(warnings))
 
@@ -285,8 +287,8 @@ class PeerService:
         """Passes a peer's Forward to the member, which responds when it has taken or refused it."""
 
         def respond(result: Result) -> None:
-            if isinstance(result, Taken):
-                call.respond(ForwardResponse(data=write_taken(result)))
+            if isinstance(result, Accepted):
+                call.respond(ForwardResponse(data=write_accepted(result)))
             else:
                 call.reject(ErrorCode.not_leader_or_follower)
 

@@ -21,26 +21,26 @@ from quorate.ensemble.logins import Output, awaits_ticket_check
 from quorate.ensemble.reads import Reads, is_lease_probe
 from quorate.ensemble.reads.passing import passable_reads
 from quorate.ensemble.reads.short import is_short_read
-from quorate.ensemble.turns import Share, Turns
+from quorate.ensemble.turns import ClientTimeShare, TurnQueue
 from quorate.metadata.errors import FatalError, RemoteProtocolError
 from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper import messages
-from quorate.metadata.zookeeper.messages import THROUGH_LOG, InvalidRequest, Kind, Request
+from quorate.metadata.zookeeper.messages import REPLICATED_KINDS, InvalidRequest, Kind, Request
 
 _TURN_REQUESTS: Final = 32
 """The most short requests in a connection's turn. One step of a long request takes about as long."""
 _SHORT_READS_PER_REQUEST: Final = 4
 """The number of fast-path reads (`reads/short.py`) that cost as much as one other short request."""
-_FORGOTTEN_AT_ONCE: Final = 32
+_WATCH_REMOVALS_PER_STEP: Final = 32
 """The most connections whose watches one step removes."""
 _INVALID_INPUT: Final = "a connection was closed after invalid input"
-_OWED_TOO_MUCH: Final = (
+_RESPONSE_BYTES_EXCEEDED: Final = (
     "a connection was closed, because the responses between its writes exceed the limit in bytes"
 )
 _UNEXPECTED_ERROR: Final = "a connection was closed after an unexpected error"
 
 
-class Owner(Output, Protocol):
+class ConnectionOwner(Output, Protocol):
     """The part of `Connections` that the turns need."""
 
     def on_answered(self, connection: Connection, frame: bytes, now_ms: int) -> None:
@@ -52,15 +52,15 @@ class Owner(Output, Protocol):
         ...
 
 
-class Serving:
+class RequestScheduler:
     """Schedules the connections' turns, in which reads are answered and writes are forwarded."""
 
     def __init__(
         self,
-        owner: Owner,
+        owner: ConnectionOwner,
         reads: Reads,
         forwarder: Forwarder,
-        share: Share,
+        share: ClientTimeShare,
         limits: ServerLimits,
         now_ms: Callable[[], int],
     ) -> None:
@@ -70,7 +70,7 @@ class Serving:
         self._forwarder = forwarder
         self._limits = limits
         self._now_ms = now_ms
-        self._ready: Final = Turns()
+        self._ready: Final = TurnQueue()
         """The connections whose next request may be able to run."""
         self._turn: Steps[None] | None = None
         """The remaining steps of the current turn, if any."""
@@ -99,7 +99,7 @@ class Serving:
     def has_work(self) -> bool:
         if self._turn is not None or self._watch_removals:
             return True
-        return bool(self._ready) and not self._is_paused and not self.share.is_used()
+        return bool(self._ready) and not self._is_paused and not self.share.is_exhausted()
 
     @property
     def is_in_turn(self) -> bool:
@@ -120,7 +120,7 @@ class Serving:
 
     def respond_at_once(self, connection: Connection, frame: bytes, now_ms: int) -> bytes | None:
         """Answers a newly arrived short read if no other turn is due. Returns None if the read must be queued."""
-        if self._turn is not None or self._is_paused or self._ready or self.share.is_used():
+        if self._turn is not None or self._is_paused or self._ready or self.share.is_exhausted():
             return None
         if not is_short_read(frame) or not self._reads.authenticator.admits(connection):
             return None
@@ -150,7 +150,7 @@ class Serving:
 
     def remove_some_watches(self) -> None:
         """Takes one step of a long removal, or completes several short ones."""
-        for _ in range(min(len(self._watch_removals), _FORGOTTEN_AT_ONCE)):
+        for _ in range(min(len(self._watch_removals), _WATCH_REMOVALS_PER_STEP)):
             try:
                 next(self._watch_removals[0])
             except StopIteration:
@@ -160,12 +160,12 @@ class Serving:
 
     def _begin_turn(self) -> None:
         """Starts the next connection's turn. Leaves `_turn` None if no connection may have one now."""
-        if self.share.is_used():
+        if self.share.is_exhausted():
             return
         connection = self._ready.pop()
         if connection is not None:
             self.share.on_turn_begun()
-            self._turn = self._closing_at_bug(connection, self._serve(connection))
+            self._turn = self._close_on_error(connection, self._serve(connection))
 
     def _finish_turn(self) -> Steps[None]:
         while self._turn is not None:
@@ -182,7 +182,7 @@ class Serving:
 
     # ---- one turn ------------------------------------------------------------------------------------
 
-    def _closing_at_bug(self, connection: Connection, steps: Steps[None]) -> Steps[None]:
+    def _close_on_error(self, connection: Connection, steps: Steps[None]) -> Steps[None]:
         """Runs the steps, and closes the connection after an unexpected error.
 
         That suffices: they never change the tree.
@@ -208,7 +208,7 @@ class Serving:
             work = 0
             if queue.next is None and queue.waiting and is_short_read(queue.waiting[0]):
                 if queue.forwarded:
-                    work = self._pass_reads(connection)
+                    work = self._overtake_reads(connection)
                     if not work:
                         return  # The reads wait for the writes before them.
                 else:
@@ -291,7 +291,7 @@ class Serving:
             self._owner.on_answered(connection, last_frame, self._now_ms())
         return math.ceil(count / _SHORT_READS_PER_REQUEST)
 
-    def _pass_reads(self, connection: Connection) -> int:
+    def _overtake_reads(self, connection: Connection) -> int:
         """Forwards the write that follows the short reads at the head of the queue. Returns its work, or 0."""
         if self._must_hold_write(connection):
             return 0
@@ -311,21 +311,21 @@ class Serving:
         self._forwarder.add_write(connection)
         return write.work + len(reads.frames) // _SHORT_READS_PER_REQUEST
 
-    def answer_passed_reads(self, connection: Connection) -> Steps[None]:
+    def answer_overtaken_reads(self, connection: Connection) -> Steps[None]:
         """Answers the reads that the connection's oldest write has passed. The caller has called `pause`.
 
         Safety rule: this comes before that write is applied. Otherwise a read would see a later write of its session.
         """
-        return self._closing_at_bug(connection, self._answer_passed_reads(connection))
+        return self._close_on_error(connection, self._answer_overtaken_reads(connection))
 
-    def _answer_passed_reads(self, connection: Connection) -> Steps[None]:
+    def _answer_overtaken_reads(self, connection: Connection) -> Steps[None]:
         limits = self._limits
         frames = connection.requests.forwarded[0].passed.frames
         for frame in frames:
             if connection.is_gone:
                 break
             if connection.outbox.size_bytes > limits.client_queue_bytes:
-                self._owner.warn(_OWED_TOO_MUCH, connection, limit=limits.client_queue_bytes)
+                self._owner.warn(_RESPONSE_BYTES_EXCEEDED, connection, limit=limits.client_queue_bytes)
                 self._owner.close(connection)
                 return
             response = self._reads.short.respond(connection, frame)
@@ -337,7 +337,7 @@ class Serving:
                 yield
             if connection.is_closed:
                 return
-        connection.requests.remove_passed_reads()
+        connection.requests.remove_overtaken_reads()
         self._owner.on_answered(connection, frames[-1], self._now_ms())
 
     def _decode_next(self, connection: Connection) -> Steps[None]:
@@ -368,7 +368,7 @@ class Serving:
 
     def _goes_to_leader(self, connection: Connection, request: Request) -> bool:
         """Tells whether the request is forwarded. A write that lacks required authentication is rejected locally."""
-        return request.kind in THROUGH_LOG and self._reads.authenticator.admits(connection)
+        return request.kind in REPLICATED_KINDS and self._reads.authenticator.admits(connection)
 
     def _must_hold_write(self, connection: Connection) -> bool:
         if len(connection.requests.forwarded) >= self._limits.client_requests:

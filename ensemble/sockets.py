@@ -83,7 +83,7 @@ class _ClosedLink:
 
     def resume(self) -> None: ...
 
-    def run_aside(self, work: Callable[[], None]) -> None: ...
+    def run_in_thread(self, work: Callable[[], None]) -> None: ...
 
     def close(self) -> None: ...
 
@@ -101,7 +101,7 @@ class ClientSocket:
         port: int,
         budget: BufferBudget,
         start_writer: Callable[["ClientSocket"], None],
-        start_aside: Callable[["ClientSocket", Callable[[], None]], None],
+        start_in_thread: Callable[["ClientSocket", Callable[[], None]], None],
     ) -> None:
         self.host: Final = host
         self.connection: Final = Connection(self, f"{host}:{port}", (Identity("ip", host),))
@@ -111,7 +111,7 @@ class ClientSocket:
         self.is_closing = False
         self._budget = budget
         self._start_writer = start_writer
-        self._start_aside = start_aside
+        self._start_in_thread = start_in_thread
         self._tcp: Final = stream
         self._unsent: deque[bytes | memoryview] = deque()
         """The messages that the socket has not accepted yet. A writer runs exactly while there are any."""
@@ -172,8 +172,8 @@ class ClientSocket:
         if self._progress:
             self._progress.unpark_all()
 
-    def run_aside(self, work: Callable[[], None]) -> None:
-        self._start_aside(self, work)
+    def run_in_thread(self, work: Callable[[], None]) -> None:
+        self._start_in_thread(self, work)
 
     def close(self) -> None:
         self.is_closing = True
@@ -194,7 +194,7 @@ class ClientSocket:
         """
         requests = self.connection.requests
         request_bytes = requests.size_bytes + _REQUEST_OVERHEAD * requests.count
-        promised_bytes = reserved_bytes + requests.owed_bytes + self.connection.outbox.size_bytes
+        promised_bytes = reserved_bytes + requests.reserved_response_bytes + self.connection.outbox.size_bytes
         size = self._unsent_bytes + self.frames.size + request_bytes + promised_bytes
         if (size > _UNCOUNTED_BYTES or self._counted_bytes) and not self._is_aborted:
             self._counted_bytes = size

@@ -9,7 +9,7 @@ _Queue = dict[Connection, None]
 """An ordered set of connections, from which any can be removed in constant time."""
 
 
-class Turns:
+class TurnQueue:
     """The connections that wait for a turn. One is *heavy* if its turn is expected to be long, and *light* otherwise.
 
     Before each turn of a heavy connection, every light one that is waiting has its turn. So a light client waits for
@@ -62,7 +62,7 @@ def _pop_first(queue: _Queue) -> Connection | None:
     return connection
 
 
-class Share:
+class ClientTimeShare:
     """The clients' share of a member's time, counted in steps of work.
 
     Once clients have used their share, the member applies all that is committed before it serves them again. Whatever
@@ -81,12 +81,12 @@ class Share:
         self._awaited_offset: int | None = None
         """The next share begins when the log is applied up to this offset. It is None while a share lasts."""
 
-    def is_used(self) -> bool:
+    def is_exhausted(self) -> bool:
         """Tells whether clients must wait for committed records."""
         return self._awaited_offset is not None and self._applied() < self._awaited_offset
 
     def on_turn_begun(self) -> None:
-        """Begins the next share if the last one has ended. The caller has checked `is_used`."""
+        """Begins the next share if the last one has ended. The caller has checked `is_exhausted`."""
         if self._awaited_offset is not None:
             self._awaited_offset = None
             self._last_step = self.steps + self._steps_per_share

@@ -12,7 +12,7 @@ from typing import Final
 import trio
 
 from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.lock_queue import Alarms, Contender, Naming, Place
+from quorate.metadata.zookeeper.lock_queue import Alarms, Contender, Naming, QueuePosition
 from quorate.metadata.zookeeper.sequence import NUMBER
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
@@ -31,12 +31,12 @@ class Candidacy:
     def __init__(
         self,
         zookeeper: ZooKeeper,
-        on_change: Callable[[Place | None], None],
+        on_change: Callable[[QueuePosition | None], None],
         name: str,
         nonce: str | None = None,
     ) -> None:
         """`on_change` gets the queue entry when this broker becomes first, and None when that is lost or uncertain."""
-        self.leading: Place | None = None
+        self.leading: QueuePosition | None = None
         self._on_change: Final = on_change
         self._contender: Final = Contender(Alarms(zookeeper), CANDIDATES, name.encode(), _NAMING, nonce)
 
@@ -65,7 +65,7 @@ class Candidacy:
         position = await self._contender.look()
         if position is not None:
             if (
-                not await self._contender.watch_place()
+                not await self._contender.watch_own_znode()
             ):  # an operator may depose a leader by deleting its znode
                 return
             if not self._contender.alarm.rung.is_set():
@@ -73,7 +73,7 @@ class Candidacy:
                 self._set_leading(position)
         await self._contender.alarm.rung.wait()
 
-    def _set_leading(self, leading: Place | None) -> None:
+    def _set_leading(self, leading: QueuePosition | None) -> None:
         if leading != self.leading:
             self.leading = leading
             self._on_change(leading)

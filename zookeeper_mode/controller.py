@@ -42,11 +42,11 @@ from quorate.metadata.server.metrics.families import Sample
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
+from quorate.metadata.zookeeper.kafka_znodes.clients import PreservedData
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.live_tree import read_tree
-from quorate.metadata.zookeeper.lock_queue import Place
+from quorate.metadata.zookeeper.lock_queue import QueuePosition
 from quorate.metadata.zookeeper.znodes import ErrorCode as ZooKeeperCode
 from quorate.metadata.zookeeper.znodes import MultiFailed, Op, SessionState, ZooKeeperError
 from quorate.zookeeper_mode.candidacy import Candidacy
@@ -137,7 +137,7 @@ class ZooKeeperController:
         """Times the metadata was loaded: once per claim, and after writes by other clients."""
         self._active: _ActiveState | None = None
         self._candidacy_scope = trio.CancelScope()
-        self._leading: Place | None = None
+        self._leading: QueuePosition | None = None
         self._leading_changed = trio.Event()
         self._last_taken_reason = ""
         self._leading_scope = trio.CancelScope()
@@ -230,7 +230,7 @@ class ZooKeeperController:
 
     # ---- election ----------------------------------------------------------------------------------------
 
-    def _leadership_changed(self, leading: Place | None) -> None:
+    def _leadership_changed(self, leading: QueuePosition | None) -> None:
         self._leading = leading
         self._leading_changed.set()
         if leading is None:
@@ -512,7 +512,7 @@ class ZooKeeperController:
         else:
             active.core.retry_singly(turn.waiting)
 
-    def _write_options(self, claim: Fence, kept: Kept) -> WriteOptions:
+    def _write_options(self, claim: Fence, kept: PreservedData) -> WriteOptions:
         return WriteOptions(
             controller_epoch=claim.epoch,
             secret=self._config.password_encoder_secret,

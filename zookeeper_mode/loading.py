@@ -33,7 +33,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
+from quorate.metadata.zookeeper.kafka_znodes.clients import PreservedData
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerZnode
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -73,7 +73,7 @@ class Loaded:
     notes: tuple[str, ...]
     """Descriptions of the repairs, for the log."""
     issues: tuple[Finding, ...]
-    kept: Kept
+    kept: PreservedData
     known: KnownZnodes
     """The znodes that will exist after `repairs`."""
     children: Mapping[str, frozenset[str]]

@@ -53,7 +53,7 @@ async def ensure_paths(zookeeper: ZooKeeper) -> None:
     Raises:
         ZooKeeperError
     """
-    for path in paths.ALWAYS_THERE:
+    for path in paths.PERSISTENT_PATHS:
         await ensure_path(zookeeper, path, b"" if path in _EMPTY else None)
 
 

@@ -52,7 +52,7 @@ def sort_changes(before: Contents, after: Contents, is_planned_removal: Callable
     changed = _differing(before, after)
     removed = {path for path in changed if path not in after and is_planned_removal(path)}
     states = [path for path in changed if path in after and _STATE.fullmatch(path)]
-    parents = {parent for path in (*states, *paths.ALWAYS_THERE) for parent in _with_parents(path)}
+    parents = {parent for path in (*states, *paths.PERSISTENT_PATHS) for parent in _with_parents(path)}
     unexplained: list[str] = []
     reassigned: list[str] = []
     for path in changed:

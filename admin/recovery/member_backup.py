@@ -22,7 +22,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.admin.recovery.takeover import check_member_takeover
 from quorate.admin.text.wording import plural
-from quorate.ensemble.agreement import ask_peers, authentication_failures, responses
+from quorate.ensemble.agreement import authentication_failures, describe_peers, responses
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.settings import NO_ENDPOINT
@@ -205,7 +205,7 @@ def check_peers(config: MemberConfig, cluster_id: str, *, ignores_live_voters: b
     Raises:
         Refused: the restored member would stop such a peer.
     """
-    answers = trio.run(ask_peers, config, PeerSecurity(config).client_security)
+    answers = trio.run(describe_peers, config, PeerSecurity(config).client_security)
     if not ignores_live_voters:
         trio.run(check_member_takeover, config, cluster_id, answers)
     with_log = [

@@ -20,7 +20,7 @@ from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
+from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_PRESERVED, PreservedData
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, oversized_znodes
@@ -50,7 +50,7 @@ class Reconciler:
     settings: DriverSettings
     now_ms: Callable[[], int]
     wall_ms: Callable[[], int]
-    _kept: Kept = NOTHING_KEPT
+    _kept: PreservedData = NOTHING_PRESERVED
     """Znodes of the last reading that are not copied and must stay."""
 
     async def read(self, zk: ZooKeeper, level: int) -> tuple[Tree, Reading]:
@@ -107,7 +107,7 @@ class Reconciler:
         reading: Reading = await self.settings.run_in_thread(partial(read, tree, options))
         self._kept = reading.kept
         self.status.kept = tuple(
-            {"path": issue.path, "words": issue.message} for issue in reading.kept_issues()
+            {"path": issue.path, "words": issue.message} for issue in reading.preserved_issues()
         )
         return tree, reading
 

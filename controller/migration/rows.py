@@ -260,7 +260,7 @@ def _find_unstorable(image: MetadataImage, with_secret: bool) -> Iterator[tuple[
         if why_no_acl_node(acl_node(acl)) is not None:
             yield Category.ACLS, acl_row_key(acl)
     for token_id, _ in image.tokens.sorted():
-        if paths.why_no_node(token_id) is not None:
+        if paths.why_invalid_name(token_id) is not None:
             yield Category.TOKENS, f"token {token_id}"
     for (kind, name), settings in image.configs.resources():
         for key in settings:

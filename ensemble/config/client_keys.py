@@ -5,7 +5,7 @@ from typing import Final
 
 from quorate.ensemble.config.key_reader import KeyReader, NumberKey
 from quorate.ensemble.config.sasl_keys import JAAS_FILE, read_client_sasl_settings
-from quorate.ensemble.config.values import parse_host, parse_java_number, parse_super_digest, parse_words
+from quorate.ensemble.config.values import parse_host, parse_java_number, parse_list, parse_super_digest
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import MAX_REQUEST_BYTES, ServerLimits
 from quorate.ensemble.settings import MemberSettings, Server
@@ -95,7 +95,7 @@ def read_whitelist(keys: KeyReader) -> frozenset[str]:
     As in ZooKeeper, `srvr` is always among them. So is `isro` if read-only mode is asked for, whose clients send it.
     """
     key = "4lw.commands.whitelist"
-    commands = set(keys.read(key, parse_words, ()))
+    commands = set(keys.read(key, parse_list, ()))
     if keys.read_switch("readonlymode.enabled"):
         commands.add("isro")
     not_offered = commands - four_letter_words.OFFERED - {"*"}
@@ -233,7 +233,7 @@ def _read_required_schemes(keys: KeyReader, offered: frozenset[str], *, has_user
     """
     key = "enforce.auth.schemes"
     is_enforced = keys.read_switch("enforce.auth.enabled")
-    schemes = frozenset(keys.read(key, parse_words, ()))
+    schemes = frozenset(keys.read(key, parse_list, ()))
     older_scheme: str = keys.read("requireClientAuthScheme", str, "")
     requires_sasl = keys.read_switch("sessionRequireClientSASLAuth")
     if requires_sasl or older_scheme:

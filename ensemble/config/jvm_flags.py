@@ -33,22 +33,22 @@ _MAX_CHARACTERS: Final = 256 * 1024
 """The size limit of a script, and of all the values that it assigns."""
 _OPTION_FILES: Final = ("jvm.options", "jvm.config")
 """Some launchers pass the lines of such a file as flags. zkServer.sh does not, so they are searched but not used."""
-_OF_SERVER: Final = (
+_SERVER_PROPERTY_PREFIXES: Final = (
     r"zookeeper\.|jute\.maxbuffer|java\.security\.auth\.login\.config|znode\.container\.|readonlymode\.enabled"
     r"|(?:leader|follower)\.nodelay|fsync\.warningthresholdms"
 )
 """The prefixes of the system properties that Apache ZooKeeper reads."""
-_PROPERTY: Final = re.compile(rf"-D({_OF_SERVER})")
+_PROPERTY: Final = re.compile(rf"-D({_SERVER_PROPERTY_PREFIXES})")
 _NEEDS_SHELL: Final = re.compile(r"\$[({]|^\$\w|`")
-_SAFEGUARD: Final = re.compile(
-    rf"-D(?P<key>(?:{_OF_SERVER}|java\.security\.(?:krb5|properties|manager|policy)|sun\.security\.jgss\."
+_REPORTED_PROPERTY: Final = re.compile(
+    rf"-D(?P<key>(?:{_SERVER_PROPERTY_PREFIXES}|java\.security\.(?:krb5|properties|manager|policy)|sun\.security\.jgss\."
     r"|javax\.net\.ssl\.|jdk\.tls\.|com\.sun\.net\.ssl\.|org\.apache\.kafka\.)[\w.-]*)=?(?P<value>\S*)"
 )
 """Besides ZooKeeper's properties, it matches those that restrict Java's code, its TLS and Kafka's plugins."""
-_HOLDS_FLAGS: Final = re.compile(r"JVM_?FLAGS|(JAVA|JVM|KAFKA|ZOO|ZK)\w*_OPT|EXTRA_ARGS")
+_FLAGS_VARIABLE_NAME: Final = re.compile(r"JVM_?FLAGS|(JAVA|JVM|KAFKA|ZOO|ZK)\w*_OPT|EXTRA_ARGS")
 _FILE_OF_FLAGS: Final = re.compile(r"""(^|\s)["']?(@|-XX:(VMOptionsFile|Flags)=)\S""")
 _OUTPUT_OF_COMMAND: Final = re.compile(r"""(^|\s)["']?(\$\(|`)""")
-_RUNS_OTHER_TEXT: Final = frozenset({".", "source", "eval"})
+_SOURCING_COMMANDS: Final = frozenset({".", "source", "eval"})
 _QUOTED: Final = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\."""
 _TOKEN: Final = re.compile(
     rf"""(?P<end>[;\n])|\s|\\\n|#[^\n]*|(?P<word>(?:{_QUOTED}|[^\s;'"\\])+)|(?P<unclosed>.+)""", re.DOTALL
@@ -63,12 +63,12 @@ _DEPTH: Final = {
 }
 _NOT_FOR_SERVERS: Final = ("CLIENT_JVMFLAGS", "SUDO_COMMAND")
 """Variables that are not searched. SUDO_COMMAND repeats the command line, whose -D options are used."""
-_MOVE_IT: Final = "If it is meant for this server, move the setting into zoo.cfg"
+_MOVE_SETTING_HINT: Final = "If it is meant for this server, move the setting into zoo.cfg"
 _NOT_READ: Final = "it is ignored: {}. Put its security settings and jute.maxbuffer into zoo.cfg"
 
 
 def is_server_property(name: str) -> bool:
-    return re.match(_OF_SERVER, name) is not None
+    return re.match(_SERVER_PROPERTY_PREFIXES, name) is not None
 
 
 def built_in_properties() -> dict[str, str]:
@@ -94,11 +94,11 @@ def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], lis
     properties: dict[str, Text] = {}
     for name in _VARIABLES:
         warnings += _read_flags(name, variables[name], properties)
-    unused = list(_unused(variables, properties, _MOVE_IT))
+    unused = list(_unused_flag_warnings(variables, properties, _MOVE_SETTING_HINT))
     for folder in folders:
         if os.path.isfile(folder / _DEBIAN_SCRIPT):
             warnings += _read_script(folder / _DEBIAN_SCRIPT, variables)
-            unused += _unused(variables, properties, _MOVE_IT)
+            unused += _unused_flag_warnings(variables, properties, _MOVE_SETTING_HINT)
         for name in _OPTION_FILES:
             unused += _search_options(folder / name, properties)
     explained = {warning.key for warning in warnings}
@@ -109,7 +109,7 @@ def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], lis
 def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[SettingProblem]:
     """Returns the warnings about JVM flags in the environment, for a node that applies none of them."""
     variables = {name: Text(value, name) for name, value in environment.items()}
-    return list(_unused(variables, {}, remedy))
+    return list(_unused_flag_warnings(variables, {}, remedy))
 
 
 def _search_options(path: pathlib.Path, used: Mapping[str, Text]) -> Iterator[SettingProblem]:
@@ -119,12 +119,14 @@ def _search_options(path: pathlib.Path, used: Mapping[str, Text]) -> Iterator[Se
     try:
         lines = files.read_text(path).splitlines()
     except InvalidSettings as error:
-        why = f"it is ignored. {error.problems[0].why} {_MOVE_IT}"
+        why = f"it is ignored. {error.problems[0].why} {_MOVE_SETTING_HINT}"
         yield SettingProblem(origin=str(path), key="(the whole file)", why=why, is_warning=True)
         return
     for number, line in enumerate(lines, 1):
         if not line.lstrip().startswith("#"):
-            yield from _unused({path.name: Text(line, f"{path}:{number}")}, used, _MOVE_IT)
+            yield from _unused_flag_warnings(
+                {path.name: Text(line, f"{path}:{number}")}, used, _MOVE_SETTING_HINT
+            )
 
 
 def _script_folders(directory: pathlib.Path | None) -> list[pathlib.Path]:
@@ -167,12 +169,14 @@ def _why_unknown(value: str) -> str:
     return "only a shell can work out this flag"
 
 
-def _unused(variables: Mapping[str, Text], used: Mapping[str, Text], remedy: str) -> Iterator[SettingProblem]:
+def _unused_flag_warnings(
+    variables: Mapping[str, Text], used: Mapping[str, Text], remedy: str
+) -> Iterator[SettingProblem]:
     """Yields a warning for each ZooKeeper or security property in the variables that is not in effect."""
     for name, text in variables.items():
         if name in _NOT_FOR_SERVERS:
             continue
-        for flag in _SAFEGUARD.finditer(text.value):
+        for flag in _REPORTED_PROPERTY.finditer(text.value):
             key = flag["key"]
             is_read = key in used and is_server_property(key)
             if is_read and (name in _VARIABLES or used[key].value == flag["value"]):
@@ -184,10 +188,10 @@ def _unused(variables: Mapping[str, Text], used: Mapping[str, Text], remedy: str
                     "it is ignored: only a JVM has this property. See docs/security.md for the settings here"
                 )
             yield SettingProblem(origin=text.origin, key=key[:200], why=why, is_warning=True)
-        if _HOLDS_FLAGS.search(name) and _FILE_OF_FLAGS.search(text.value):
+        if _FLAGS_VARIABLE_NAME.search(name) and _FILE_OF_FLAGS.search(text.value):
             why = f"it is ignored: the file that {name} names is not read. {remedy}"
             yield SettingProblem(origin=text.origin, key="(a file of flags)", why=why, is_warning=True)
-        if _HOLDS_FLAGS.search(name) and _OUTPUT_OF_COMMAND.search(text.value):
+        if _FLAGS_VARIABLE_NAME.search(name) and _OUTPUT_OF_COMMAND.search(text.value):
             why = f"it is ignored: the command in {name} is not run for its flags. {remedy}"
             yield SettingProblem(origin=text.origin, key="(a command)", why=why, is_warning=True)
 
@@ -209,7 +213,9 @@ def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[Set
             assignments = [*filter(None, map(_ASSIGNMENT.fullmatch, rest))]
             if not depth and len(assignments) == len(rest):
                 for name, appends, raw_value in (assignment.groups() for assignment in assignments):
-                    value = _value(f"${{{name}}}{raw_value}" if appends else raw_value, variables, room)
+                    value = _expand_shell_value(
+                        f"${{{name}}}{raw_value}" if appends else raw_value, variables, room
+                    )
                     variables[name], room = Text(value, origin), room - len(value)
             elif _may_set_flags(tokens):
                 why = _NOT_READ.format("only plain assignments outside of conditions are read")
@@ -222,11 +228,11 @@ def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[Set
 
 def _may_set_flags(tokens: list[str]) -> bool:
     commands = [token for before, token in itertools.pairwise(["", *tokens]) if before in _BEFORE_COMMAND]
-    if not _RUNS_OTHER_TEXT.isdisjoint(commands):
+    if not _SOURCING_COMMANDS.isdisjoint(commands):
         return True
     if "export" in commands and any(map(_OUTPUT_OF_COMMAND.match, tokens)):
         return True
-    return any(_HOLDS_FLAGS.search(token) or _SAFEGUARD.search(token) for token in tokens)
+    return any(_FLAGS_VARIABLE_NAME.search(token) or _REPORTED_PROPERTY.search(token) for token in tokens)
 
 
 def _statements(script: str) -> Iterator[tuple[int, list[str]]]:
@@ -244,7 +250,7 @@ def _statements(script: str) -> Iterator[tuple[int, list[str]]]:
         line += token[0].count("\n")
 
 
-def _value(raw_value: str, variables: Mapping[str, Text], room: int) -> str:
+def _expand_shell_value(raw_value: str, variables: Mapping[str, Text], room: int) -> str:
     """Unquotes a shell value and expands its variables. Raises ValueError if they exceed `room` characters.
 
     An unknown variable stays as `${NAME}`, because zkEnv.sh may set it.

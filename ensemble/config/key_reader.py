@@ -2,7 +2,7 @@
 
 A bad value does not raise an error. It is noted as a problem, and the caller gets its default and goes on. So the
 operator sees all problems at once. The reader also marks each key that is read as used. No list of the known keys is
-needed: a key that nobody has read by the end has no effect, and `judge_unused_keys` reports it.
+needed: a key that nobody has read by the end has no effect, and `report_unused_keys` reports it.
 
 Apache ZooKeeper turns the keys that it does not know into system properties with the prefix `zookeeper.`. So both are
 one set of keys here, with or without the prefix. The properties in the JVM's flags are keys too. Where a key is given
@@ -54,7 +54,7 @@ class KeyReader:
         self.texts: Final[dict[str, Text]] = {}
         """The value of each key with its origin, by the key without the prefix `zookeeper.`."""
         self._file = str(path)
-        self._asked: set[str] = set()
+        self._used_keys: set[str] = set()
         self._from_flags: set[str] = set()
         """The keys whose value comes from the JVM's flags."""
         self._properties = built_in_properties()
@@ -96,7 +96,7 @@ class KeyReader:
         server_properties = {name: flag for name, flag in properties.items() if is_server_property(name)}
         for key, flag in _without_prefix(server_properties).items():
             configured = self.texts.get(key)
-            if unused_keys.ONLY_IN_FILE.fullmatch(key):
+            if unused_keys.ZOO_CFG_ONLY_KEYS.fullmatch(key):
                 self._warn_at(flag, key, "it is ignored: Apache's server reads it only from zoo.cfg too")
             elif configured is None:
                 self.texts[key] = flag
@@ -125,7 +125,7 @@ class KeyReader:
 
         An invalid value is reported to `on_error`, which is `problem` by default.
         """
-        self._asked.add(key)
+        self._used_keys.add(key)
         if not self.is_given(key):
             return default
         text = self.texts[key]
@@ -144,7 +144,7 @@ class KeyReader:
 
     def read_text(self, key: str) -> str:
         """Marks a key as used, and returns its unchecked value, which is empty if the key is missing."""
-        self._asked.add(key)
+        self._used_keys.add(key)
         return self.texts[key].value.strip() if key in self.texts else ""
 
     def read_property(self, name: str) -> str | None:
@@ -198,7 +198,7 @@ class KeyReader:
 
     def ignore(self, key: str, why: str) -> None:
         """Warns that a key has no effect, and marks it as used so that it is not reported twice."""
-        self._asked.add(key)
+        self._used_keys.add(key)
         self.warn(key, f"it is ignored: {why}")
 
     def warn(self, key: str, why: str) -> None:
@@ -209,7 +209,7 @@ class KeyReader:
             SettingProblem(origin=text.origin, key=key[:_MAX_SHOWN], why=why, is_warning=True)
         )
 
-    def judge_unused_keys(self) -> None:
+    def report_unused_keys(self) -> None:
         """Ignores or rejects each unused key. Call it after all other keys have been read."""
         for key, why in unused_keys.REFUSED_IF_ON.items():
             if self.read_switch(key):
@@ -217,15 +217,15 @@ class KeyReader:
         for key, why in unused_keys.IGNORED_IF_ON.items():
             if self.read_switch(key):
                 self.ignore(key, why)
-        for key, only_value in unused_keys.ONLY_VALUE.items():
+        for key, only_value in unused_keys.FIXED_VALUES.items():
             if self.read(key, str, only_value).lower() != only_value.lower():
                 self.refuse(key, f"Only {only_value} is offered.")
-        known_keys = sorted(self._asked)
-        unread_keys = [key for key in self.texts if key not in self._asked]
+        known_keys = sorted(self._used_keys)
+        unread_keys = [key for key in self.texts if key not in self._used_keys]
         for key in unread_keys:
-            self._judge(key, known_keys)
+            self._report_unused_key(key, known_keys)
 
-    def _judge(self, key: str, known_keys: list[str]) -> None:
+    def _report_unused_key(self, key: str, known_keys: list[str]) -> None:
         why_refused = unused_keys.reason(unused_keys.REFUSED, key)
         why_ignored = unused_keys.reason(unused_keys.IGNORED, key)
         if why_refused is not None:
@@ -233,9 +233,9 @@ class KeyReader:
         elif why_ignored is not None:
             self.ignore(key, why_ignored)
         else:
-            self._judge_unknown(key, known_keys)
+            self._report_unknown_key(key, known_keys)
 
-    def _judge_unknown(self, key: str, known_keys: list[str]) -> None:
+    def _report_unknown_key(self, key: str, known_keys: list[str]) -> None:
         """Refuses a key that looks misspelled or important. Its value is hidden, because it may be a password."""
         suggestion = closest_key(key, known_keys)
         if suggestion is not None:

@@ -65,7 +65,7 @@ class MemberConfig:
     tcp_keepalive: bool = True
     """Whether the connections between members use TCP keepalive."""
     client_tcp_keepalive: bool = True
-    whitelist: frozenset[str] = four_letter_words.HARMLESS
+    whitelist: frozenset[str] = four_letter_words.DEFAULT_WHITELIST
     """The four letter words that the member answers."""
 
     election_timeout_ms: int = 1000

@@ -16,7 +16,7 @@ from quorate.ensemble.config.sasl_keys import (
     JAAS_FILE,
     QUORUM_SERVER_SECTION,
     SET_PROPERTY,
-    checked_key,
+    load_kerberos_key,
     warn_of_renewal,
 )
 from quorate.ensemble.config.values import MAX_INT
@@ -27,8 +27,8 @@ from quorate.ensemble.peer_logins.settings import (
     SERVER_REQUIRES,
     SERVICE_PRINCIPAL,
     Admission,
+    JaasSections,
     PeerSaslSettings,
-    Sections,
 )
 from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.client_login import Account
@@ -61,8 +61,8 @@ def read_peer_sasl_settings(keys: KeyReader, *, has_peers: bool) -> PeerSaslSett
     if not has_peers:
         _ignore(keys, (ENABLE, *other_keys), "there are no server lines")
         return None
-    defaults = Sections()
-    sections = Sections(
+    defaults = JaasSections()
+    sections = JaasSections(
         server=keys.read(QUORUM_SERVER_SECTION, str, defaults.server),
         learner=keys.read(_LEARNER_SECTION, str, defaults.learner),
     )
@@ -95,14 +95,14 @@ def _ignore(keys: KeyReader, names: tuple[str, ...], why: str) -> None:
             keys.ignore(key, why)
 
 
-def _read_file(keys: KeyReader, path: str, sections: Sections) -> PeerSaslSettings:
+def _read_file(keys: KeyReader, path: str, sections: JaasSections) -> PeerSaslSettings:
     """Reads the members' sections of the JAAS file. Raises ValueError, like a parser.
 
     The learner's section is checked even before it is used, as in ZooKeeper.
     """
     text = read_named_file(path)
-    server = _entry(keys, text, sections.server)
-    learner = _entry(keys, text, sections.learner)
+    server = _jaas_entry(keys, text, sections.server)
+    learner = _jaas_entry(keys, text, sections.learner)
     uses_kerberos = server.module == jaas.KERBEROS
     if uses_kerberos != (learner.module == jaas.KERBEROS):
         raise ValueError(f"The sections {sections.server} and {sections.learner} need the same login module")
@@ -115,7 +115,7 @@ def _read_file(keys: KeyReader, path: str, sections: Sections) -> PeerSaslSettin
     )
 
 
-def _entry(keys: KeyReader, text: str, section: str) -> jaas.LoginEntry:
+def _jaas_entry(keys: KeyReader, text: str, section: str) -> jaas.LoginEntry:
     try:
         entry = jaas.section_entry(text, section, keys.read_property)
     except jaas.UnsetPlaceholder as error:
@@ -126,7 +126,7 @@ def _entry(keys: KeyReader, text: str, section: str) -> jaas.LoginEntry:
 
 
 def _read_passwords(
-    keys: KeyReader, server: jaas.LoginEntry, learner: jaas.LoginEntry, sections: Sections
+    keys: KeyReader, server: jaas.LoginEntry, learner: jaas.LoginEntry, sections: JaasSections
 ) -> tuple[Admission, Account]:
     if not server.users:
         raise ValueError(f'The section {sections.server} has no user; add user_NAME="PASSWORD"')
@@ -156,11 +156,11 @@ def _check_user(user: str, password: str, section: str) -> None:
 
 
 def _read_keytabs(
-    keys: KeyReader, server: jaas.LoginEntry, learner: jaas.LoginEntry, sections: Sections
+    keys: KeyReader, server: jaas.LoginEntry, learner: jaas.LoginEntry, sections: JaasSections
 ) -> tuple[Admission, Account]:
     """Checks that both keytabs have their keys. The KDC is not asked, so the member also starts while that is down."""
-    server_key = checked_key(server, sections.server, "zkquorum")
-    checked_key(learner, sections.learner, "zkquorum")
+    server_key = load_kerberos_key(server, sections.server, "zkquorum")
+    load_kerberos_key(learner, sections.learner, "zkquorum")
     learner_key = ClientKey(
         keytab=learner.keytab,
         principal=learner.principal,

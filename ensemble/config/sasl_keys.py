@@ -11,7 +11,7 @@ import attrs
 import structlog
 
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
-from quorate.ensemble.peer_logins.settings import Sections
+from quorate.ensemble.peer_logins.settings import JaasSections
 from quorate.ensemble.settings import KerberosSettings
 from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.kerberos import library
@@ -87,14 +87,14 @@ def _read_jaas_file(keys: KeyReader, value: str, section: str) -> ClientSaslSett
         return ClientSaslSettings()
     if entry.module != jaas.KERBEROS:
         return ClientSaslSettings(users=entry.users)
-    server_key = checked_key(entry, section, "zookeeper")
+    server_key = load_kerberos_key(entry, section, "zookeeper")
     names = NameMapping(
         default_realm=library.default_realm(),
         rules=_read_rules(keys),
         removes_host=_is_exactly_true(keys, _REMOVE_HOST),
         removes_realm=_is_exactly_true(keys, _REMOVE_REALM),
     )
-    _warn_of_machine(keys, server_key.realm, names.default_realm)
+    _warn_of_kerberos_setup(keys, server_key.realm, names.default_realm)
     return ClientSaslSettings(kerberos=KerberosSettings(new_context=server_key.new_context, names=names))
 
 
@@ -102,14 +102,14 @@ def _is_only_for_members(keys: KeyReader, text: str, section: str) -> bool:
     """Tells whether the file lacks the clients' section because it is only for authentication between members."""
     if keys.is_given("sasl.serverconfig") or jaas.has_section(text, section):
         return False
-    return jaas.has_section(text, keys.read(QUORUM_SERVER_SECTION, str, Sections().server))
+    return jaas.has_section(text, keys.read(QUORUM_SERVER_SECTION, str, JaasSections().server))
 
 
 def warn_of_renewal(why: str) -> None:
     _log.warning("a Kerberos credential was not renewed", why=why)
 
 
-def checked_key(entry: jaas.LoginEntry, section: str, service: str) -> library.ServerKey:
+def load_kerberos_key(entry: jaas.LoginEntry, section: str, service: str) -> library.ServerKey:
     """Loads the key that a Kerberos section names. Raises ValueError, whose message uses `service` as an example."""
     if entry.keytab is None or entry.principal is None:
         raise ValueError(
@@ -140,7 +140,7 @@ def _read_rules(keys: KeyReader) -> Rules:
     return rules
 
 
-def _warn_of_machine(keys: KeyReader, realm: str, default_realm: str) -> None:
+def _warn_of_kerberos_setup(keys: KeyReader, realm: str, default_realm: str) -> None:
     """Warns of a different default realm or an unwritable replay cache.
 
     Java's Kerberos does not need these, so a machine that has run Apache ZooKeeper may lack them.

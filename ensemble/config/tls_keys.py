@@ -12,7 +12,7 @@ import attrs
 
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
 from quorate.ensemble.config.member_config import MemberConfig
-from quorate.ensemble.config.values import parse_words
+from quorate.ensemble.config.values import parse_list
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.security.file_names import parse_path
@@ -99,7 +99,7 @@ def _read_settings(keys: KeyReader, prefix: str, *, needs: str) -> TlsSettings:
     if trusted is None and client_auth != "none":
         why = "It is missing: certificates are verified against its authorities. Set it to a PKCS12 or PEM file."
         keys.problem(f"{prefix}trustStore.location", why)
-    wanted_versions = keys.read(f"{prefix}enabledProtocols", parse_words, _TLS_VERSIONS)
+    wanted_versions = keys.read(f"{prefix}enabledProtocols", parse_list, _TLS_VERSIONS)
     versions = tuple(version for version in _TLS_VERSIONS if version in wanted_versions)
     if not versions:
         keys.problem(f"{prefix}enabledProtocols", f"It must have one or both of {', '.join(_TLS_VERSIONS)}.")

@@ -75,13 +75,13 @@ REFUSED: Final[Mapping[str, str]] = {
 }
 """The keys that are refused whatever their value. Each entry has a pattern of keys, and the reason."""
 
-ONLY_VALUE: Final[Mapping[str, str]] = {
+FIXED_VALUES: Final[Mapping[str, str]] = {
     "DigestAuthenticationProvider.digestAlg": "SHA1",
     "ssl.authProvider": "x509",
 }
 """The keys that are accepted only with Apache's default, and that value."""
 
-ONLY_IN_FILE: Final = re.compile(
+ZOO_CFG_ONLY_KEYS: Final = re.compile(
     r"data(Log)?Dir|(secureC|c)lientPort(Address)?|tickTime|maxClientCnxns|(min|max)SessionTimeout|server\..*|peerType"
     r"|dynamicConfigFile|quorumListenOnAllIPs|standaloneEnabled|sslQuorum|metricsProvider\..*"
     r"|quorum\.auth\..*|quorum\.cnxn\.threads\.size"

@@ -50,7 +50,7 @@ def parse_switch(text: str) -> bool:
     return text.lower() in ("true", "yes")
 
 
-def parse_words(text: str) -> list[str]:
+def parse_list(text: str) -> list[str]:
     """Splits a list at commas and spaces."""
     return text.replace(",", " ").split()
 

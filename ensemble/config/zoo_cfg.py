@@ -84,7 +84,7 @@ def read_zoo_cfg(
     _check_ports_differ(keys, config)
     config = _without_colliding_admin_server(keys, config)
     member_keys.warn_of_quorum_port(keys, config, has_tls=peer_tls is not None)
-    keys.judge_unused_keys()
+    keys.report_unused_keys()
     if keys.problems:
         raise InvalidSettings(keys.problems.values(), keys.warnings)
     config = tls_keys.load_certificates(keys, config, client_tls, peer_tls)
@@ -116,7 +116,7 @@ def _read_metrics_address(keys: KeyReader) -> Address | None:
     return None
 
 
-def _needed_addresses(config: MemberConfig) -> dict[str, Address]:
+def _required_addresses(config: MemberConfig) -> dict[str, Address]:
     """Returns the listeners without which the member does not start, by key. Port 0 never collides, and is left out."""
     quorum_address = None
     if config.member_id in config.settings.servers:  # its line may be missing, or may have been rejected
@@ -135,7 +135,7 @@ def _without_colliding_admin_server(keys: KeyReader, config: MemberConfig) -> Me
     if config.admin is None:
         return config
     own_key = admin_keys.PORT if keys.is_given(admin_keys.PORT) else admin_keys.ENABLE
-    for key, address in _needed_addresses(config).items():
+    for key, address in _required_addresses(config).items():
         if _collide(address, config.admin.address):
             keys.warn(own_key, f"{admin_keys.STAYS_CLOSED}, because {key} has its port")
             return attrs.evolve(config, admin=None)
@@ -144,7 +144,7 @@ def _without_colliding_admin_server(keys: KeyReader, config: MemberConfig) -> Me
 
 def _check_ports_differ(keys: KeyReader, config: MemberConfig) -> None:
     """Notes a problem for two listeners that could not both be opened."""
-    addresses = _needed_addresses(config)
+    addresses = _required_addresses(config)
     for first_key, second_key in itertools.combinations(addresses, 2):
         if _collide(addresses[first_key], addresses[second_key]):
             keys.problem(second_key, f"{first_key} has this port too. Each needs its own.")

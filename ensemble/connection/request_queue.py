@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from quorate.ensemble.forward import decoded_work_of
+from quorate.ensemble.forward import decoded_write_cost
 from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper.messages import InvalidRequest, Multi, Request
 
@@ -26,7 +26,7 @@ class Decoded(NamedTuple):
     """
 
 
-class PassedReads(NamedTuple):
+class OvertakenReads(NamedTuple):
     """The reads that a write has overtaken: those between it and the previous write."""
 
     frames: tuple[bytes, ...]
@@ -34,7 +34,7 @@ class PassedReads(NamedTuple):
     """Their responses have at most this size, unless other clients enlarge the znodes."""
 
 
-NO_READS: Final = PassedReads((), 0)
+NO_READS: Final = OvertakenReads((), 0)
 
 
 @value_class
@@ -48,7 +48,7 @@ class Forwarded:
     since_ms: int
     work: int
     """Its cost, as an equivalent number of short writes."""
-    passed: PassedReads = NO_READS
+    passed: OvertakenReads = NO_READS
     """The reads that it has overtaken. They must be answered just before its record is applied."""
 
 
@@ -65,16 +65,16 @@ class RequestQueue:
     last_number: int = 0
     size_bytes: int = 0
     """The total size of the frames in `waiting`, `next` and `forwarded`."""
-    passed_count: int = 0
-    owed_bytes: int = 0
-    """The response size of the reads that `forwarded` has passed. `passed_count` is their number."""
+    overtaken_read_count: int = 0
+    reserved_response_bytes: int = 0
+    """The response size of the reads that `forwarded` has passed. `overtaken_read_count` is their number."""
     largest_write_bytes: int = 0
     """An upper bound on the size of each write in `forwarded`."""
 
     @property
     def count(self) -> int:
         decoded = 0 if self.next is None else 1
-        return len(self.waiting) + decoded + len(self.forwarded) + self.passed_count
+        return len(self.waiting) + decoded + len(self.forwarded) + self.overtaken_read_count
 
     @property
     def needs_turn(self) -> bool:
@@ -98,16 +98,16 @@ class RequestQueue:
         """Moves the first waiting request, which is this write, to `forwarded`."""
         return self._forward(request, self.waiting.popleft(), now_ms, NO_READS)
 
-    def forward_past(self, reads: PassedReads, request: Request, now_ms: int) -> Forwarded:
+    def forward_past(self, reads: OvertakenReads, request: Request, now_ms: int) -> Forwarded:
         """Moves the first waiting requests to `forwarded`: these reads, and the write that follows them."""
         for _ in reads.frames:
             self.waiting.popleft()
-        self.passed_count += len(reads.frames)
-        self.owed_bytes += reads.response_bytes
+        self.overtaken_read_count += len(reads.frames)
+        self.reserved_response_bytes += reads.response_bytes
         return self._forward(request, self.waiting.popleft(), now_ms, reads)
 
-    def _forward(self, request: Request, frame: bytes, now_ms: int, passed: PassedReads) -> Forwarded:
-        work = decoded_work_of(request, frame)
+    def _forward(self, request: Request, frame: bytes, now_ms: int, passed: OvertakenReads) -> Forwarded:
+        work = decoded_write_cost(request, frame)
         if isinstance(request.body, Multi):
             # Decoded ops take many times the memory of the frame, and the response needs only their kinds.
             request = Request(request.xid, request.kind, Multi([], request.body.kinds))
@@ -122,12 +122,12 @@ class RequestQueue:
         """Forgets the first waiting request, which the member has answered without decoding it."""
         self.size_bytes -= len(self.waiting.popleft())
 
-    def remove_passed_reads(self) -> None:
+    def remove_overtaken_reads(self) -> None:
         """Forgets the reads that the oldest forwarded write has passed, which are answered."""
         write = self.forwarded[0]
         self.forwarded[0] = attrs.evolve(write, passed=NO_READS)
-        self.passed_count -= len(write.passed.frames)
-        self.owed_bytes -= write.passed.response_bytes
+        self.overtaken_read_count -= len(write.passed.frames)
+        self.reserved_response_bytes -= write.passed.response_bytes
         self.size_bytes -= sum(map(len, write.passed.frames))
 
     def remove_next(self) -> None:
@@ -145,5 +145,5 @@ class RequestQueue:
         self.next = None
         self.forwarded.clear()
         self.size_bytes = 0
-        self.passed_count = 0
-        self.owed_bytes = 0
+        self.overtaken_read_count = 0
+        self.reserved_response_bytes = 0

@@ -56,8 +56,8 @@ class Link(Protocol):
         """Goes on reading or writing, because the connection is no longer full, or has a new lease."""
         ...
 
-    def run_aside(self, work: Callable[[], None]) -> None:
-        """Runs work that may wait for a disk. Unless it is done now, `Member.on_done_aside` or `on_gone` follows."""
+    def run_in_thread(self, work: Callable[[], None]) -> None:
+        """Runs work that may wait for a disk. Unless it is done now, `Member.on_thread_work_done` or `on_gone` follows."""
         ...
 
     def close(self) -> None:

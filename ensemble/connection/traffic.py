@@ -21,7 +21,7 @@ class Traffic:
     """The latency of the last write, from its forwarding to its response."""
     lowest_write_ms: int = 0
     highest_write_ms: int = 0
-    all_writes_ms: int = 0
+    total_write_ms: int = 0
 
     def reset(self) -> None:
         """Sets the counts and the latencies to zero. What describes the last answer stays."""
@@ -31,7 +31,7 @@ class Traffic:
         self.last_write_ms = 0
         self.lowest_write_ms = 0
         self.highest_write_ms = 0
-        self.all_writes_ms = 0
+        self.total_write_ms = 0
 
     def add_answer(self, header: bytes, zxid: int, now_ms: int) -> None:
         self.last_header = header
@@ -43,5 +43,5 @@ class Traffic:
             self.lowest_write_ms = duration_ms
         self.highest_write_ms = max(self.highest_write_ms, duration_ms)
         self.last_write_ms = duration_ms
-        self.all_writes_ms += duration_ms
+        self.total_write_ms += duration_ms
         self.writes += 1

@@ -10,7 +10,7 @@ import trio
 
 from quorate.ensemble.inspection.status import DiskUsage
 
-_PATIENCE_S: Final = 1.0
+_MEASURE_TIMEOUT_S: Final = 1.0
 _MAX_FILES: Final = 100_000
 
 
@@ -25,7 +25,7 @@ class DirectorySizes:
 
     async def measure(self) -> None:
         """Updates `last`. If the disk stalls, the former sizes stay, so that a probe still gets its answer."""
-        with trio.move_on_after(_PATIENCE_S):
+        with trio.move_on_after(_MEASURE_TIMEOUT_S):
             self.last = await trio.to_thread.run_sync(
                 self._usage, abandon_on_cancel=True, limiter=self._one_thread
             )

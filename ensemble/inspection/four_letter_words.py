@@ -31,12 +31,12 @@ from quorate.ensemble.inspection.status import (
     session_values,
     traffic_metrics,
 )
-from quorate.ensemble.member import Member, Sizes
+from quorate.ensemble.member import BatchSizes, Member
 from quorate.metadata.zookeeper.paths import CONFIG
 
-HARMLESS: Final = frozenset({"conf", "cons", "envi", "isro", "mntr", "ruok", "srvr", "stat", "wchs"})
+DEFAULT_WHITELIST: Final = frozenset({"conf", "cons", "envi", "isro", "mntr", "ruok", "srvr", "stat", "wchs"})
 """The read-only commands that show no paths. A server without a zoo.cfg answers these."""
-OFFERED: Final = HARMLESS | {"crst", "dirs", "dump", "gtmk", "srst", "stmk", "wchc", "wchp"}
+OFFERED: Final = DEFAULT_WHITELIST | {"crst", "dirs", "dump", "gtmk", "srst", "stmk", "wchc", "wchp"}
 WORDS: Final = frozenset(command.encode() for command in (*OFFERED, "hash"))
 DEFAULT_TRACE_MASK: Final = 306
 _LISTINGS: Final = {
@@ -77,7 +77,7 @@ def response_to(
 def _reset(command: str, status: Status) -> str:
     if command == "srst":
         status.member.traffic.reset()
-        status.member.proposal_sizes = Sizes()
+        status.member.proposal_sizes = BatchSizes()
         return "Server stats reset.\n"
     for connection in status.connections:
         connection.traffic.reset()

@@ -12,7 +12,7 @@ from quorate.ensemble.inspection.status import Status
 
 MAX_LINES: Final = 10_000
 MAX_CHARACTERS: Final = 256 * 1024
-CUT: Final = "(the list is cut here)\n"
+TRUNCATION_NOTICE: Final = "(the list is cut here)\n"
 
 
 def dump(status: Status) -> str:
@@ -73,7 +73,7 @@ def _limited(lines: Iterable[str]) -> str:
     for line in lines:
         characters += len(line) + 1
         if len(output) == MAX_LINES or characters > MAX_CHARACTERS:
-            output.append(CUT)
+            output.append(TRUNCATION_NOTICE)
             break
         output.append(f"{line}\n")
     return "".join(output)

@@ -96,7 +96,7 @@ def session_values(connection: Connection, member: Member) -> SessionValues:
         last_response_time=member.wall_ms_at(traffic.last_answer_ms or connection.opened_ms),
         last_latency=traffic.last_write_ms,
         min_latency=traffic.lowest_write_ms,
-        avg_latency=traffic.all_writes_ms // max(traffic.writes, 1),
+        avg_latency=traffic.total_write_ms // max(traffic.writes, 1),
         max_latency=traffic.highest_write_ms,
     )
 
@@ -132,7 +132,7 @@ def traffic_metrics(status: Status) -> dict[str, object]:
     traffic = status.member.traffic
     return {
         "min_latency": traffic.lowest_write_ms,
-        "avg_latency": f"{traffic.all_writes_ms / max(traffic.writes, 1):.4f}",
+        "avg_latency": f"{traffic.total_write_ms / max(traffic.writes, 1):.4f}",
         "max_latency": traffic.highest_write_ms,
         "packets_received": traffic.received,
         "packets_sent": traffic.sent,

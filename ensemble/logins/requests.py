@@ -94,7 +94,7 @@ class Authenticator:
         connection.sasl_exchange = exchange
         if isinstance(exchange, KerberosExchange) and exchange.needs_ticket:
             exchange.is_being_checked = True
-            connection.link.run_aside(partial(exchange.check, token))
+            connection.link.run_in_thread(partial(exchange.check, token))
 
     def continue_sasl(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
         """Answers one message of a SASL exchange. The last one gives the connection its identity."""

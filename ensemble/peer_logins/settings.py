@@ -36,7 +36,7 @@ _RANDOM_BYTES: Final = 16
 
 
 @attrs.frozen(kw_only=True)
-class Sections:
+class JaasSections:
     """The names of the two sections of the JAAS file, and the advice for failed authentication, which names them."""
 
     server: str = "QuorumServer"
@@ -110,7 +110,7 @@ class _Users:
         return True
 
 
-def admission_by_password(passwords: Mapping[str, str], sections: Sections) -> Admission:
+def admission_by_password(passwords: Mapping[str, str], sections: JaasSections) -> Admission:
     users = _Users(passwords)
 
     def begin(_hosts: Set[str]) -> ServerMechanism:
@@ -119,17 +119,17 @@ def admission_by_password(passwords: Mapping[str, str], sections: Sections) -> A
     return Admission(mechanism=_SCRAM, begin=begin, advice=sections.password_advice)
 
 
-def admission_by_kerberos(key: ServerKey, sections: Sections) -> Admission:
+def admission_by_kerberos(key: ServerKey, sections: JaasSections) -> Admission:
     def begin(hosts: Set[str]) -> ServerMechanism:
         return KerberosServer(key.new_context(), hosts)
 
     return Admission(mechanism=GSSAPI, begin=begin, advice=sections.kerberos_advice)
 
 
-def account_by_password(entry: LoginEntry, sections: Sections) -> Account:
+def account_by_password(entry: LoginEntry, sections: JaasSections) -> Account:
     settings = SaslClientSettings(mechanism=_SCRAM, login=entry)
     return password_account(settings, sections.learner_advice(sections.password_advice))
 
 
-def account_by_kerberos(key: ClientKey, sections: Sections, threads: int) -> Account:
+def account_by_kerberos(key: ClientKey, sections: JaasSections, threads: int) -> Account:
     return kerberos_account(key, sections.learner_advice(sections.kerberos_advice), SHORT_WAIT_S, threads)

@@ -65,10 +65,10 @@ class Listings:
                 yield
             pieces.append(b"".join(map(self._names.__getitem__, chunk)))
         listing = b"".join(pieces)
-        self._keep(path, parent.pzxid, listing)
+        self._store(path, parent.pzxid, listing)
         return listing
 
-    def _keep(self, path: str, pzxid: int, listing: bytes) -> None:
+    def _store(self, path: str, pzxid: int, listing: bytes) -> None:
         former = self._lists.pop(path, None)
         if former is not None:
             self.list_bytes -= _list_bytes(path, former[1])

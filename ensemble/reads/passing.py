@@ -18,7 +18,7 @@ connection closed.
 
 from typing import Final
 
-from quorate.ensemble.connection.request_queue import NO_READS, PassedReads, RequestQueue
+from quorate.ensemble.connection.request_queue import NO_READS, OvertakenReads, RequestQueue
 from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
 from quorate.ensemble.reads.short import ShortReads, is_short_read
 
@@ -31,7 +31,7 @@ _QUEUE_SHARE: Final = 4
 """All passed reads of a connection may fill a quarter of its queue of responses."""
 
 
-def passable_reads(queue: RequestQueue, short_reads: ShortReads, limits: ServerLimits) -> PassedReads:
+def passable_reads(queue: RequestQueue, short_reads: ShortReads, limits: ServerLimits) -> OvertakenReads:
     """Returns the short reads at the head of `waiting`, if a short request follows them, and may pass if it writes."""
     frames: list[bytes] = []
     for frame in queue.waiting:
@@ -44,8 +44,8 @@ def passable_reads(queue: RequestQueue, short_reads: ShortReads, limits: ServerL
         return NO_READS
     if len(frame) > _MAX_WRITE_BYTES:
         return NO_READS
-    response_bytes = sum([MESSAGE_OVERHEAD + short_reads.most_bytes(read, queue) for read in frames])
-    room_bytes = limits.client_queue_bytes // _QUEUE_SHARE - queue.owed_bytes
+    response_bytes = sum([MESSAGE_OVERHEAD + short_reads.max_response_bytes(read, queue) for read in frames])
+    room_bytes = limits.client_queue_bytes // _QUEUE_SHARE - queue.reserved_response_bytes
     if response_bytes > min(_MAX_BYTES, room_bytes):
         return NO_READS
-    return PassedReads(tuple(frames), int(response_bytes))
+    return OvertakenReads(tuple(frames), int(response_bytes))

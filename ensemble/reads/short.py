@@ -93,7 +93,7 @@ class ShortReads:
             self._state.watches.add(watch_kind, path, connection)
         return _RESPONSE.pack(_HEADER_BYTES + len(body), xid, zxid, 0) + body
 
-    def most_bytes(self, frame: bytes, queue: RequestQueue) -> float:
+    def max_response_bytes(self, frame: bytes, queue: RequestQueue) -> float:
         """Returns a bound of the response's size after the forwarded writes of `queue`; infinite if none is known.
 
         Only another client's writes can make the response larger.
@@ -107,10 +107,10 @@ class ShortReads:
         if kind == _GET_DATA:
             data_bytes = 0 if node is None else len(node.data or b"")
             return size + max(data_bytes, queue.largest_write_bytes)
-        listing_bytes = 0 if node is None else self._most_listing_bytes(path, node)
+        listing_bytes = 0 if node is None else self._max_listing_bytes(path, node)
         return size + listing_bytes + queue.size_bytes  # Each write may add a name as long as itself.
 
-    def _most_listing_bytes(self, path: str, node: Node) -> float:
+    def _max_listing_bytes(self, path: str, node: Node) -> float:
         listing = self._listings.cached(path, node)
         if listing is not None:
             return len(listing)

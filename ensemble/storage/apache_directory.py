@@ -85,17 +85,17 @@ def read_apache_directory(files: Files, snapshots: Path, logs: Path | None) -> S
     for path, transaction in _transactions(files, log_files, last_zxid, notes):
         if transaction.zxid <= last_zxid:
             continue
-        _check_follows(last_zxid, transaction.zxid, path)
+        _check_no_zxid_gap(last_zxid, transaction.zxid, path)
         try:
             replay.apply(transaction)
         except Unreadable as error:
-            raise _do_not_fit(path, error) from None
+            raise _mismatch_error(path, error) from None
         last_zxid = transaction.zxid
         replayed += 1
     try:
         state = replay.finish(last_zxid)
     except Unreadable as error:
-        raise _do_not_fit(snapshots if snapshot is None else snapshot.path, error) from None
+        raise _mismatch_error(snapshots if snapshot is None else snapshot.path, error) from None
     if state.last_zxid > last_zxid:
         notes.append(
             f"the logs end at zxid {last_zxid:#x}, but the snapshot has changes up to {state.last_zxid:#x}: "
@@ -150,7 +150,7 @@ def _check_logs_are_complete(snapshots: Path, log_files: Sequence[_File], notes:
         )
 
 
-def _do_not_fit(where: Path, error: Unreadable) -> SourceRefused:
+def _mismatch_error(where: Path, error: Unreadable) -> SourceRefused:
     what = "The snapshot and the logs do not fit together"
     return SourceRefused(what, where=where, why=str(error), remedy=_REMEDY)
 
@@ -199,7 +199,7 @@ def _transactions(
             notes.append(f"{log.path.name}: {reader.torn}; left out: this server did not acknowledge it")
 
 
-def _check_follows(last_zxid: int, zxid: int, path: Path) -> None:
+def _check_no_zxid_gap(last_zxid: int, zxid: int, path: Path) -> None:
     """Refuses a transaction that is neither the next of its epoch, nor the first of a later one."""
     is_later_epoch = (zxid >> 32) > (last_zxid >> 32)
     counter = zxid & 0xFFFF_FFFF

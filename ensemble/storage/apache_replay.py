@@ -93,12 +93,12 @@ class Replay:
             case DataSet(path):
                 node = self._tree.nodes.get(path)
                 if node is not None and node.mzxid <= zxid:
-                    self._tree.apply(change, _made_by(zxid, time_ms))
+                    self._tree.apply(change, _transaction_at(zxid, time_ms))
             case AclSet(path, version=version):
                 # No zxid records a change of the ACL, so its version decides. That number may wrap around.
                 node = self._tree.nodes.get(path)
                 if node is not None and node.czxid <= zxid and signed_32(version - node.aversion) >= 0:
-                    self._tree.apply(change, _made_by(zxid, time_ms))
+                    self._tree.apply(change, _transaction_at(zxid, time_ms))
             case SessionOpened(session, timeout_ms):
                 self._timeouts_ms[session] = timeout_ms
             case SessionEnded(session, paths):
@@ -153,10 +153,10 @@ class Replay:
             children = self._tree.nodes[path].children or ()
             parents_first.extend(child_of(path, name) for name in children)
         for path in reversed(parents_first):
-            self._tree.apply(Deleted(path), _made_by(zxid, time_ms=0))
+            self._tree.apply(Deleted(path), _transaction_at(zxid, time_ms=0))
 
 
-def _made_by(zxid: int, time_ms: int) -> OwnTransaction:
+def _transaction_at(zxid: int, time_ms: int) -> OwnTransaction:
     """Returns the transaction from which the tree takes the zxid and the time of a change."""
     return OwnTransaction(zxid, time_ms, session=0, changes=())
 

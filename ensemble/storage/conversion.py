@@ -5,7 +5,7 @@ The data becomes the first snapshot of a quorum of one. A crash may come after a
     1. write the snapshot and quorum-state   after a crash they are written again; releases 0.1 can still start here
     2. write `old_journal.FENCE`             from now on releases 0.1 refuse the directory
     3. commit meta.properties                from now on the directory is a member's
-    4. move the old files to `ASIDE`         after a crash the next start finishes this
+    4. move the old files to `PRE_CONVERSION_DIR`         after a crash the next start finishes this
 
 meta.properties is staged before step 1, so that no member starts empty after an interrupted import or restore.
 
@@ -68,9 +68,9 @@ from quorate.metadata.zookeeper.paths import ROOT, UNDELETABLE, parent_of
 from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.znodes import path_bytes, shortened
 
-ASIDE: Final = "before-conversion"
+PRE_CONVERSION_DIR: Final = "before-conversion"
 """The subdirectory that keeps the files of release 0.1. It gets this name only once it has all of them."""
-_MOVING: Final = f"{ASIDE}.incomplete"
+_STAGING_DIR: Final = f"{PRE_CONVERSION_DIR}.incomplete"
 """The name of that subdirectory while the files are being moved."""
 _FENCE_TEXT: Final = (
     b"This file keeps the ZooKeeper server of Quorate 0.1 from starting here. See docs/upgrading.md.\n"
@@ -106,7 +106,7 @@ def prepare_directory(
         _check_no_recovery(directory, names)
         if META_PROPERTIES in names:
             _check_apache_has_not_written(config, files)
-            if _MOVING not in names and not old_files(names):
+            if _STAGING_DIR not in names and not old_files(names):
                 return ()  # the usual start: nothing is left to convert or to move
         with _locked(files, directory):
             return _prepare_locked(config, files)
@@ -114,7 +114,7 @@ def prepare_directory(
 
 def is_conversion_file(name: str) -> bool:
     """Tells whether an import, a conversion or a recovery reads or leaves this file, so that it affects a start."""
-    is_known = name in (ASIDE, _MOVING, _IMPORTED, FENCE, VERSION_2)
+    is_known = name in (PRE_CONVERSION_DIR, _STAGING_DIR, _IMPORTED, FENCE, VERSION_2)
     return is_known or name.startswith(RECOVERING) or bool(old_files([name]))
 
 
@@ -126,23 +126,23 @@ def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
     notes: tuple[str, ...] = ()
     if _has_run(names):
         read_meta(files, directory, ENSEMBLE_FORMAT)  # it raises unless the directory is a member's
-        is_before_step_4 = FENCE in names and ASIDE not in names
+        is_before_step_4 = FENCE in names and PRE_CONVERSION_DIR not in names
         if old_names and not is_before_step_4:
-            raise _two_trees(directory, old_names[0])
-    elif ASIDE in names:
+            raise _two_trees_error(directory, old_names[0])
+    elif PRE_CONVERSION_DIR in names:
         raise SourceRefused(
             "This directory was converted before, but the member's files are missing",
             where=directory,
-            why=f"it has {ASIDE}/, and no {META_PROPERTIES}",
-            remedy=f"to join an ensemble as an empty member, move {ASIDE}/ away;\n"
-            f"to go back to the tree from before the conversion, name {directory / ASIDE} as the directory",
+            why=f"it has {PRE_CONVERSION_DIR}/, and no {META_PROPERTIES}",
+            remedy=f"to join an ensemble as an empty member, move {PRE_CONVERSION_DIR}/ away;\n"
+            f"to go back to the tree from before the conversion, name {directory / PRE_CONVERSION_DIR} as the directory",
         )
     elif old_names:
         source = _convert(config, partial(read_old_directory, files, directory), files)
         size = f"{len(source.state.tree)} znodes at zxid {source.state.last_zxid:#x}"
         notes = (
             *source.notes,
-            f"converted the journal of an earlier release: {size}; it is kept in {ASIDE}/",
+            f"converted the journal of an earlier release: {size}; it is kept in {PRE_CONVERSION_DIR}/",
         )
     elif STAGED_META in names:
         raise SourceRefused(
@@ -155,7 +155,7 @@ def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
         _check_nothing_to_import(config, files)
         if FENCE not in names:  # otherwise a release 0.1 would serve an empty tree beside the member's log
             replace_file(files, directory / FENCE, _FENCE_TEXT)
-    _move_aside(files, directory)
+    _archive_old_files(files, directory)
     return notes
 
 
@@ -189,7 +189,7 @@ def _check_nothing_to_import(config: MemberConfig, files: Files) -> None:
     _check_is_not_version_2(files, config.directory)
     for apache_directory in _apache_directories(config):
         if has_apache_data(files, apache_directory):
-            raise _not_imported(apache_directory)
+            raise _not_imported_error(apache_directory)
 
 
 def import_tree(config: MemberConfig, read: Callable[[], Source], files: Files | None = None) -> Source:
@@ -398,11 +398,11 @@ def _write_snapshot(files: Files, path: Path, batches: Iterable[RecordBatch]) ->
     files.sync_directory(path.parent)
 
 
-def _move_aside(files: Files, directory: Path) -> None:
-    """Moves the files of release 0.1 to `ASIDE` (step 4), or finishes that after a crash."""
+def _archive_old_files(files: Files, directory: Path) -> None:
+    """Moves the files of release 0.1 to `PRE_CONVERSION_DIR` (step 4), or finishes that after a crash."""
     names = files.names(directory)
-    staging_dir = directory / _MOVING
-    if not old_files(names) and _MOVING not in names:
+    staging_dir = directory / _STAGING_DIR
+    if not old_files(names) and _STAGING_DIR not in names:
         return
     files.sync_directory(directory)  # a process that was killed may have left the commit unflushed
     files.make_directory(staging_dir)
@@ -410,11 +410,11 @@ def _move_aside(files: Files, directory: Path) -> None:
         files.rename(directory / name, staging_dir / name)
     files.sync_directory(staging_dir)
     files.sync_directory(directory)
-    files.rename(staging_dir, directory / ASIDE)
+    files.rename(staging_dir, directory / PRE_CONVERSION_DIR)
     files.sync_directory(directory)
 
 
-def _two_trees(directory: Path, name: str) -> SourceRefused:
+def _two_trees_error(directory: Path, name: str) -> SourceRefused:
     return SourceRefused(
         "This directory has the files of two releases",
         where=directory,
@@ -424,7 +424,7 @@ def _two_trees(directory: Path, name: str) -> SourceRefused:
     )
 
 
-def _not_imported(apache_directory: Path) -> SourceRefused:
+def _not_imported_error(apache_directory: Path) -> SourceRefused:
     return SourceRefused(
         "This directory has the data of Apache ZooKeeper, which was not imported",
         where=apache_directory,

@@ -35,7 +35,7 @@ def traced_directory(files: Files, data_dir: Path) -> Path | None:
     return Path(os.fsdecode(content.removesuffix(b"\n").replace(b"\0", b"")))
 
 
-def leave_trace(config: MemberConfig, files: Files) -> tuple[str, ...]:
+def update_trace_file(config: MemberConfig, files: Files) -> tuple[str, ...]:
     """Writes, updates or removes the trace, and returns lines for the operator.
 
     The member calls it once the directory has a log, and before it serves.

@@ -42,7 +42,7 @@ from quorate.metadata.zookeeper.state import ServerState
 
 _SEQUENTIAL: Final = re.compile(NUMBER)
 """Finds the number in the name of a sequential znode."""
-_COPYING: Final = f"{RECOVERING}.incomplete"
+_INCOMPLETE_COPY_DIR: Final = f"{RECOVERING}.incomplete"
 """The name of the copy until it is complete."""
 _CLOCK_BEGINS_S: Final = int(datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC).timestamp())
 
@@ -78,10 +78,10 @@ def take_over(state: ServerState[Any], zxid: int) -> None:
     state.is_bootstrapped = True
     for session in state.sessions.values():
         session.password = b""
-    _end_queues_together(state)
+    _align_lock_queue_timeouts(state)
 
 
-def _end_queues_together(state: ServerState[Any]) -> None:
+def _align_lock_queue_timeouts(state: ServerState[Any]) -> None:
     """Gives the sessions that queue for one lock the longest of their timeouts.
 
     A waiter of kazoo keeps its place if it finds its znode again, also from a new session. If the holder's znode went
@@ -139,7 +139,7 @@ def replace_log(
 
 def _copy_log(files: Files, directory: Path) -> None:
     """Copies the log's files to `RECOVERING` (step 1). The files of an interrupted attempt are discarded."""
-    copy = directory / _COPYING
+    copy = directory / _INCOMPLETE_COPY_DIR
     files.make_directory(copy)
     for name in files.names(copy):
         files.remove(copy / name)

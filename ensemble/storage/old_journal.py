@@ -54,7 +54,7 @@ def read_old_directory(files: Files, directory: Path) -> Source:
             continue  # the snapshot has all of its transactions
         path = directory / name
         if _zxid_of(name) > state.last_zxid:
-            raise _gap(state, _zxid_of(name) + 1, path)
+            raise _gap_error(state, _zxid_of(name) + 1, path)
         scan = _scan(files, path, is_last=is_last)
         for transaction in scan.transactions:
             if transaction.zxid > state.last_zxid:
@@ -69,7 +69,7 @@ def _zxid_of(name: str) -> int:
     return int(name.removeprefix("journal."), 16)
 
 
-def _gap(state: ServerState[Any], zxid: int, path: Path) -> SourceRefused:
+def _gap_error(state: ServerState[Any], zxid: int, path: Path) -> SourceRefused:
     return SourceRefused(
         f"The journal has a gap between zxid {state.last_zxid:#x} and {zxid:#x}.",
         where=path,
@@ -80,7 +80,7 @@ def _gap(state: ServerState[Any], zxid: int, path: Path) -> SourceRefused:
 
 def _replay(state: ServerState[Any], transaction: Transaction, path: Path) -> None:
     if transaction.zxid != state.last_zxid + 1:
-        raise _gap(state, transaction.zxid, path)
+        raise _gap_error(state, transaction.zxid, path)
     try:
         state.replay(transaction)
     except (KeyError, InvariantViolated) as error:

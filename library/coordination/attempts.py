@@ -15,7 +15,7 @@ from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.shielded_work import ShieldedWork
 from quorate.library.errors import Closed
 from quorate.library.pending import Pending
-from quorate.metadata.zookeeper.lock_queue import Place
+from quorate.metadata.zookeeper.lock_queue import QueuePosition
 
 _MAX_ENCLOSING: Final = 64
 _enclosing: Final[contextvars.ContextVar[tuple[Pending[None], ...]]] = contextvars.ContextVar(
@@ -27,7 +27,7 @@ _enclosing: Final[contextvars.ContextVar[tuple[Pending[None], ...]]] = contextva
 class HeldLock(NamedTuple):
     """A lock that was acquired."""
 
-    place: Place
+    place: QueuePosition
     deadline: Deadline
 
 

@@ -12,7 +12,7 @@ import trio
 
 from quorate.library.coordination.proofs import CHECK_SHARE, Proofs, QueueEntryGone, gone
 from quorate.library.coordination.session import is_transient
-from quorate.metadata.zookeeper.lock_queue import Contender, Place
+from quorate.metadata.zookeeper.lock_queue import Contender, QueuePosition
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
 _QUOTA_RETRY_S: Final = 1.0
@@ -44,7 +44,7 @@ class Claim:
         """The holder's znode while this claim waits, or None if the last read of the queue got no response."""
         return self._contender.behind
 
-    async def become_first(self, deadline: float) -> Place | None:
+    async def become_first(self, deadline: float) -> QueuePosition | None:
         """Waits until this claim is first in the queue. Returns None if it is still not first after the deadline.
 
         Raises:
@@ -60,7 +60,7 @@ class Claim:
                     await self._contender.alarm.rung.wait()
         return None
 
-    async def _read_queue_with_retries(self, *, waits_for_room: bool) -> Place | None:
+    async def _read_queue_with_retries(self, *, waits_for_room: bool) -> QueuePosition | None:
         while True:
             try:
                 return await self._session.retrying(self._read_queue)
@@ -74,7 +74,7 @@ class Claim:
             )
             await trio.sleep(_QUOTA_RETRY_S)
 
-    async def _read_queue(self) -> Place | None:
+    async def _read_queue(self) -> QueuePosition | None:
         began = self._session.clock()
         former_entry = self._contender.place
         try:
@@ -83,20 +83,20 @@ class Claim:
             if self._contender.place is not former_entry:
                 self.proof = began if self._proofs.trusts_write(began) else -math.inf
 
-    async def first_proof(self, entry: Place) -> float:
+    async def first_proof(self, entry: QueuePosition) -> float:
         """Returns a proof that is recent enough to start using the lock. Raises the same errors as `next_proof`."""
         outdated = self._session.clock() - CHECK_SHARE * self._session.timeout_s
         if self.proof <= outdated:
             self.proof = await self._proofs.after(entry, outdated, is_urgent=True)
         return self.proof
 
-    async def next_proof(self, entry: Place) -> float:
+    async def next_proof(self, entry: QueuePosition) -> float:
         """Waits until the next check is due, and then until one succeeds. Raises: PlaceGone: the lock is lost."""
         await self._proofs.until_due(self.proof)
         self.proof = await self._proofs.renew(entry, self.proof)
         return self.proof
 
-    async def until_gone(self, entry: Place) -> QueueEntryGone:
+    async def until_gone(self, entry: QueuePosition) -> QueueEntryGone:
         """Waits until the znode is gone, and returns why. Session checks by other locks do not cover this znode."""
         await self._proofs.renewed.wait()  # a shorter tenure is not worth the request
         try:
@@ -112,7 +112,7 @@ class Claim:
             while True:
                 self._contender.alarm = self._session.alarms.new()
                 try:
-                    return await self._contender.watch_place()
+                    return await self._contender.watch_own_znode()
                 except ZooKeeperError as error:
                     if error.code is ErrorCode.QUOTA_EXCEEDED:
                         # The server has no room for a watch, so the claim polls.

@@ -27,7 +27,7 @@ from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client.queue_client import QueueClient
 from quorate.metadata.zookeeper.client.session import CannotConnect, started
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.lock_queue import Place
+from quorate.metadata.zookeeper.lock_queue import QueuePosition
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
 _REMEDIES: Final = {
@@ -146,7 +146,7 @@ class Holder:
             raise Unreachable(what, why="the ensemble did not respond")
         raise LockTimeout(what, why=f"{claim.behind} holds it")
 
-    async def _first_deadline(self, claim: Claim, entry: Place) -> Deadline:
+    async def _first_deadline(self, claim: Claim, entry: QueuePosition) -> Deadline:
         """Returns a new lock's first deadline. A check that succeeded too late is repeated. Raises `QueueEntryGone`."""
         proof = await claim.first_proof(entry)
         while self._keeper.lasts_until(proof) <= self.session.clock():

@@ -10,7 +10,7 @@ from quorate.library.coordination.holding import Holder, rejections
 from quorate.library.coordination.session import Session
 from quorate.library.errors import Closed, Unreachable
 from quorate.library.loop_thread import Job, LoopThread
-from quorate.metadata.zookeeper.lock_queue import KAZOO, Alarm, queue_at, unless_missing
+from quorate.metadata.zookeeper.lock_queue import KAZOO, Alarm, ignore_no_node, queue_at
 
 
 @attrs.frozen
@@ -109,7 +109,7 @@ async def _read_leader(session: Session, path: str, alarm: Alarm | None) -> Lead
         queue = await queue_at(zookeeper, path, KAZOO, session.warn_of_foreign)
         if alarm is not None:
             alarm.paths.add(queue[0] if queue else path)
-        with unless_missing():
+        with ignore_no_node():
             if queue:
                 first = await zookeeper.get(queue[0], watcher)
                 return Leader((first.data or b"").decode(errors="replace"), first.stat.czxid)

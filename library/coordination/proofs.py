@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 import trio
 
 from quorate.library.coordination.session import SILENCE_SHARE, Session, is_transient
-from quorate.metadata.zookeeper.lock_queue import Place, current_session
+from quorate.metadata.zookeeper.lock_queue import QueuePosition, current_session
 from quorate.metadata.zookeeper.znodes import ANY_VERSION, Check, ErrorCode, SessionState, ZooKeeperError
 
 CHECK_SHARE: Final = 1 / 12
@@ -28,7 +28,7 @@ class QueueEntryGone(Exception):
     """Raised when the contender's znode is no longer in the lock's queue. The message says why."""
 
 
-def gone(entry: Place, error: ZooKeeperError) -> QueueEntryGone:
+def gone(entry: QueuePosition, error: ZooKeeperError) -> QueueEntryGone:
     """Returns the error for a rejected request for the contender's own znode."""
     if error.code is ErrorCode.NO_NODE:
         return QueueEntryGone(f"{entry.znode} is gone: it was deleted, or the session has expired")
@@ -71,14 +71,14 @@ class Proofs:
         with trio.move_on_after(max(0.0, due_in_s)):
             await alarm.rung.wait()
 
-    async def renew(self, entry: Place, proof: float) -> float:
+    async def renew(self, entry: QueuePosition, proof: float) -> float:
         """Returns the next proof of a lock that is held. Raises as `after`."""
         proof = await self.after(entry, proof)
         self.renewed.set()
         self.renewed = trio.Event()
         return proof
 
-    async def after(self, entry: Place, time: float, *, is_urgent: bool = False) -> float:
+    async def after(self, entry: QueuePosition, time: float, *, is_urgent: bool = False) -> float:
         """Returns a proof for the session of `entry` that is newer than `time`, however long that takes.
 
         An urgent check is first tried as a write: a member keeps a probe waiting, so that many travel together.
@@ -110,13 +110,13 @@ class Proofs:
         """
         return self._zookeeper.silence_ended_s < sent - _REPORT_SHARE * self.session.timeout_s
 
-    async def _check(self, entry: Place, *, is_urgent: bool) -> bool:
+    async def _check(self, entry: QueuePosition, *, is_urgent: bool) -> bool:
         """Returns whether there is a new proof. Raises: ZooKeeperError: the ensemble refused. PlaceGone."""
         clock = self.session.clock
         usual_silence_s = SILENCE_SHARE * self.session.timeout_s
         sent = clock()
         try:
-            with self._zookeeper.leaving_silent_server(usual_silence_s + self._took_s):
+            with self._zookeeper.failover_if_unresponsive(usual_silence_s + self._took_s):
                 confirmed = await self._confirm(entry, sent, is_urgent=is_urgent)
         except ZooKeeperError as error:
             if not is_transient(error):
@@ -134,7 +134,7 @@ class Proofs:
             raise expired()
         return True
 
-    async def _confirm(self, entry: Place, sent: float, *, is_urgent: bool) -> int | None:
+    async def _confirm(self, entry: QueuePosition, sent: float, *, is_urgent: bool) -> int | None:
         """Returns the id of the session that was confirmed alive, or None if the check must be repeated."""
         zookeeper = self._zookeeper
         if self._may_support_probe and not is_urgent:

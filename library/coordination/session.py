@@ -68,7 +68,7 @@ class Session:
         while True:
             try:
                 async with self._steps:
-                    with self.zookeeper.leaving_silent_server(silence_s):
+                    with self.zookeeper.failover_if_unresponsive(silence_s):
                         return await step()
             except ZooKeeperError as error:
                 if not is_transient(error):
@@ -111,7 +111,7 @@ class Session:
         with trio.move_on_after(self.timeout_s / 2):
             while self.zookeeper.state is not SessionState.LOST:
                 try:
-                    with self.zookeeper.leaving_silent_server(SILENCE_SHARE * self.timeout_s):
+                    with self.zookeeper.failover_if_unresponsive(SILENCE_SHARE * self.timeout_s):
                         await self.zookeeper.exists("/")
                 except ZooKeeperError as error:
                     if error.outcome_unknown:

@@ -33,7 +33,7 @@ def is_in_network(host: str, network: str) -> bool:
     return int.from_bytes(client.address) >> shift == int.from_bytes(subnet.address) >> shift
 
 
-def java_spelling(host: str) -> str:
+def java_host_address(host: str) -> str:
     """Formats a host address as Java does, with all groups of an IPv6 address written out."""
     bare, percent, zone = host.partition("%")
     address = _ipv6(bare) if ":" in bare else None

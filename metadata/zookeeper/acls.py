@@ -143,7 +143,7 @@ def shown_name(identity: Identity) -> str:
     """Formats an identity for a WhoAmI response: without a password hash, and with addresses as Java writes them."""
     if identity.scheme == "digest":
         return identity.id.partition(":")[0]
-    return acl_ids.java_spelling(identity.id) if identity.scheme == "ip" else identity.id
+    return acl_ids.java_host_address(identity.id) if identity.scheme == "ip" else identity.id
 
 
 def _matches(identity: Identity, entry: Acl) -> bool:

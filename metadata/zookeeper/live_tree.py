@@ -100,7 +100,7 @@ class _Traversal:
             with_children = [
                 path for path in parents if self.tree[path].stat.num_children and path != paths.CONSUMERS
             ]
-            lists = await _in_pieces(self.zookeeper.children_many, with_children)
+            lists = await _read_in_batches(self.zookeeper.children_many, with_children)
             children = [
                 f"{path}/{name}"
                 for path, names in zip(with_children, lists, strict=True)
@@ -130,7 +130,7 @@ class _Traversal:
             self.progress(category, self._done[category], self._total[category])
 
 
-async def _in_pieces(
+async def _read_in_batches(
     read: Callable[[Sequence[str]], Awaitable[list[T]]], znode_paths: Sequence[str]
 ) -> list[T]:
     responses: list[T] = []

@@ -42,7 +42,7 @@ _FOREIGN: Final = re.compile(r"(?:^|-)(?:lock-|latch-|lease-|__READ__|__WRIT__)-
 """The names of Curator's locks, latches and semaphores, and of Go's lock."""
 
 
-class Place(NamedTuple):
+class QueuePosition(NamedTuple):
     """A contender's position in the queue: its znode, fencing token and session."""
 
     znode: str
@@ -108,7 +108,7 @@ async def queue_at(
     `on_foreign` gets a znode of another library's lock, if there is one.
     """
     names: list[str] = []
-    with unless_missing():
+    with ignore_no_node():
         names = await zookeeper.children(path)
     queue = await oldest_first(zookeeper, path, names, naming.contenders)
     if on_foreign is not None and len(queue) < len(names):
@@ -156,38 +156,38 @@ class Contender:
         self._prefix: Final = child_of(path, (nonce or uuid.uuid4().hex) + naming.mark)
         self._may_have_stray = False
         """Whether the contender may own a znode other than its current one."""
-        self.place: Place | None = None
+        self.place: QueuePosition | None = None
         self.alarm = Alarm()
         """Rings when the result of the latest `look` may be outdated."""
         self.behind: str | None = None
         """The first znode of the queue, if the latest `look` has found another contender there."""
 
-    async def look(self) -> Place | None:
+    async def look(self) -> QueuePosition | None:
         """Joins the queue if necessary. Returns its position if it is first. After None, wait for `alarm`."""
         self.behind = None
         while True:
             self.alarm = self._alarms.new()
-            position = await self._place_in_this_session()
+            position = await self._position_in_this_session()
             queue = await queue_at(self._zookeeper, self._path, self._naming, self._on_foreign)
             own_znodes = [znode for znode in queue if znode.startswith(self._prefix)]
             if own_znodes != [
                 position.znode
             ]:  # its znode was deleted, or a create that it gave up has arrived late
-                self._forget_place()
+                self._forget_position()
             elif queue[0] == position.znode:
                 return position
             elif await self._watch_predecessor(queue[queue.index(position.znode) - 1]):
                 self.behind = queue[0]
                 return None
 
-    async def watch_place(self) -> bool:
+    async def watch_own_znode(self) -> bool:
         """Makes `alarm` also fire when the contender's own znode is deleted. Returns False if that is gone already."""
         return self.place is not None and await self._watch(self.place.znode)
 
     async def leave(self) -> None:
         """Leaves the queue, deleting the contender's znodes and any containers that it created but never used."""
         if self.place is not None:
-            with unless_missing():
+            with ignore_no_node():
                 await self._zookeeper.delete(self.place.znode)
             self.place = None
         await self._delete_strays()
@@ -202,7 +202,7 @@ class Contender:
                 raise
         self.alarm.paths.add(self._path)
         names: list[str] = []
-        with unless_missing():
+        with ignore_no_node():
             names = await self._zookeeper.children(self._path, self._alarms.watcher)
         return name_of(znode) in names
 
@@ -210,23 +210,23 @@ class Contender:
         """Watches a znode, or returns False if it is missing. `exists` would then leave a watch that never fires."""
         self.alarm.paths.add(znode)
         content = None
-        with unless_missing():
+        with ignore_no_node():
             content = await self._zookeeper.get(znode, self._alarms.watcher)
         return content is not None
 
-    async def _place_in_this_session(self) -> Place:
+    async def _position_in_this_session(self) -> QueuePosition:
         while self.place is None or self.place.session != current_session(self._zookeeper):
-            self._forget_place()
+            self._forget_position()
             await self._delete_strays()
             self.place = await self._join()
         return self.place
 
-    def _forget_place(self) -> None:
+    def _forget_position(self) -> None:
         if self.place is not None:
             self.place = None
             self._may_have_stray = True
 
-    async def _join(self) -> Place | None:
+    async def _join(self) -> QueuePosition | None:
         """Creates the contender's znode. Returns None if the caller should try again."""
         current_session(self._zookeeper)  # without a connection nothing is sent, so no stray can result
         self._may_have_stray = True
@@ -236,13 +236,15 @@ class Contender:
             self._may_have_stray = error.outcome_unknown
             if error.code is not ErrorCode.NO_NODE:
                 raise
-            with unless_missing():  # a container is deleted when it is empty
+            with ignore_no_node():  # a container is deleted when it is empty
                 await self._ensure_root()
                 await self._ensure_path(self._path)
             return None
         self._unused_containers.clear()
         self._may_have_stray = False
-        return None if znode is None else Place(znode.path, znode.stat.czxid, znode.stat.ephemeral_owner)
+        return (
+            None if znode is None else QueuePosition(znode.path, znode.stat.czxid, znode.stat.ephemeral_owner)
+        )
 
     async def _ensure_path(self, path: str) -> None:
         if self._create_container is None:
@@ -277,7 +279,7 @@ class Contender:
         await self._zookeeper.sync()  # a create whose response was lost must show
         for znode in await queue_at(self._zookeeper, self._path, self._naming):
             if znode.startswith(self._prefix):
-                with unless_missing():
+                with ignore_no_node():
                     await self._zookeeper.delete(znode)
         self._may_have_stray = False
 
@@ -291,7 +293,7 @@ def current_session(zookeeper: ZooKeeper) -> int:
 
 
 @contextlib.contextmanager
-def unless_missing() -> Iterator[None]:
+def ignore_no_node() -> Iterator[None]:
     """Suppresses a NO_NODE error in the block."""
     try:
         yield

@@ -93,7 +93,7 @@ _IN_MULTI: Final = {kind.value: kind for kind in (*_CREATES, Kind.DELETE, Kind.S
 SINGLE_WRITES: Final = _CREATES | {Kind.DELETE, Kind.SET_DATA, Kind.SET_ACL}
 """Each of these requests changes one znode."""
 AUTHENTICATION_KINDS: Final = frozenset({Kind.AUTH, Kind.SASL})
-THROUGH_LOG: Final = SINGLE_WRITES | {Kind.MULTI, Kind.SYNC, Kind.CLOSE}
+REPLICATED_KINDS: Final = SINGLE_WRITES | {Kind.MULTI, Kind.SYNC, Kind.CLOSE}
 """The requests that an ensemble's leader turns into records."""
 _ERROR: Final = -1
 """The type of results in a failed multi, and of the end marker."""
@@ -385,7 +385,7 @@ def write_error(xid: int, zxid: int, code: ErrorCode) -> bytes:
     return framed(_header(xid, zxid, code))
 
 
-def write_written(xid: int, zxid: int, kind: Kind, result: Applied) -> bytes:
+def write_single_result(xid: int, zxid: int, kind: Kind, result: Applied) -> bytes:
     """Encodes the response to a successful write of one znode."""
     return encoded_buffer(_HEADER.pack(xid, zxid, 0) + _result(kind, result))
 
@@ -403,19 +403,19 @@ class _LongResponse:
         self._pieces: list[bytes] = []
         self._size = 0
 
-    def cut_if_full(self) -> bool:
+    def end_piece_if_full(self) -> bool:
         """Ends the current piece if it is full. Returns True if it did, and the caller should then yield.
 
         Raises ResponseTooLarge if the response exceeds its limit.
         """
         if len(self.writer) < _STEP_BYTES:
             return False
-        self._cut()
+        self._end_piece()
         return True
 
     def pieces(self) -> list[bytes]:
         """Returns the complete frame as a list of pieces. Raises ResponseTooLarge."""
-        self._cut()
+        self._end_piece()
         self._pieces[0] = self._size.to_bytes(4, "big") + self._pieces[0]
         return self._pieces
 
@@ -423,7 +423,7 @@ class _LongResponse:
         self.writer.raw(_OP_HEADER.pack(_ERROR, True, _ERROR))
         return self.pieces()
 
-    def _cut(self) -> None:
+    def _end_piece(self) -> None:
         self._size += len(self.writer)
         if self._max_bytes is not None and self._size > self._max_bytes:
             raise ResponseTooLarge
@@ -436,7 +436,7 @@ def write_multi(xid: int, zxid: int, kinds: Sequence[Kind], results: Iterable[Ap
     for kind, result in zip(kinds, results, strict=True):
         number = Kind.CREATE_2 if kind in _CREATES_WITH_STAT else kind
         response.writer.raw(_OP_HEADER.pack(number, False, 0) + _result(kind, result))
-        if response.cut_if_full():
+        if response.end_piece_if_full():
             yield
     return response.multi_pieces()
 
@@ -448,7 +448,7 @@ def write_multi_failed(xid: int, zxid: int, count: int, failed: MultiFailed) -> 
         code = ErrorCode.OK if index < failed.index else ErrorCode.RUNTIME_INCONSISTENCY
         code = failed.code if index == failed.index else code
         response.writer.i32(_ERROR).flag(False).i32(code).i32(code)
-        if response.cut_if_full():
+        if response.end_piece_if_full():
             yield
     return response.multi_pieces()
 
@@ -480,7 +480,7 @@ def write_multi_read(
         else:
             response.writer.i32(kind).flag(False).i32(0)
             yield from _write_names(response, result.children or ())
-        if response.cut_if_full() or count % STEP_ZNODES == 0:
+        if response.end_piece_if_full() or count % STEP_ZNODES == 0:
             yield
     return response.multi_pieces()
 
@@ -519,7 +519,7 @@ def _write_names(response: _LongResponse, names: Collection[str]) -> Steps[None]
     response.writer.i32(len(names))
     for name in names:
         response.writer.text(name)
-        if response.cut_if_full():
+        if response.end_piece_if_full():
             yield
 
 

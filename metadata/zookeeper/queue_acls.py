@@ -12,7 +12,7 @@ import attrs
 
 from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY, Acl, Permission, permits
 
-_TO_QUEUE: Final = Permission.CREATE | Permission.READ | Permission.DELETE
+_QUEUE_PERMISSIONS: Final = Permission.CREATE | Permission.READ | Permission.DELETE
 _CREATOR: Final = Acl(Permission.ALL, "auth", "")
 _HIDDEN: Final = ":x"
 
@@ -55,7 +55,7 @@ class QueueAcls:
     def _inherited(self, entry: Acl) -> Acl:
         permissions = entry.permissions
         if permissions & Permission.CREATE:
-            permissions |= _TO_QUEUE
+            permissions |= _QUEUE_PERMISSIONS
         if self.set_acl and entry.scheme == "world":
             permissions &= Permission.READ
         return attrs.evolve(entry, permissions=permissions)

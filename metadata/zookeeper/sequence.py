@@ -13,7 +13,7 @@ from quorate.metadata.zookeeper.paths import child_of
 
 NUMBER: Final = r"([0-9]{10}|-[0-9]{9,10})\Z"
 """The end of a sequential znode's name, as a regular expression."""
-_LAST: Final = 2**31 - 1
+_MAX_SEQUENCE: Final = 2**31 - 1
 
 
 async def oldest_first(
@@ -22,7 +22,7 @@ async def oldest_first(
     """The children that `pattern` finds, in the order of their creation. The pattern's only group is `NUMBER`."""
     numbered = sorted((int(match[1]), name) for name in names if (match := pattern.search(name)))
     ordered = [name for _, name in numbered]
-    if len(numbered) < 2 or (numbered[0][0] >= 0 and numbered[-1][0] < _LAST):
+    if len(numbered) < 2 or (numbered[0][0] >= 0 and numbered[-1][0] < _MAX_SEQUENCE):
         return ordered
     znodes = await zookeeper.get_many([child_of(parent, name) for name in ordered])
     czxids = {

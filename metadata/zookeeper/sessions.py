@@ -58,7 +58,7 @@ class ExpiryQueue:
         """Returns a time before which no session expires, or None if the queue is empty."""
         return self._heap[0][0] if self._heap else None
 
-    def pop_ended(self, now_ms: int) -> int | None:
+    def pop_due(self, now_ms: int) -> int | None:
         """Removes and returns the session that has been expired for the longest time, if any."""
         heap = self._heap
         while heap and heap[0][0] <= now_ms:

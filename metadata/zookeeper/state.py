@@ -39,7 +39,7 @@ Notify = Callable[[Iterable[W], WatchEvent, tuple[Acl, ...]], None]
 
 _PATH_ITEM_CHARACTERS: Final = 32
 """A long path counts as several items of a step: recursive watches look up each of its ancestors."""
-_OF_ZNODES: Final = (DataSet, Created, Deleted, Checked, AclSet)
+_ZNODE_CHANGES: Final = (DataSet, Created, Deleted, Checked, AclSet)
 _EVENT_TYPES: Final = {
     Created: EventType.CREATED,
     DataSet: EventType.DATA_CHANGED,
@@ -139,7 +139,7 @@ class ServerState(Generic[W]):
             return False
         watches = self.watches
         for change in changes:
-            if not isinstance(change, _OF_ZNODES):
+            if not isinstance(change, _ZNODE_CHANGES):
                 return False
             if not watches.total_bytes or type(change) not in _EVENT_TYPES:
                 continue
@@ -147,7 +147,7 @@ class ServerState(Generic[W]):
                 return False
         return True
 
-    def apply_quiet(self, transaction: Transaction, *, with_results: bool) -> list[Applied]:
+    def apply_unwatched(self, transaction: Transaction, *, with_results: bool) -> list[Applied]:
         """The fast path of `apply`, without steps, for changes that satisfy `is_quiet`."""
         if transaction.zxid <= self.last_zxid:
             raise self._out_of_order(transaction)

@@ -12,7 +12,7 @@ from quorate.metadata.zookeeper.paths import CONFIG, QUOTA, RESERVED, ROOT, is_r
 from quorate.metadata.zookeeper.transactions import AclSet, Change, Created, DataSet, Deleted, Transaction
 from quorate.metadata.zookeeper.znodes import ErrorCode, Stat, Znode, ZooKeeperError
 
-_OWN: Final = (ROOT, RESERVED, CONFIG, QUOTA)
+_BUILT_IN_PATHS: Final = (ROOT, RESERVED, CONFIG, QUOTA)
 _NODE_OVERHEAD: Final = 400
 _ACL_ENTRY_OVERHEAD: Final = 200
 
@@ -92,7 +92,9 @@ class ZnodeTree:
         """An estimate of the tree's memory."""
         self.before_change: Callable[[str], None] | None = None
         """Called with the path before a znode changes or is deleted, while a snapshot is written."""
-        built_in = {path: Node(b"", READ_ONLY if path == CONFIG else OPEN, 0, 0, 0) for path in _OWN}
+        built_in = {
+            path: Node(b"", READ_ONLY if path == CONFIG else OPEN, 0, 0, 0) for path in _BUILT_IN_PATHS
+        }
         built_in[CONFIG].aversion = -1  # as in ZooKeeper 3.8
         initial = {**built_in, **(nodes or {})}
         for path in sorted(initial, key=lambda path: 0 if path == ROOT else path.count("/")):
@@ -144,7 +146,7 @@ class ZnodeTree:
         """Applies one change of the transaction `by`. Changes that modify no znode are ignored."""
         match change:
             case DataSet():
-                node = self._changing(change.path)
+                node = self._node_for_update(change.path)
                 self.size_bytes += len(change.data or b"") - len(node.data or b"")
                 node.data, node.version = change.data, change.version
                 node.mzxid, node.mtime = by.zxid, by.time_ms
@@ -153,7 +155,7 @@ class ZnodeTree:
             case Deleted():
                 self._delete(change.path, by.zxid)
             case AclSet():
-                node = self._changing(change.path)
+                node = self._node_for_update(change.path)
                 self.size_bytes += _acl_memory(change.acl) - _acl_memory(node.stored_acl)
                 node.stored_acl, node.aversion = change.acl, change.version
             case _:
@@ -167,7 +169,7 @@ class ZnodeTree:
             return change.path, self.nodes[change.path].stat()
         return None
 
-    def _changing(self, path: str) -> Node:
+    def _node_for_update(self, path: str) -> Node:
         """Returns a znode that is about to change, after notifying `before_change`."""
         if self.before_change is not None:
             self.before_change(path)
@@ -175,7 +177,7 @@ class ZnodeTree:
 
     def _create(self, change: Created, transaction: Transaction) -> None:
         path = change.path
-        parent = self._changing(parent_of(path))
+        parent = self._node_for_update(parent_of(path))
         node = Node(change.data, change.acl, change.owner, transaction.zxid, transaction.time_ms)
         parent.creates = signed_32(parent.creates + 1)
         parent.pzxid = transaction.zxid
@@ -183,8 +185,8 @@ class ZnodeTree:
         self.add(path, node)
 
     def _delete(self, path: str, zxid: int) -> None:
-        parent = self._changing(parent_of(path))
-        node = self._changing(path)
+        parent = self._node_for_update(parent_of(path))
+        node = self._node_for_update(path)
         del self.nodes[path]
         self.size_bytes -= _size_bytes(path, node)
         self.with_lifetime.pop(path, None)

@@ -33,7 +33,7 @@ COUNTER_STEPS: Final = 1_000_000
 _MAX_READS: Final = 9
 _MAX_ZNODES_READ: Final = 200_000
 """A tree is always read twice. Further reads stop once this many znodes have been read in total."""
-_PATHS_AT_ONCE: Final = 5000
+_PATHS_PER_BATCH: Final = 5000
 _MAX_MULTI_OPS: Final = 500
 _MAX_MULTI_BYTES: Final = 500_000
 """The size limit of one multi, well below the server's request limit."""
@@ -63,12 +63,14 @@ async def read_tree(
     level = [root]
     while level:
         child_paths: list[str] = []
-        for first in range(0, len(level), _PATHS_AT_ONCE):
-            znodes = await _permitted(zookeeper.get_many, level[first : first + _PATHS_AT_ONCE], denied)
+        for first in range(0, len(level), _PATHS_PER_BATCH):
+            znodes = await _read_permitted(
+                zookeeper.get_many, level[first : first + _PATHS_PER_BATCH], denied
+            )
             existing = {znode.path: znode for znode in znodes if znode is not None}
             tree |= existing
             parents = [path for path, znode in existing.items() if znode.stat.num_children]
-            lists = await _permitted(zookeeper.children_many, parents, denied)
+            lists = await _read_permitted(zookeeper.children_many, parents, denied)
             for path, names in zip(parents, lists, strict=True):
                 child_paths += [child_of(path, name) for name in names or ()]
             progress(len(tree))
@@ -76,7 +78,7 @@ async def read_tree(
     return tree
 
 
-async def _permitted(
+async def _read_permitted(
     read: Callable[[Sequence[str]], Awaitable[list[T | None]]], paths: Sequence[str], denied: set[str] | None
 ) -> list[T | None]:
     """Reads the paths, and adds unreadable ones to `denied`. One denial fails a whole read, so it bisects the list."""
@@ -89,7 +91,9 @@ async def _permitted(
         denied.add(paths[0])
         return [None]
     half = len(paths) // 2
-    return await _permitted(read, paths[:half], denied) + await _permitted(read, paths[half:], denied)
+    return await _read_permitted(read, paths[:half], denied) + await _read_permitted(
+        read, paths[half:], denied
+    )
 
 
 async def read_dump(
@@ -114,7 +118,7 @@ async def read_dump(
             if with_acls and path in tree and not _has_same_acl(last.get(path), tree[path])
         ]
         for path, acl in zip(
-            acls_to_read, await _permitted(zookeeper.acls_many, acls_to_read, denied), strict=True
+            acls_to_read, await _read_permitted(zookeeper.acls_many, acls_to_read, denied), strict=True
         ):
             if acl is None:
                 del tree[path]  # it is gone; without its ACL it would be loaded open to all
@@ -140,7 +144,7 @@ def _has_same_acl(before: Znode | None, current: Znode) -> bool:
 async def _update_counters(zookeeper: ZooKeeper, tree: dict[str, Znode], changed: Sequence[str]) -> None:
     """Rereads the sequence counters of changed znodes' parents, which were read before their children and may lag."""
     parents = sorted({parent_of(path) for path in changed} & tree.keys())
-    for current in await _permitted(zookeeper.get_many, parents, set()):
+    for current in await _read_permitted(zookeeper.get_many, parents, set()):
         if current is not None and current.stat.czxid == (before := tree[current.path]).stat.czxid:
             stat = attrs.evolve(
                 before.stat, cversion=current.stat.cversion, num_children=current.stat.num_children

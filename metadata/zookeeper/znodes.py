@@ -163,7 +163,7 @@ _REMEDIES: Final = {
     "tree at quorate.tree.max.bytes. On Apache's server, check the path's quota",
     ErrorCode.AUTH_FAILED: f"check the credentials in {_CREDENTIALS}",
 }
-_LOOK_UP: Final = "look up this code in the documentation of ZooKeeper's KeeperException"
+_DEFAULT_REMEDY: Final = "look up this code in the documentation of ZooKeeper's KeeperException"
 
 
 class ZooKeeperError(ExplainedError):
@@ -179,7 +179,7 @@ class ZooKeeperError(ExplainedError):
             why, remedy = "the write may have succeeded", "check the znodes before you retry"
         else:
             what = f"ZooKeeper rejected the request: {name}."
-            why, remedy = None, _REMEDIES.get(code, _LOOK_UP)
+            why, remedy = None, _REMEDIES.get(code, _DEFAULT_REMEDY)
         super().__init__(what, where=path or None, why=why, remedy=remedy, brief=f"{name} {path}".rstrip())
 
     @property

@@ -186,6 +186,6 @@ async def test_long_lists_are_cut(tmp_path, padding):
 
         for word in (b"wchc", b"wchp", b"dump"):
             text = await ensemble.port(1).four_letter_word(word)
-            assert listings.CUT in text
+            assert listings.TRUNCATION_NOTICE in text
             assert text.count("\n") < listings.MAX_LINES + 10
             assert len(text) < listings.MAX_CHARACTERS + 500

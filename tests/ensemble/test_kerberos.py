@@ -359,7 +359,7 @@ async def test_a_session_outlasts_a_new_key_of_its_member(realm, tmp_path):
                 await until(lambda: "the ticket is not accepted" in str(logs))
 
             with trio.fail_after(WITHIN_S):
-                await zookeeper._authenticated()
+                await zookeeper._wait_until_authenticated()
             assert SessionState.LOST not in states
 
 
@@ -419,7 +419,7 @@ async def test_a_session_outlasts_a_time_without_tickets(realm, secured, tmp_pat
         (tmp_path / "away").rename(tmp_path / "tickets")
 
         with trio.fail_after(WITHIN_S):
-            await zookeeper._authenticated()
+            await zookeeper._wait_until_authenticated()
         assert SessionState.LOST not in states
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.ensemble import leases
-from quorate.ensemble.forward import NotTaken, Taken, Touch
+from quorate.ensemble.forward import Accepted, NotAccepted, Touch
 from quorate.ensemble.in_memory import MemoryLink
 from quorate.ensemble.leases import Leases, may_read, may_send
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
@@ -60,19 +60,19 @@ class Rig:
 
     def hear(self, at_ms: int, connection=None) -> None:
         self.until(at_ms)
-        self.leases.on_heard(connection or self.one, at_ms)
+        self.leases.on_heartbeat(connection or self.one, at_ms)
         self.until(at_ms)
 
     def answer(self, at_ms: int, result=None) -> None:
         self.until(at_ms)
-        self.sent[-1][2](Taken() if result is None else result)
+        self.sent[-1][2](Accepted() if result is None else result)
         self.until(at_ms)
 
     def touches(self) -> list[tuple[int, list[int]]]:
         """When each Forward was sent, with the ages in it."""
         return [(at_ms, [one.age_ms for one in touches]) for at_ms, touches, _ in self.sent]
 
-    def closes_ms(self, connection=None) -> int:
+    def close_deadline_ms(self, connection=None) -> int:
         self.until(10**6)
         return self.closed[connection or self.one]
 
@@ -95,7 +95,7 @@ def test_connection_is_closed_on_time_while_the_touch_of_another_waits() -> None
     rig.until(START + SILENCE - 100)
     rig.hear(rig.now_ms, rig.connect())
 
-    assert rig.closes_ms() == START + SILENCE
+    assert rig.close_deadline_ms() == START + SILENCE
 
 
 def test_idle_connection_is_due_only_at_its_end() -> None:
@@ -106,15 +106,15 @@ def test_idle_connection_is_due_only_at_its_end() -> None:
 
 
 def test_session_that_is_shorter_than_the_wait_for_its_handshake_ends_on_time() -> None:
-    assert Rig(timeout_ms=480).closes_ms() == START + 480 + 30
+    assert Rig(timeout_ms=480).close_deadline_ms() == START + 480 + 30
 
 
 def test_connection_that_stays_behind_is_closed_on_time_without_a_further_message() -> None:
     rig = Rig()
     rig.hear(2000)
-    rig.answer(2400, Taken(7))
+    rig.answer(2400, Accepted(7))
 
-    assert rig.closes_ms() == 2400 + 2 * PATIENCE
+    assert rig.close_deadline_ms() == 2400 + 2 * PATIENCE
 
 
 def test_second_message_does_not_hasten_the_touch_of_the_first() -> None:
@@ -158,7 +158,7 @@ def test_quiet_client_gets_output_until_its_connection_is_closed_before_the_expi
     rig = Rig()
 
     assert sends_until(rig.one, START + SILENCE)
-    assert (rig.closes_ms(), rig.sent) == (START + SILENCE, [])
+    assert (rig.close_deadline_ms(), rig.sent) == (START + SILENCE, [])
 
 
 def test_client_whose_message_waits_in_the_socket_is_not_quiet() -> None:
@@ -182,7 +182,7 @@ def test_client_that_sends_once_in_each_timeout_keeps_its_connection() -> None:
         rig.hear(START + number * T)
         rig.answer(START + number * T + 749)
 
-    assert rig.closes_ms() == START + 3 * T + SILENCE
+    assert rig.close_deadline_ms() == START + 3 * T + SILENCE
 
 
 # ---- touches
@@ -242,7 +242,7 @@ def test_forward_has_a_limited_number_of_touches(monkeypatch) -> None:
     assert rig.touches() == [(2375, [375, 375]), (2400, [400])]
 
 
-@pytest.mark.parametrize("failure", NotTaken)
+@pytest.mark.parametrize("failure", NotAccepted)
 def test_repeated_touch_extends_the_session_no_further(failure) -> None:
     rig = Rig()
     rig.hear(2000)
@@ -250,7 +250,7 @@ def test_repeated_touch_extends_the_session_no_further(failure) -> None:
     rig.answer(2500)
 
     assert rig.touches() == [(2375, [375]), (2410, [410])]
-    assert rig.closes_ms() == 2000 + SILENCE
+    assert rig.close_deadline_ms() == 2000 + SILENCE
 
 
 def test_touch_goes_to_the_next_leader_and_the_answer_of_the_former_is_ignored() -> None:
@@ -272,26 +272,28 @@ def test_session_that_the_leader_refuses_gets_no_lease() -> None:
     other = rig.connect()
     rig.hear(2000)
     rig.hear(2000, other)
-    rig.answer(2400, Taken(0, [rig.one.session]))
+    rig.answer(2400, Accepted(0, [rig.one.session]))
 
     assert (rig.one.lease.ends_ms, other.lease.ends_ms, rig.renewed) == (START + LEASE, 2000 + LEASE, [other])
 
 
 @pytest.mark.parametrize("closes_ms", [2000, 2400], ids=["before the touch", "after the touch"])
 @pytest.mark.parametrize("is_refused", [False, True])
-def test_last_message_of_a_closed_connection_is_reported_and_renews_no_lease(closes_ms, is_refused) -> None:
+def test_last_message_of_a_closed_connection_is_reported_and_renews_no_lease(
+    close_deadline_ms, is_refused
+) -> None:
     rig = Rig()
     rig.hear(2000)
-    rig.until(closes_ms)
+    rig.until(close_deadline_ms)
     rig._close(rig.one)
     if is_refused:
-        rig.answer(2500, NotTaken.REFUSED)
+        rig.answer(2500, NotAccepted.REFUSED)
     rig.answer(4000)
     rig.until(10**6)
 
     assert [at_ms - age_ms for at_ms, (age_ms,) in rig.touches()] == [2000] * (1 + is_refused)
     assert (rig.renewed, rig.leases.due_ms) == ([], None)
-    assert (rig.leases._by_ticket, rig.closed) == ({}, {rig.one: closes_ms})
+    assert (rig.leases._by_ticket, rig.closed) == ({}, {rig.one: close_deadline_ms})
 
 
 def test_last_message_is_reported_to_a_leader_that_comes_after_every_timer() -> None:
@@ -312,7 +314,7 @@ def test_last_message_is_reported_to_a_leader_that_comes_after_every_timer() -> 
 def test_handshake_waits_a_third_of_its_timeout_and_1_s_at_least(timeout_ms: int, patience_ms: int) -> None:
     rig = Rig()
 
-    assert rig.closes_ms(rig.arrive(timeout_ms)) == START + patience_ms
+    assert rig.close_deadline_ms(rig.arrive(timeout_ms)) == START + patience_ms
 
 
 @pytest.mark.parametrize(
@@ -325,9 +327,9 @@ def test_timeout_begins_with_a_late_response_to_the_handshake(took_ms: int, hear
     rig.begin(late)
     rig.until(3000)
     for _, _, on_result in rig.sent:
-        on_result(Taken())
+        on_result(Accepted())
 
-    assert rig.closes_ms(late) == heard_ms + SILENCE
+    assert rig.close_deadline_ms(late) == heard_ms + SILENCE
 
 
 @pytest.mark.parametrize(
@@ -339,7 +341,7 @@ def test_connection_is_closed_when_the_leader_does_not_answer(heard_ms: int, clo
     rig.hear(heard_ms)
     rig.hear(heard_ms + 500)
 
-    assert rig.closes_ms() == closed_ms
+    assert rig.close_deadline_ms() == closed_ms
 
 
 def test_wait_of_a_client_that_was_heard_behind_the_touches_of_others_begins_with_their_answer() -> None:
@@ -349,7 +351,7 @@ def test_wait_of_a_client_that_was_heard_behind_the_touches_of_others_begins_wit
     rig.hear(3000)
     rig.answer(4000)
 
-    assert rig.closes_ms() == 4000 + PATIENCE
+    assert rig.close_deadline_ms() == 4000 + PATIENCE
 
 
 def test_wait_begins_again_with_each_answer() -> None:
@@ -358,7 +360,7 @@ def test_wait_begins_again_with_each_answer() -> None:
     rig.hear(2500)
     rig.answer(5000)
 
-    assert rig.closes_ms() == 5000 + PATIENCE
+    assert rig.close_deadline_ms() == 5000 + PATIENCE
 
 
 def test_client_that_has_gone_is_not_touched_and_its_writes_have_a_limited_time() -> None:
@@ -370,7 +372,7 @@ def test_client_that_has_gone_is_not_touched_and_its_writes_have_a_limited_time(
     rig.answer(2500)
     rig.hear(3000)
 
-    assert (rig.closes_ms(), len(rig.sent)) == (2000 + LEASE, 1)
+    assert (rig.close_deadline_ms(), len(rig.sent)) == (2000 + LEASE, 1)
 
 
 # ---- committed records
@@ -384,20 +386,20 @@ def reads_until(connection, asked_ms: int) -> bool:
 def test_lease_begins_before_the_committed_records_are_applied_and_reads_wait_for_them() -> None:
     rig = Rig()
     rig.hear(2000)
-    rig.answer(2400, Taken(9))
+    rig.answer(2400, Accepted(9))
     rig.leases.on_applied(8)
     assert (rig.one.lease.ends_ms, reads_until(rig.one, START + LEASE)) == (2000 + LEASE, True)
 
     rig.leases.on_applied(9)
     assert (reads_until(rig.one, 2000 + LEASE), rig.renewed) == (True, [rig.one] * 2)
-    assert (rig.closes_ms(), len(rig.sent)) == (2000 + SILENCE, 1)
+    assert (rig.close_deadline_ms(), len(rig.sent)) == (2000 + SILENCE, 1)
 
 
 def test_reads_do_not_wait_on_a_member_that_is_current() -> None:
     rig = Rig()
     rig.leases.on_applied(9)
     rig.hear(2000)
-    rig.answer(2400, Taken(9))
+    rig.answer(2400, Accepted(9))
 
     assert reads_until(rig.one, 2000 + LEASE)
 
@@ -405,11 +407,11 @@ def test_reads_do_not_wait_on_a_member_that_is_current() -> None:
 def test_member_that_stays_behind_closes_the_connection_and_extends_no_session() -> None:
     rig = Rig()
     rig.hear(2000)
-    rig.answer(2400, Taken(1))
+    rig.answer(2400, Accepted(1))
     rig.hear(6000)
-    rig.answer(6400, Taken(2))
+    rig.answer(6400, Accepted(2))
 
-    assert (rig.closes_ms(), len(rig.sent)) == (2400 + 2 * PATIENCE, 2)
+    assert (rig.close_deadline_ms(), len(rig.sent)) == (2400 + 2 * PATIENCE, 2)
     rig.leases.on_applied(2)
     assert len(rig.renewed) == 2
 
@@ -418,7 +420,7 @@ def test_member_that_catches_up_slowly_waits_for_the_latest_touch_next() -> None
     rig = Rig()
     for number in (1, 2, 3):
         rig.hear(2000 * number)
-        rig.answer(2000 * number + 400, Taken(number))
+        rig.answer(2000 * number + 400, Accepted(number))
     rig.leases.on_applied(2)
     assert reads_until(rig.one, 2000 + LEASE)
     assert (rig.one.lease.awaits_records_since_ms, len(rig.leases._awaited_records)) == (6400, 1)
@@ -431,9 +433,9 @@ def test_reached_touch_is_not_awaited_again() -> None:
     rig = Rig()
     other = rig.connect()
     rig.hear(2000)
-    rig.answer(2400, Taken(1))
+    rig.answer(2400, Accepted(1))
     rig.hear(2500, other)
-    rig.answer(2900, Taken(2))
+    rig.answer(2900, Accepted(2))
     rig.leases.on_applied(1)
 
     assert (
@@ -476,7 +478,7 @@ def test_full_connection_of_a_dead_client_is_closed_in_time() -> None:
     rig.one.link.is_congested = True
     rig.fill()
 
-    assert (rig.closes_ms(), rig.sent) == (START + SILENCE, [])
+    assert (rig.close_deadline_ms(), rig.sent) == (START + SILENCE, [])
 
 
 def test_connection_that_is_read_again_is_heard_only_by_its_messages() -> None:
@@ -516,10 +518,10 @@ def test_a_resumed_session_is_confirmed_although_its_former_connection_is_refuse
     former, resumed = rig.one, rig.connect()
     resumed.session = former.session
     for connection in (former, resumed)[::order]:
-        rig.leases.on_heard(connection, START + 1)
+        rig.leases.on_heartbeat(connection, START + 1)
     rig.leases.poll(START + 1 + TOUCH_WAIT)
 
     ((_, touches, answer),) = rig.sent
-    answer(Taken(0, [one.session for one in touches if one.attachment != resumed.attachment]))
+    answer(Accepted(0, [one.session for one in touches if one.attachment != resumed.attachment]))
 
     assert (former.lease.confirmed_ms, resumed.lease.confirmed_ms) == (START, START + 1)

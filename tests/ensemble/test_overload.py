@@ -6,21 +6,21 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.forward import (
     LIGHT_WORK,
+    Accepted,
     Forward,
     Handshake,
-    NotTaken,
-    Taken,
+    NotAccepted,
     Touch,
     Writes,
     read_forward,
-    work_of,
+    write_cost,
     write_forward,
 )
 from quorate.ensemble.in_memory import MemoryLink
 from quorate.ensemble.intake import HOLD_MS, Intake
 from quorate.ensemble.leases import grace_ms
 from quorate.ensemble.limits import ServerLimits
-from quorate.ensemble.turns import Share, Turns
+from quorate.ensemble.turns import ClientTimeShare, TurnQueue
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.messages import PING_XID, Connect
 from quorate.metadata.zookeeper.znodes import EventType
@@ -131,7 +131,7 @@ def test_touch_is_answered_with_what_is_committed_before_that_is_applied() -> No
     touch = Touch(rig.client.session, rig.client.connection.attachment)
     rig.member.serve_forward(Forward(0, touches=[touch]), results.append)
 
-    assert results == [Taken(rig.state.last_zxid + batches[0].record_count, [])]
+    assert results == [Accepted(rig.state.last_zxid + batches[0].record_count, [])]
 
 
 def test_client_is_heard_while_a_long_request_arrives() -> None:
@@ -193,7 +193,7 @@ def test_only_the_first_long_write_of_a_forward_exceeds_its_limit(
         honest_offer(intake, forward, *arguments)
 
     monkeypatch.setattr(Intake, "offer", offer)
-    bulk_work = work_of(encoded(1, BULK))
+    bulk_work = write_cost(encoded(1, BULK))
     rig = with_writers(writers, 10, forward_requests=(long_writes_that_fit + 1) * bulk_work - 1)
     changes_until(rig, lambda: rig.state.tree.nodes["/"].version == writers * 10 * 50)
 
@@ -201,7 +201,7 @@ def test_only_the_first_long_write_of_a_forward_exceeds_its_limit(
 
 
 def test_connection_that_is_put_back_has_the_next_heavy_turn() -> None:
-    waiting = Turns()
+    waiting = TurnQueue()
     for name in "AB":
         waiting.add(name, is_heavy=True)
     waiting.put_back(waiting.pop())
@@ -214,10 +214,10 @@ def test_held_forwards_of_all_members_are_taken_together() -> None:
     rig, results = MemoryRig(forward_requests=10, turn_requests=1), []
     for client in [rig.connect() for _ in range(3)]:
         rig.member.serve_forward(forwarded(client, BULK), results.append)
-    assert results == [Taken()]
+    assert results == [Accepted()]
 
     rig.member.take_turn(rig.member.end.offset, 0)
-    assert results == [Taken()] * 3
+    assert results == [Accepted()] * 3
 
 
 def offer_writes(intake: Intake, session: int, count: int, now_ms: int = 0) -> None:
@@ -283,7 +283,7 @@ def test_held_forward_is_refused_in_the_end(why: str) -> None:
         propose(rig, batches)
     else:
         rig.member.on_leader_change(LeaderAndEpoch(1))
-    assert results == [NotTaken.REFUSED]
+    assert results == [NotAccepted.REFUSED]
 
 
 @pytest.mark.parametrize(("has_missed_turn", "size"), [(True, 1), (False, 1), (True, 5000)])
@@ -297,7 +297,7 @@ def test_forward_that_was_refused_loses_no_turn(has_missed_turn: bool, size: int
     offer(1, 0)
     offer(2, 0)
     intake.poll(HOLD_MS)
-    assert results == [Taken(), NotTaken.REFUSED]
+    assert results == [Accepted(), NotAccepted.REFUSED]
     if has_missed_turn:
         intake.pop()
         offer(1, HOLD_MS, size)
@@ -305,7 +305,7 @@ def test_forward_that_was_refused_loses_no_turn(has_missed_turn: bool, size: int
 
     offer(2, HOLD_MS)
     offer(2, HOLD_MS)
-    assert results == ([Taken()] if has_missed_turn and size == 1 else [])
+    assert results == ([Accepted()] if has_missed_turn and size == 1 else [])
 
 
 def test_writes_that_were_refused_are_sent_again_in_order() -> None:
@@ -320,7 +320,7 @@ def test_writes_that_were_refused_are_sent_again_in_order() -> None:
 
 
 def test_light_connections_have_their_turns_between_two_heavy_ones() -> None:
-    waiting = Turns()
+    waiting = TurnQueue()
     for name in ("A", "B", "a", "b", "A"):
         waiting.add(name, is_heavy=name.isupper())
     order = []
@@ -350,7 +350,7 @@ def test_light_client_waits_for_one_long_read_however_many_clients_send_them() -
 
 def test_clients_wait_after_their_share_until_what_was_committed_then_is_applied() -> None:
     offsets = {"committed": 5, "applied": 0}
-    share = Share(3, lambda: offsets["committed"], lambda: offsets["applied"])
+    share = ClientTimeShare(3, lambda: offsets["committed"], lambda: offsets["applied"])
 
     def take_turn(steps):
         share.on_turn_begun()
@@ -359,19 +359,19 @@ def test_clients_wait_after_their_share_until_what_was_committed_then_is_applied
         share.on_turn_ended()
 
     take_turn(2)
-    assert not share.is_used()
+    assert not share.is_exhausted()
 
     take_turn(5)
-    assert share.is_used()
+    assert share.is_exhausted()
     offsets.update(committed=9, applied=4)
-    assert share.is_used()
+    assert share.is_exhausted()
     offsets["applied"] = 5
-    assert not share.is_used()
+    assert not share.is_exhausted()
 
     take_turn(2)
-    assert not share.is_used()
+    assert not share.is_exhausted()
     take_turn(1)
-    assert share.is_used()
+    assert share.is_exhausted()
 
 
 def test_reader_does_not_keep_committed_records_from_being_applied() -> None:

@@ -44,7 +44,7 @@ def reading(tmp_path, monkeypatch) -> tuple[set[str], dict[str, object]]:
     with pytest.raises(InvalidSettings):  # the missing stores are reported after all keys were read
         read_zoo_cfg(tmp_path / "zoo.cfg")
     (reader,) = readers
-    return {re.sub(r"\.1$", ".N", key) for key in reader._asked}, defaults
+    return {re.sub(r"\.1$", ".N", key) for key in reader._used_keys}, defaults
 
 
 def test_the_page_has_exactly_the_keys_that_a_member_reads(reading):

@@ -4,7 +4,7 @@ import pytest
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import ACL, Id
 
-from quorate.ensemble.forward import decoded_work_of, work_of
+from quorate.ensemble.forward import decoded_write_cost, write_cost
 from quorate.ensemble.reads.passing import MAX_READS
 from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.messages import WATCH_XID, read_request
@@ -96,7 +96,7 @@ def test_a_client_is_owed_no_more_than_a_quarter_of_its_queue(is_large_already):
 
     rig.client.send(first, *[GET, kazoo.Sync("/")] * 10)
 
-    assert rig.client.connection.requests.passed_count == 2
+    assert rig.client.connection.requests.overtaken_read_count == 2
     rig.host.run()
     assert len(rig.client.replies()) == 21
 
@@ -108,7 +108,7 @@ def test_a_long_listing_is_not_passed(count, length):
 
     rig.client.send(put(1), kazoo.GetChildren("/a", None), put(2))
 
-    assert rig.client.connection.requests.passed_count == 0
+    assert rig.client.connection.requests.overtaken_read_count == 0
 
 
 def test_a_listing_that_the_forwarded_creates_make_long_is_not_passed():
@@ -118,7 +118,7 @@ def test_a_listing_that_the_forwarded_creates_make_long_is_not_passed():
     rig.client.send(*creates, kazoo.GetChildren("/a", None), put(1))
 
     queue = rig.client.connection.requests
-    assert (len(queue.forwarded), queue.passed_count) == (100, 0)
+    assert (len(queue.forwarded), queue.overtaken_read_count) == (100, 0)
 
 
 def test_a_connection_whose_passed_reads_have_grown_beyond_all_limits_is_closed():
@@ -126,7 +126,7 @@ def test_a_connection_whose_passed_reads_have_grown_beyond_all_limits_is_closed(
     other = rig.connect()
     other.send(kazoo.SetData("/a", bytes(100_000), -1))
     rig.client.send(create("/b"), *[GET] * 10, create("/c"))
-    assert rig.client.connection.requests.passed_count == 10
+    assert rig.client.connection.requests.overtaken_read_count == 10
 
     rig.host.run()
 
@@ -149,14 +149,14 @@ def test_the_writes_of_a_client_that_is_gone_are_applied_and_its_passed_reads_se
 def test_a_decoded_multi_is_weighed_by_its_operations():
     frame = encoded(1, multi([kazoo.SetData("/a", bytes(100), -1)] * 10))
 
-    assert (decoded_work_of(finish(read_request(frame)), frame), work_of(frame)) == (11, 52)
+    assert (decoded_write_cost(finish(read_request(frame)), frame), write_cost(frame)) == (11, 52)
 
 
 def test_the_entries_of_acls_count_as_work():
     acl = [ACL(31, Id("ip", f"192.0.2.{number}")) for number in range(100)]
     frame = encoded(1, multi([create("/b", acl=acl)] * 2))
 
-    assert decoded_work_of(finish(read_request(frame)), frame) > 100
+    assert decoded_write_cost(finish(read_request(frame)), frame) > 100
 
 
 def test_a_turn_of_the_leader_takes_multis_by_their_operations():
@@ -178,7 +178,7 @@ async def test_all_clients_together_are_owed_no_more_than_a_quarter_of_the_buffe
 
         assert (
             9 * LARGE
-            < sum(queue.owed_bytes for queue in queues)
+            < sum(queue.reserved_response_bytes for queue in queues)
             <= rig.ports.buffers.total_bytes
             < 10 * LARGE
         )

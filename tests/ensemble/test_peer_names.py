@@ -7,7 +7,7 @@ import trio
 
 from quorate.ensemble import agreement
 from quorate.ensemble.config.member_config import MemberConfig
-from quorate.ensemble.forward import Forward, NotTaken, Taken, write_taken
+from quorate.ensemble.forward import Accepted, Forward, NotAccepted, write_accepted
 from quorate.ensemble.lanes import ForwardLinks
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.errors import ErrorCode
@@ -41,7 +41,7 @@ def member(member_id):
 async def test_a_member_finds_each_peer_at_any_address_of_its_name(names, autojump_clock, first):
     names.serve(first, member(3), member(2))
 
-    answers = await agreement.ask_peers(CONFIG, None)
+    answers = await agreement.describe_peers(CONFIG, None)
 
     assert {peer: one.member_id for peer, one in agreement.responses(answers).items()} == {2: 2, 3: 3}
 
@@ -49,7 +49,7 @@ async def test_a_member_finds_each_peer_at_any_address_of_its_name(names, autoju
 async def test_a_peer_that_is_down_is_not_mistaken_for_the_member_at_another_address(names, autojump_clock):
     names.serve(member(1), "refuses", member(3))
 
-    answers = await agreement.ask_peers(CONFIG, None)
+    answers = await agreement.describe_peers(CONFIG, None)
 
     assert list(agreement.responses(answers)) == [3]
     assert list(agreement.identity_conflicts(CONFIG, "", answers)) == []
@@ -58,7 +58,7 @@ async def test_a_peer_that_is_down_is_not_mistaken_for_the_member_at_another_add
 async def test_a_forward_that_is_refused_is_repeated_at_another_address(names, autojump_clock, nursery):
     names.serve(
         Stub(lambda _: ForwardResponse(error_code=ErrorCode.not_leader_or_follower)),
-        Stub(lambda _: ForwardResponse(data=write_taken(Taken(zxid=7)))),
+        Stub(lambda _: ForwardResponse(data=write_accepted(Accepted(zxid=7)))),
     )
     links, results = ForwardLinks(CONFIG, "c", None, lambda: None), []
     await nursery.start(links.pool.run)
@@ -69,4 +69,4 @@ async def test_a_forward_that_is_refused_is_repeated_at_another_address(names, a
         )
         await trio.sleep(1)
 
-    assert (results[0], results[1].zxid) == (NotTaken.REFUSED, 7)
+    assert (results[0], results[1].zxid) == (NotAccepted.REFUSED, 7)

@@ -13,7 +13,7 @@ from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id
 from quorate.ensemble import leader
 from quorate.ensemble.member import _SHORT_RECORD_BYTES, Member
 from quorate.ensemble.records import Entry, write_entry
-from quorate.ensemble.serving import Serving
+from quorate.ensemble.serving import RequestScheduler
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.records import NoOpRecord, OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -80,7 +80,7 @@ def _history(seed):
 def _only_in_steps():
     with (
         patch.object(Member, "_may_apply_at_once", lambda *_: False),
-        patch.object(Serving, "_forward_single_writes", lambda *_: 0),
+        patch.object(RequestScheduler, "_forward_single_writes", lambda *_: 0),
         patch.object(leader, "_decoded_at_once", lambda _: None),
     ):
         yield

@@ -11,7 +11,7 @@ from quorate.ensemble.connections import Connections
 from quorate.ensemble.leader import Leader
 from quorate.ensemble.reads import Reads
 from quorate.ensemble.records import write_entry
-from quorate.ensemble.serving import Serving
+from quorate.ensemble.serving import RequestScheduler
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_STORED_BATCH_BYTES
@@ -199,12 +199,12 @@ BUGS = {
         "node.exists = False",
     ),
     test_read_waits_only_in_its_own_queue: (
-        Serving._may_answer,
+        RequestScheduler._may_answer,
         "if connection.is_congested",
         "if any(other.requests.forwarded for other in self._owner.all())",
     ),
     test_read_is_answered_before_its_watch_fires: (
-        Serving._finish_turn,
+        RequestScheduler._finish_turn,
         "while self._turn is not None:",
         "while False:",
     ),

@@ -18,13 +18,13 @@ from kazoo.security import OPEN_ACL_UNSAFE
 
 from quorate.controller.migration.claim import Owner, claim, read_claim
 from quorate.ensemble.forward import (
+    Accepted,
     Forward,
-    Taken,
     Writes,
+    read_accepted,
     read_forward,
-    read_taken,
+    write_accepted,
     write_forward,
-    write_taken,
 )
 from quorate.ensemble.records import Entry, read_entry, write_entry
 from quorate.metadata.ids import OffsetAndEpoch
@@ -148,7 +148,7 @@ def test_the_last_zxid_and_write_number_can_be_sent_and_stored():
 
     assert finish(read_entry(finish(write_entry(entry)))) == entry
     assert read_forward(INT32_MAX, write_forward(forward)).writes[0][:4] == forward.writes[0][:4]
-    assert read_taken(write_taken(Taken(INT64_MAX))).zxid == INT64_MAX
+    assert read_accepted(write_accepted(Accepted(INT64_MAX))).zxid == INT64_MAX
 
 
 async def test_zxids_keep_rising_when_their_lower_half_overflows(tmp_path):

@@ -41,7 +41,7 @@ class SlowZooKeeper(FaultyZooKeeper):
         self.kept_at = trio.current_time()
 
     @contextlib.contextmanager
-    def leaving_silent_server(self, patience_s):
+    def failover_if_unresponsive(self, patience_s):
         with trio.move_on_after(patience_s) as waiting:
             yield
         if waiting.cancelled_caught:

@@ -217,7 +217,7 @@ def test_a_lock_that_no_block_has_taken_over_is_released(coordinator, client, pa
 async def test_a_burst_of_contenders_is_not_taken_for_a_silent_server(server, path):
     """Each response comes in time, but together they take longer than the patience."""
     async with connected(ConnectSettings(hosts=server.hosts, session_timeout_ms=600_000)) as zookeeper:
-        with zookeeper.leaving_silent_server(WITHIN_S):
+        with zookeeper.failover_if_unresponsive(WITHIN_S):
             first_deadline = trio.current_effective_deadline()
             await zookeeper.exists(path)
             assert trio.current_effective_deadline() > first_deadline

@@ -8,7 +8,7 @@ from quorate.library.coordination.session import Session
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.lock_queue import Place
+from quorate.metadata.zookeeper.lock_queue import QueuePosition
 from tests.ensemble.memory_rig import MemoryRig
 
 
@@ -31,7 +31,7 @@ def session_at(hosts):
 async def writes_of_a_check(zookeeper) -> int:
     znode = await zookeeper.create("/held-", ephemeral=True, sequential=True)
     before = await zookeeper.set(znode, b"")
-    await Proofs(Session(zookeeper, 600)).after(Place(znode, before.czxid, zookeeper.session_id), 0)
+    await Proofs(Session(zookeeper, 600)).after(QueuePosition(znode, before.czxid, zookeeper.session_id), 0)
     after = await zookeeper.set(znode, b"")
     return after.mzxid - before.mzxid - 1
 
@@ -61,6 +61,6 @@ async def test_a_check_fails_for_a_missing_znode_and_for_that_of_another_session
     async with session_at(server.hosts) as zookeeper:
         proofs = Proofs(Session(zookeeper, 600))
         with pytest.raises(QueueEntryGone, match="is gone"):
-            await proofs.after(Place("/missing", 1, zookeeper.session_id), 0, is_urgent=is_urgent)
+            await proofs.after(QueuePosition("/missing", 1, zookeeper.session_id), 0, is_urgent=is_urgent)
         with pytest.raises(QueueEntryGone, match="has expired"):
-            await proofs.after(Place(path, 1, client.client_id[0]), 0, is_urgent=is_urgent)
+            await proofs.after(QueuePosition(path, 1, client.client_id[0]), 0, is_urgent=is_urgent)

@@ -12,7 +12,7 @@ from quorate.ensemble.live_sessions import LiveSession, LiveSessions
 from quorate.ensemble.member import Member
 from quorate.ensemble.overlay import Overlay
 from quorate.ensemble.reads import Reads
-from quorate.ensemble.serving import Serving
+from quorate.ensemble.serving import RequestScheduler
 from quorate.lab.sim import options
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.messages import Kind
@@ -191,7 +191,7 @@ def resent_write_repeated():
 )
 def read_overtakes_write():
     with (
-        patch.object(Serving, "_must_hold_read", lambda self, connection, decoded: False),
+        patch.object(RequestScheduler, "_must_hold_read", lambda self, connection, decoded: False),
         patch.object(serving, "is_short_read", lambda frame: False),
     ):
         yield
@@ -201,13 +201,13 @@ def read_overtakes_write():
     "a read that a write has passed is answered after that write is applied", within=5, worlds=busy_ensembles
 )
 def read_sees_later_write():
-    honest_reads = Connections.owed_reads
+    honest_reads = Connections.connection_with_overtaken_reads
     honest_answer = Connections.on_applied
 
     def on_applied(self, entry, results):
         reader = honest_reads(self, entry)
         if reader is not None:
-            yield from self.serving.answer_passed_reads(reader)
+            yield from self.serving.answer_overtaken_reads(reader)
         yield from honest_answer(self, entry, results)
 
     with (
@@ -241,7 +241,7 @@ def sync_answered_locally():
             return (yield from honest(self, connection, request))
         return self._output.send(connection, messages.write_token(request.xid, self._state.last_zxid, b"/"))
 
-    without = messages.THROUGH_LOG - {Kind.SYNC}
+    without = messages.REPLICATED_KINDS - {Kind.SYNC}
     with (
         patch.object(serving, "THROUGH_LOG", without),
         patch("quorate.lab.sim.ensemble.clients.THROUGH_LOG", without),

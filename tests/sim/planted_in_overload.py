@@ -11,7 +11,7 @@ from quorate.ensemble.leader import Leader
 from quorate.ensemble.leases import Leases
 from quorate.ensemble.live_sessions import LiveSessions
 from quorate.ensemble.member import Member
-from quorate.ensemble.turns import Share, Turns
+from quorate.ensemble.turns import ClientTimeShare, TurnQueue
 from quorate.lab.sim import options
 from tests.sim.planted_bugs import planted
 
@@ -76,7 +76,7 @@ def queued_bytes_ignore_the_lease():
 
 @planted("long reads keep a member from applying records", within=120, worlds=overload_without_faults)
 def reads_starve_applying():
-    with patch.object(Share, "is_used", lambda self: False):
+    with patch.object(ClientTimeShare, "is_used", lambda self: False):
         yield
 
 
@@ -98,7 +98,7 @@ def event_extends_a_session():
             if connection.session and self._now_ms() >= connection.lease.heard_ms + leases.lease_duration_ms(
                 4000
             ):
-                self.leases.on_heard(connection, self._now_ms())
+                self.leases.on_heartbeat(connection, self._now_ms())
         honest(self)
 
     with patch.object(Connections, "flush", flush):
@@ -115,5 +115,5 @@ def clients_take_no_turns():
         queue.pop(connection, None)
         return connection
 
-    with patch.object(forwarder, "Turns", type("Turns", (Turns,), {"pop": pop})):
+    with patch.object(forwarder, "Turns", type("Turns", (TurnQueue,), {"pop": pop})):
         yield

@@ -9,7 +9,7 @@ import trio
 import trio.testing
 
 from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.lock_queue import Place
+from quorate.metadata.zookeeper.lock_queue import QueuePosition
 from quorate.metadata.zookeeper.znodes import Check, Create, ErrorCode, MultiFailed, SetData, ZooKeeperError
 from quorate.zookeeper_mode.candidacy import Candidacy
 from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer, FaultyZooKeeper
@@ -23,7 +23,7 @@ class Member:
     def __init__(self, name: str, server: FaultyServer) -> None:
         self.name = name
         self.zk: FaultyZooKeeper = server.connect()
-        self.changes: list[Place | None] = []
+        self.changes: list[QueuePosition | None] = []
         self.scope = trio.CancelScope()
         self.candidacy = Candidacy(self.zk, self.changes.append, name, nonce=name)
 

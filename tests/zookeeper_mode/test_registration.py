@@ -65,7 +65,7 @@ async def test_ensure_paths_creates_required_znodes_with_null_data(autojump_cloc
     await ensure_paths(session)
 
     tree = server.znodes()
-    assert {path for path in paths.ALWAYS_THERE if path not in tree} == set()
+    assert {path for path in paths.PERSISTENT_PATHS if path not in tree} == set()
     assert tree[paths.TOPICS].data is None
     assert tree[paths.BROKER_SEQUENCE].data == b""
 

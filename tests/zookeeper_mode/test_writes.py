@@ -37,7 +37,7 @@ TOPIC = uuid.UUID(int=1000)
 def known(*more: str) -> KnownZnodes:
     stat = Stat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
     every: set[str] = set()
-    for path in (*paths.ALWAYS_THERE, *more):
+    for path in (*paths.PERSISTENT_PATHS, *more):
         while path != "/":
             every.add(path)
             path = paths.parent(path)

@@ -302,7 +302,7 @@ def _unsupported() -> Iterator[str]:
         yield f"| `{key}` | `true` is ignored: {why}. |"
     for key, why in unused_keys.REFUSED_IF_ON.items():
         yield f"| `{key}` | `true` prevents startup. {why} |"
-    for key, value in unused_keys.ONLY_VALUE.items():
+    for key, value in unused_keys.FIXED_VALUES.items():
         yield f"| `{key}` | Any value but `{value}` prevents startup. |"
 
 

@@ -35,7 +35,7 @@ from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client.queue_client import QueueClient
 from quorate.metadata.zookeeper.client.session import started
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.lock_queue import Place
+from quorate.metadata.zookeeper.lock_queue import QueuePosition
 from quorate.metadata.zookeeper.paths import why_invalid
 
 TOKEN: Final = "QUORATE_FENCING_TOKEN"
@@ -173,7 +173,7 @@ class _LockedRun:
             else:
                 await self._running.forward(number, group_has_it=await group.claim(number))
 
-    async def _acquire(self, claim: Claim) -> Place:
+    async def _acquire(self, claim: Claim) -> QueuePosition:
         queue_entry = await claim.become_first(trio.current_time() + self.wait_s)
         if queue_entry is not None:
             return queue_entry
@@ -182,7 +182,9 @@ class _LockedRun:
             raise TimedOut(what, why="the ensemble did not respond")
         raise _HeldByAnother(what, why=f"{claim.behind} holds it")
 
-    async def _hold(self, session: Session, claim: Claim, queue_entry: Place, group: GroupSignals) -> int:
+    async def _hold(
+        self, session: Session, claim: Claim, queue_entry: QueuePosition, group: GroupSignals
+    ) -> int:
         variables = {TOKEN: str(queue_entry.token), ZNODE: queue_entry.znode}
         mark = queue_entry.znode.rpartition("/")[2]
         async with guarded(self.command, variables, mark) as command, background_tasks() as tasks:
@@ -199,7 +201,7 @@ class _LockedRun:
         return code
 
     async def _keep_checking(
-        self, session: Session, claim: Claim, queue_entry: Place, command: Guarded
+        self, session: Session, claim: Claim, queue_entry: QueuePosition, command: Guarded
     ) -> None:
         """Keeps checking that the lock is held, and stops the command when it is lost.
 
@@ -219,7 +221,7 @@ class _LockedRun:
         await command.end()
 
     async def _allow_at_each_proof(
-        self, session: Session, claim: Claim, queue_entry: Place, command: Guarded
+        self, session: Session, claim: Claim, queue_entry: QueuePosition, command: Guarded
     ) -> None:
         """Extends the command's deadlines after each successful check of the lock, until `QueueEntryGone` is raised."""
         while True:
@@ -227,7 +229,7 @@ class _LockedRun:
             await command.allow(proof + _SIGTERM_SHARE * timeout_s, proof + _SIGKILL_SHARE * timeout_s)
             await claim.next_proof(queue_entry)
 
-    async def _watch(self, claim: Claim, queue_entry: Place, checking: trio.CancelScope) -> None:
+    async def _watch(self, claim: Claim, queue_entry: QueuePosition, checking: trio.CancelScope) -> None:
         self._why_lost = str(await claim.until_gone(queue_entry))
         checking.cancel()
 

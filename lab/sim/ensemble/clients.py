@@ -21,7 +21,7 @@ from quorate.lab.sim.node import SimNode
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.messages import PING_XID, THROUGH_LOG, WATCH_XID, Kind
+from quorate.metadata.zookeeper.messages import PING_XID, REPLICATED_KINDS, WATCH_XID, Kind
 from quorate.metadata.zookeeper.watches import WatchKind
 from quorate.metadata.zookeeper.znodes import ErrorCode, EventType
 
@@ -183,7 +183,7 @@ class Client:
     def _send_request(self, pipe: Pipe, op: Op) -> None:
         self._xid += 1
         frame = Writer().i32(self._xid).i32(op.kind).raw(op.body).done()
-        if op.kind in THROUGH_LOG:
+        if op.kind in REPLICATED_KINDS:
             self._writes.append(frame)
         self._pending.append(
             _Pending(self._xid, op, len(self._writes), self._invariants.seen_zxid, self._schedule.now_ms)
@@ -265,12 +265,12 @@ class Client:
 
     def _on_response(self, pipe: Pipe, pending: _Pending, zxid: int, error: ErrorCode, body: Reader) -> None:
         invariants, op = self._invariants, pending.op
-        if op.kind not in THROUGH_LOG:
+        if op.kind not in REPLICATED_KINDS:
             invariants.on_read(self._name, pipe.connection.attachment, pending.number, zxid)
         check(zxid >= self._last_zxid, f"{self._name} sees zxid {zxid:#x} after {self._last_zxid:#x}")
         if op.kind is Kind.SYNC:
             check(zxid >= pending.seen_zxid, f"{self._name} reads stale data after a sync")
-        elif op.kind in THROUGH_LOG:
+        elif op.kind in REPLICATED_KINDS:
             entry = invariants.entries[zxid]
             is_own = (entry.origin, entry.number) == (pipe.connection.attachment, pending.number)
             check(

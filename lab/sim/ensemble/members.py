@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from quorate.ensemble import invariants
-from quorate.ensemble.forward import Forward, NotTaken, OnResult, read_forward, write_forward
+from quorate.ensemble.forward import Forward, NotAccepted, OnResult, read_forward, write_forward
 from quorate.ensemble.member import Member
 from quorate.ensemble.records import Entry
 from quorate.ensemble.settings import MemberSettings
@@ -21,7 +21,7 @@ from quorate.metadata.steps import Steps
 
 _STEP_WORK: Final = 4
 """A step of a client's request costs as much as this many changes."""
-_FAILURES: Final = {NoResponse.NOT_WRITTEN: NotTaken.REFUSED, NoResponse.LOST: NotTaken.UNKNOWN}
+_FAILURES: Final = {NoResponse.NOT_WRITTEN: NotAccepted.REFUSED, NoResponse.LOST: NotAccepted.UNKNOWN}
 
 
 class _Party:
@@ -87,7 +87,7 @@ class SimMember(Member):
 
         target = node.network.nodes[FIRST_PORT + (leader.leader_id or 0)]
         self._wires.ask(_Party(node), _Party(target), forward, finish)
-        node.replica.after(node.config.request_timeout_ms, lambda: finish(NotTaken.UNKNOWN))
+        node.replica.after(node.config.request_timeout_ms, lambda: finish(NotAccepted.UNKNOWN))
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         if self.leader is not None and self._node.replica.disk_low:

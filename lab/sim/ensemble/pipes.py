@@ -65,7 +65,7 @@ class Pipe:
         self._upstream.append((self.node.schedule.now_ms, frame))
         self._schedule_arrival()
 
-    def run_aside(self, work: Callable[[], None]) -> None:
+    def run_in_thread(self, work: Callable[[], None]) -> None:
         work()
 
     def resume(self) -> None:

@@ -12,9 +12,9 @@ from quorate.metadata.network.security.kerberos.sasl import MECHANISM as KERBERO
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 
-_OF_PASSWORDS: Final = ("username", "password")
-_OF_KERBEROS: Final = ("keytab", "principal", "server.principal")
-_SASL: Final = ("mechanism", *_OF_PASSWORDS, *_OF_KERBEROS)
+_PASSWORD_OPTIONS: Final = ("username", "password")
+_KERBEROS_OPTIONS: Final = ("keytab", "principal", "server.principal")
+_SASL: Final = ("mechanism", *_PASSWORD_OPTIONS, *_KERBEROS_OPTIONS)
 _SASL_PREFIX: Final = "quorate.zookeeper.sasl."
 DIGEST: Final = "quorate.zookeeper.digest"
 SET_ACL: Final = "zookeeper.set.acl"
@@ -103,7 +103,7 @@ def _warn_of_unused_stores(settings: ConnectSettings, texts: Mapping[str, str], 
 def _warn_of_unused_password(texts: Mapping[str, str], warn: ReportProblem) -> None:
     if texts.get(_SASL_PREFIX + "mechanism") != KERBEROS:
         return
-    for name in _OF_PASSWORDS:
+    for name in _PASSWORD_OPTIONS:
         if _SASL_PREFIX + name in texts:
             warn(_SASL_PREFIX + name, "it has no effect: Kerberos uses a keytab, or the tickets of kinit")
 
@@ -138,11 +138,11 @@ def _sasl(texts: Mapping[str, str], report: ReportProblem) -> Mapping[str, str] 
     if options.get("mechanism") == KERBEROS:
         if options.get("keytab") and not options.get("principal"):
             report(_SASL_PREFIX + "principal", "authentication with a keytab requires it")
-        return {name: options[name] for name in ("mechanism", *_OF_KERBEROS) if options.get(name)}
-    if not options.keys().isdisjoint(_OF_KERBEROS):
+        return {name: options[name] for name in ("mechanism", *_KERBEROS_OPTIONS) if options.get(name)}
+    if not options.keys().isdisjoint(_KERBEROS_OPTIONS):
         report(_SASL_PREFIX + "mechanism", f"it must be {KERBEROS} for a keytab or a principal")
         return None
-    for name in _OF_PASSWORDS:
+    for name in _PASSWORD_OPTIONS:
         if name not in options:
             report(_SASL_PREFIX + name, "SASL authentication requires it")
     return {"mechanism": "DIGEST-MD5", "service": "zookeeper", **options}

@@ -18,12 +18,12 @@ from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.client.own_ensemble import (
     FOREIGN_ENSEMBLE,
-    Marks,
+    EnsembleFingerprint,
     OnLowerZxid,
     ProbeOutcome,
     Server,
     compare,
-    is_own_gone,
+    is_own_ensemble_gone,
     members_in,
 )
 from quorate.metadata.zookeeper.paths import CONFIG
@@ -40,7 +40,7 @@ _Connect = Callable[[], tuple[float, float]]
 """kazoo's handshake with one server. It returns its timeouts for reads and for writes, in milliseconds."""
 
 
-class _Visit(NamedTuple):
+class _Attempt(NamedTuple):
     finding: ProbeOutcome
     at_s: float
 
@@ -62,14 +62,14 @@ class EnsembleGuard:
         self._connected_to: Server | None = None
         self._servers: Sequence[Server] = ()
         self._unresolved = 0
-        self._visits: dict[Server, _Visit] = {}
+        self._attempts: dict[Server, _Attempt] = {}
         """The result of the latest attempt at each server during this outage."""
         self._outage_began_s: float | None = None
 
     @property
     def problems(self) -> list[str]:
         """Describes what was found at each address during this outage. Any thread may read it."""
-        visits = self._visits.copy().items()
+        visits = self._attempts.copy().items()
         return sorted({f"{Address(name, port)} {visit.finding.value}" for (name, _, port), visit in visits})
 
     def note_config(self, config: bytes | None) -> None:
@@ -79,7 +79,7 @@ class EnsembleGuard:
 
     def begin_round(self, servers: Sequence[Server], unresolved: int) -> None:
         self._servers, self._unresolved = servers, unresolved
-        self._visits = {server: visit for server, visit in self._visits.items() if server in servers}
+        self._attempts = {server: visit for server, visit in self._attempts.items() if server in servers}
 
     def note_zxid(self) -> None:
         """Records the highest zxid that the client has seen. Call it before kazoo resets its own."""
@@ -94,7 +94,7 @@ class EnsembleGuard:
         timeouts = connect() if self._connected_to is None else self._connect_again(server, connect)
         self._connected_to = server
         self._outage_began_s = None
-        self._visits = {}
+        self._attempts = {}
         return timeouts
 
     def _connect_again(self, server: Server, connect: _Connect) -> tuple[float, float]:
@@ -135,17 +135,17 @@ class EnsembleGuard:
         finding = (
             ProbeOutcome.NO_SERVER if self._client._connection._socket is None else ProbeOutcome.NOT_SERVING
         )
-        self._visits[server] = _Visit(finding, system.elapsed_s())
+        self._attempts[server] = _Attempt(finding, system.elapsed_s())
 
     def _admit(self, server: Server, connect: _Connect) -> ProbeOutcome:
         """Examines a server and adopts its ensemble as the client's own, or raises ConnectionDropped."""
-        last_attempt = self._visits.get(server)
+        last_attempt = self._attempts.get(server)
         if last_attempt is not None and last_attempt.finding in FOREIGN_ENSEMBLE:
             is_recent = system.elapsed_s() - last_attempt.at_s < _EXAMINE_EVERY_S
-            if is_recent and not self._is_own_gone(last_attempt.finding):
+            if is_recent and not self._is_own_ensemble_gone(last_attempt.finding):
                 raise ConnectionDropped(f"the server {last_attempt.finding.value}")
         previous = None if last_attempt is None else last_attempt.finding
-        seen = own = Marks(self._zxid, self._members)
+        seen = own = EnsembleFingerprint(self._zxid, self._members)
         try:
             seen = self._examine(server, connect)
             finding = compare(own, seen, previous)
@@ -154,26 +154,28 @@ class EnsembleGuard:
         except Exception:
             self._note_failure(server)
             raise
-        self._visits[server] = _Visit(finding, system.elapsed_s())
+        self._attempts[server] = _Attempt(finding, system.elapsed_s())
         if finding in FOREIGN_ENSEMBLE:
             self._on_foreign_server(server, finding, seen, is_new=finding is not previous)
         self._members = seen.members
         self._zxid = self._client.last_zxid = min(self._zxid, seen.zxid)
         return finding
 
-    def _is_own_gone(self, foreign_outcome: ProbeOutcome) -> bool:
+    def _is_own_ensemble_gone(self, foreign_outcome: ProbeOutcome) -> bool:
         findings = [
-            self._visits[server].finding if server in self._visits else None for server in self._servers
+            self._attempts[server].finding if server in self._attempts else None for server in self._servers
         ]
-        return is_own_gone(
+        return is_own_ensemble_gone(
             foreign_outcome, [*findings, *[ProbeOutcome.NO_SERVER] * self._unresolved], self._waited_s()
         )
 
-    def _on_foreign_server(self, server: Server, finding: ProbeOutcome, seen: Marks, *, is_new: bool) -> None:
+    def _on_foreign_server(
+        self, server: Server, finding: ProbeOutcome, seen: EnsembleFingerprint, *, is_new: bool
+    ) -> None:
         """Handles a server of another ensemble. Raises ConnectionDropped unless the client moves to it."""
         name, _, port = server
         description = f"ZooKeeper server {Address(name, port)} {finding.value}"
-        if not self._is_own_gone(finding):
+        if not self._is_own_ensemble_gone(finding):
             if is_new:
                 _log.warning("The %s. The client looks for its ensemble at its other addresses.", description)
             raise ConnectionDropped(description)
@@ -195,7 +197,7 @@ class EnsembleGuard:
                 description,
             )
 
-    def _examine(self, server: Server, connect: _Connect) -> Marks:
+    def _examine(self, server: Server, connect: _Connect) -> EnsembleFingerprint:
         """Reads a server's zxid and members in a separate session.
 
         It syncs first, so that a member that merely lags catches up. Opening the session is not enough, because a
@@ -218,9 +220,9 @@ class EnsembleGuard:
         if header.err not in (ErrorCode.OK, ErrorCode.NO_NODE, ErrorCode.NO_AUTH):
             raise ConnectionDropped(f"a read has failed with the code {header.err}")
         if header.err:
-            return Marks(header.zxid, frozenset())
+            return EnsembleFingerprint(header.zxid, frozenset())
         config, _ = GetData.deserialize(buffer, offset)
-        return Marks(header.zxid, members_in(config, server))
+        return EnsembleFingerprint(header.zxid, members_in(config, server))
 
     @contextlib.contextmanager
     def _other_session(self) -> Iterator[None]:

@@ -28,7 +28,7 @@ from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusa
 from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError
 from quorate.metadata.zookeeper.client.ensemble_guard import EnsembleGuard
 from quorate.metadata.zookeeper.client.handover import Response
-from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp, connect, shake_hands
+from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp, connect, tls_handshake
 from quorate.metadata.zookeeper.client.kerberos_login import KerberosAuthenticator, client_key
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.interface import ConnectSettings
@@ -143,7 +143,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
         with plain:
             name = host.removesuffix(".")
             secured = context.wrap_socket(plain, server_hostname=name, do_handshake_on_connect=False)
-        shake_hands(secured, self.wake_up, timeout_s)
+        tls_handshake(secured, self.wake_up, timeout_s)
         if self._tls is not None:
             self._tls.reached(Address(host, address[1]))
         return BufferedSocket(secured, self.wake_up)
@@ -193,7 +193,7 @@ class Client(KazooClient):  # type: ignore[misc]
         """The reason for each address at which either side has refused TLS. It is replaced, and never changed."""
         self.granted_timeout_ms = 0
         """The negotiated session timeout. kazoo keeps only the read timeout that it derives from it."""
-        self._latest: tuple[str, str, int] | None = None
+        self._last_address: tuple[str, str, int] | None = None
         """The address of the latest attempt."""
         self.generation = 0
         """A counter of state changes, so that each connection has its own generation."""
@@ -213,11 +213,11 @@ class Client(KazooClient):  # type: ignore[misc]
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
         connection: Any = self._connection
-        connection._expand_client_hosts = self._addresses_in_turn
+        connection._expand_client_hosts = self._next_round_addresses
         connection._connect_attempt = partial(self._run_connection, connection._connect_attempt)
         connection._connect = partial(self._handshake, partial(self.guard.connect, connection._connect))
         connection._send_request = partial(self._send_unless_outdated, connection._send_request)
-        connection._invoke = partial(self._invoke_in_time, connection._invoke)
+        connection._invoke = partial(self._invoke_with_timeout, connection._invoke)
         if self.kerberos_key is not None:
             connection._authenticate_with_sasl = KerberosAuthenticator(
                 self.kerberos_key, connection
@@ -291,7 +291,7 @@ class Client(KazooClient):  # type: ignore[misc]
             self.guard.note_zxid()
             super()._session_callback(state)
 
-    def _addresses_in_turn(self) -> Any:
+    def _next_round_addresses(self) -> Any:
         addresses = self.servers.expand(self.hosts or ())
         self._own_handler.address_count = len(addresses)
         self._own_handler.rounds += 1
@@ -299,7 +299,7 @@ class Client(KazooClient):  # type: ignore[misc]
         self.tls_refusals = {
             address: why for address, why in self.tls_refusals.items() if address in addresses
         }
-        return sorted(addresses, key=lambda address: address == self._latest)  # it has just failed
+        return sorted(addresses, key=lambda address: address == self._last_address)  # it has just failed
 
     def _run_connection(self, run: Callable[..., Any], *arguments: Any) -> Any:
         """Runs one connection, and reconnects after an unexpected error, on which kazoo's thread would exit."""
@@ -319,7 +319,7 @@ class Client(KazooClient):  # type: ignore[misc]
         # kazoo numbers each connection's requests from 1. Apache's server matches a commit to a request by session and
         # number, so it would answer a new request with the result of a write from an earlier connection.
         self._connection._xid = self._last_xid
-        self._latest = (host, hostip, port)
+        self._last_address = (host, hostip, port)
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
         try:
@@ -355,7 +355,7 @@ class Client(KazooClient):  # type: ignore[misc]
         refusing = {(host, port) for host, _, port in self.tls_refusals}
         return 2 * len(refusing) >= len(set(self.hosts or ()))
 
-    def _invoke_in_time(
+    def _invoke_with_timeout(
         self, invoke: Callable[..., Any], timeout: float, request: Any, xid: int | None = None
     ) -> Any:
         is_handshake = xid is None

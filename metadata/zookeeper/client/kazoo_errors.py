@@ -19,7 +19,7 @@ _UNKNOWN_SESSION: Final = -12
 
 
 @contextlib.contextmanager
-def reading() -> Iterator[None]:
+def as_read_errors() -> Iterator[None]:
     """Marks a lost response as that of a read, so that nobody is told of a write that may have succeeded."""
     try:
         yield
@@ -44,7 +44,7 @@ def raise_first_error(ops: Sequence[Op], results: list[Any]) -> list[Any]:
 
 
 @contextlib.contextmanager
-def translated(path: str) -> Any:
+def translate_errors(path: str) -> Any:
     """Converts kazoo's exceptions in the block to a ZooKeeperError for `path`."""
     try:
         yield

@@ -166,7 +166,7 @@ def connect(address: tuple[str, int], wake_up: WakeUp, timeout_s: float) -> sock
     return peer
 
 
-def shake_hands(peer: ssl.SSLSocket, wake_up: WakeUp, timeout_s: float) -> None:
+def tls_handshake(peer: ssl.SSLSocket, wake_up: WakeUp, timeout_s: float) -> None:
     """Performs the TLS handshake. On failure it closes the socket and raises OSError."""
     deadline_s = system.elapsed_s() + timeout_s
     with contextlib.ExitStack() as on_failure:

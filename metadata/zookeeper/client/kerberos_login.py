@@ -32,7 +32,7 @@ class KerberosAuthenticator:
     def __init__(self, key: ClientKey, connection: Any) -> None:
         self._key = key
         self._connection = connection
-        self._patience_s = LONG_WAIT_S
+        self._kdc_wait_s = LONG_WAIT_S
         self._retries = 0
         """How many more rejections are retried. The server may have a new key, which a new ticket fixes."""
 
@@ -44,7 +44,7 @@ class KerberosAuthenticator:
             ConnectionDropped: a server has refused a ticket that is now being replaced.
         """
         try:
-            context = self._key.new_context(host, self._patience_s)
+            context = self._key.new_context(host, self._kdc_wait_s)
             _exchange_tokens(self._key, context, self._connection, timeout_s)
             self._key.prepare(other for other, _port in self._connection.client.hosts)
         except (sasl.KerberosError, ConnectionDropped) as error:
@@ -57,7 +57,7 @@ class KerberosAuthenticator:
         if self._key.keytab is not None:
             self._retries = len(self._connection.client.hosts) + 1
         # From now on, a failed authentication is retried at another server, for which there may be a ticket.
-        self._patience_s = SHORT_WAIT_S
+        self._kdc_wait_s = SHORT_WAIT_S
 
 
 def _exchange_tokens(

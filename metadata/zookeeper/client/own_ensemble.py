@@ -49,7 +49,7 @@ FOREIGN_ENSEMBLE: Final = frozenset(
 )
 
 
-class Marks(NamedTuple):
+class EnsembleFingerprint(NamedTuple):
     """The evidence that identifies an ensemble: its zxid and its members."""
 
     zxid: int
@@ -66,7 +66,9 @@ def members_in(config: bytes | None, server: Server) -> frozenset[bytes]:
     return frozenset(members or [f"{name}:{port}".encode()])
 
 
-def compare(own: Marks, seen: Marks, previous: ProbeOutcome | None) -> ProbeOutcome:
+def compare(
+    own: EnsembleFingerprint, seen: EnsembleFingerprint, previous: ProbeOutcome | None
+) -> ProbeOutcome:
     """Decides whether a server belongs to the client's ensemble.
 
     `previous` is the last result at that address. A foreign ensemble whose zxid has since caught up still does not
@@ -79,7 +81,7 @@ def compare(own: Marks, seen: Marks, previous: ProbeOutcome | None) -> ProbeOutc
     return ProbeOutcome.OWN
 
 
-def is_own_gone(
+def is_own_ensemble_gone(
     foreign_outcome: ProbeOutcome, findings: Collection[ProbeOutcome | None], waited_s: float
 ) -> bool:
     """Whether the client should give up its ensemble, by the table in the module docstring.

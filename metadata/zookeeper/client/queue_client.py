@@ -13,14 +13,14 @@ from quorate.metadata.zookeeper.client.own_ensemble import OnLowerZxid
 from quorate.metadata.zookeeper.client.session import CannotConnect, KazooZooKeeper, kazoo_acl
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
-from quorate.metadata.zookeeper.lock_queue import unless_missing
+from quorate.metadata.zookeeper.lock_queue import ignore_no_node
 from quorate.metadata.zookeeper.paths import parent_of
 from quorate.metadata.zookeeper.queue_acls import QueueAcls, lets_creators_delete
 from quorate.metadata.zookeeper.znodes import Create, ErrorCode, SessionState, ZooKeeperError
 
 _CONTAINER_FLAG: Final = 4
 _RETRY_S: Final = 0.5
-_OPEN_FOR_S: Final = 1.0
+_OPEN_ACL_CACHE_S: Final = 1.0
 """How long a path's open ACL is cached, which saves a busy lock one request in four."""
 
 _log: Final = logging.getLogger("quorate")
@@ -64,7 +64,7 @@ class QueueClient(KazooZooKeeper):
         """Waits for the first session, retrying as in an outage. Only rejected credentials are final."""
         while self._is_starting:
             try:
-                await self._authenticated()
+                await self._wait_until_authenticated()
                 await self._detect_multi_reads()
             except CannotConnect:
                 if self._client.is_tls_refused_everywhere:
@@ -74,7 +74,7 @@ class QueueClient(KazooZooKeeper):
                 self._client.abort()
                 return
             self._is_starting = False
-            self._tell_listeners(self.state)
+            self._notify_listeners(self.state)
 
     @property
     def state(self) -> SessionState:
@@ -124,13 +124,13 @@ class QueueClient(KazooZooKeeper):
         """Returns a contender's ACL. Raises NO_AUTH if its znode could not be deleted to release the lock."""
         acl = await self._acl_of_queue(parent_of(prefix))
         if not self._is_for_one_lock and not lets_creators_delete(acl):
-            with unless_missing():  # a server checks the permission before it looks for the znode
+            with ignore_no_node():  # a server checks the permission before it looks for the znode
                 await self.delete(prefix)
         return self._rules.of_contender(acl)
 
     async def _acl_of_queue(self, path: str) -> tuple[Acl, ...]:
         if trio.current_time() >= self._forget_open_paths_at:
-            self._forget_open_paths_at = trio.current_time() + _OPEN_FOR_S
+            self._forget_open_paths_at = trio.current_time() + _OPEN_ACL_CACHE_S
             self._open_paths.clear()
         if path in self._open_paths:
             return OPEN
@@ -149,4 +149,4 @@ class QueueClient(KazooZooKeeper):
         """Reports a permanent failure to the listeners so that they stop waiting, even if the session was lost."""
         super()._on_thread_end(ended)
         if self.has_failed_auth or self.revert_evidence is not None:
-            self._tell_listeners(SessionState.LOST)
+            self._notify_listeners(SessionState.LOST)

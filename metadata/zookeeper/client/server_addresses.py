@@ -14,7 +14,7 @@ from quorate.metadata.network.lookups import BlockingLookups
 from quorate.metadata.zookeeper.paths import why_invalid
 
 _DEFAULT_PORT: Final = 2181
-_PATIENCE_MS: Final = 500
+_DNS_TIMEOUT_MS: Final = 500
 """How long to wait for DNS. A name that takes longer is left to kazoo's next round through the servers."""
 _LOOKUPS: Final = trio.lowlevel.RunVar[BlockingLookups]("lookups of ZooKeeper's servers")
 """The DNS lookups that an event loop's clients share, so a new client knows the addresses while DNS is down."""
@@ -32,7 +32,7 @@ class ServerAddresses:
     def expand(self, servers: Sequence[tuple[str, int]]) -> list[tuple[str, str, int]]:
         """The name, IP address and port of each server. The order is random, to spread the clients."""
         addresses = [Address(host.strip(), port) for host, port in servers]
-        lookups = self._lookups.addresses_of_all(addresses, _PATIENCE_MS)
+        lookups = self._lookups.addresses_of_all(addresses, _DNS_TIMEOUT_MS)
         self.problems = [
             f"{name.host}: {lookup.problem}" for name, lookup in lookups.items() if not lookup.found
         ]

@@ -30,7 +30,12 @@ from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.client.handover import LoopCalls, run_callback
 from quorate.metadata.zookeeper.client.kazoo_changes import Client, Handler, Transaction
-from quorate.metadata.zookeeper.client.kazoo_errors import known_code, raise_first_error, reading, translated
+from quorate.metadata.zookeeper.client.kazoo_errors import (
+    as_read_errors,
+    known_code,
+    raise_first_error,
+    translate_errors,
+)
 from quorate.metadata.zookeeper.client.multi_read import (
     MultiRead,
     batches,
@@ -140,8 +145,8 @@ class KazooZooKeeper:
         self._has_containers = False
         self._multi_reads = False
         """Whether the ensemble supports multi-reads, and has rejected none."""
-        self._patience: dict[trio.CancelScope, float] = {}
-        """The timeout of each active `leaving_silent_server` block."""
+        self._failover_timeouts: dict[trio.CancelScope, float] = {}
+        """The timeout of each active `failover_if_unresponsive` block."""
         self._handler = Handler(settings, tls)
         self._client = Client(
             hosts=settings.hosts,
@@ -162,7 +167,7 @@ class KazooZooKeeper:
         await self._begin_connecting()
         timeout_s = self._settings.connect_timeout_ms / 1000
         with trio.move_on_after(timeout_s):
-            await self._authenticated()
+            await self._wait_until_authenticated()
             await self._detect_multi_reads()
             return
         if self._client.is_tls_refused_by_half:
@@ -270,7 +275,7 @@ class KazooZooKeeper:
                 kind=Kind.SETTINGS,
             ) from None
 
-    async def _authenticated(self, *, confirm: bool = False) -> None:
+    async def _wait_until_authenticated(self, *, confirm: bool = False) -> None:
         """Waits for an authenticated session. kazoo reports CONNECTED before authentication, so a read confirms it.
 
         `confirm`: also without SASL, because the server may be closing the connection.
@@ -308,7 +313,7 @@ class KazooZooKeeper:
                     self._client.guard.note_config(config[0])
         except ZooKeeperError as error:
             self._raise_if_auth_required(error)
-            await self._authenticated(confirm=True)
+            await self._wait_until_authenticated(confirm=True)
             with contextlib.suppress(ZooKeeperError):  # the guard then goes by zxids alone
                 data, _ = await self._call(CONFIG, self._client.call_async, GetData(CONFIG, None))
                 self._client.guard.note_config(data)
@@ -321,7 +326,7 @@ class KazooZooKeeper:
                 await ensure_path(root_session, f"/{chroot}")
 
     @contextlib.contextmanager
-    def leaving_silent_server(self, patience_s: float) -> Iterator[None]:
+    def failover_if_unresponsive(self, patience_s: float) -> Iterator[None]:
         """Moves the session to another server if no request gets a response for that long while the block runs.
 
         kazoo would wait for 2/3 of the timeout, or for ever while it sends requests. From now on, an attempt to connect
@@ -332,11 +337,11 @@ class KazooZooKeeper:
         """
         self._handler.longest_attempt_s = patience_s
         with trio.move_on_after(patience_s) as scope:
-            self._patience[scope] = patience_s
+            self._failover_timeouts[scope] = patience_s
             try:
                 yield
             finally:
-                del self._patience[scope]
+                del self._failover_timeouts[scope]
         if scope.cancelled_caught:
             self.reconnect()
             raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, "")
@@ -380,7 +385,7 @@ class KazooZooKeeper:
         self._client.fail_requests()
         if self._client.kerberos_key is not None:
             self._client.kerberos_key.stop_renewing()
-        self._changed(SessionState.LOST)
+        self._set_state(SessionState.LOST)
 
     # -- the interface
 
@@ -424,14 +429,14 @@ class KazooZooKeeper:
         return names
 
     async def get_many(self, paths: Sequence[str]) -> list[Znode | None]:
-        responses = await self._many(GetData.type, self._client.get_async, paths)
+        responses = await self._read_many(GetData.type, self._client.get_async, paths)
         return [
             None if response is None else Znode(path, response[0], Stat(*response[1]))
             for path, response in zip(paths, responses, strict=True)
         ]
 
     async def children_many(self, paths: Sequence[str]) -> list[list[str] | None]:
-        return await self._many(GetChildren.type, self._client.get_children_async, paths)
+        return await self._read_many(GetChildren.type, self._client.get_children_async, paths)
 
     async def create(
         self, path: str, data: bytes | None = None, *, ephemeral: bool = False, sequential: bool = False
@@ -483,10 +488,10 @@ class KazooZooKeeper:
     async def acls_many(self, paths: Sequence[str]) -> list[tuple[Acl, ...] | None]:
         """Returns the ACL of each path, or None where the znode is missing."""
         responses: list[Any] = []
-        with reading():
+        with as_read_errors():
             for batch in batches(paths):
                 responses += await self._pipelined(self._client.get_acls_async, batch)
-        return [None if response is None else _our_acl(response[0]) for response in responses]
+        return [None if response is None else _from_kazoo_acl(response[0]) for response in responses]
 
     async def set_acls(self, acls: Mapping[str, tuple[Acl, ...]]) -> None:
         """Sets the ACL of each path, not atomically. Missing znodes are skipped."""
@@ -530,26 +535,26 @@ class KazooZooKeeper:
             await trio.lowlevel.checkpoint()
             raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, path)
         ended = trio.Event()
-        with translated(path):
+        with translate_errors(path):
             pending = start(*args, **kwargs)
         pending.rawlink(partial(self._run_in_loop, ended.set))
         await ended.wait()
         self._note_response()
-        with translated(path):
+        with translate_errors(path):
             return pending.get()
 
     def _note_response(self) -> None:
-        for scope, patience_s in self._patience.items():  # the server is busy, and not silent
+        for scope, patience_s in self._failover_timeouts.items():  # the server is busy, and not silent
             scope.deadline = trio.current_time() + patience_s
 
     async def _read(self, path: str, start: Callable[..., Any], *args: Any) -> Any:
-        with reading():
+        with as_read_errors():
             return await self._call(path, start, *args)
 
-    async def _many(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
+    async def _read_many(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
         """Reads many znodes, in order, with None for missing ones. It gets their sizes first, to bound responses."""
         responses: list[Any] = []
-        with reading():
+        with as_read_errors():
             for batch in batches(paths):
                 stats = await self._stats(paths_to_measure(batch))
                 for part in split_by_response_size(kind, batch, stats):
@@ -592,7 +597,7 @@ class KazooZooKeeper:
         ended = trio.Event()
         pending = []
         for path in paths:
-            with translated(path):
+            with translate_errors(path):
                 pending.append(start(path))
         # responses arrive in order: after the last one all are complete
         pending[-1].rawlink(partial(self._run_in_loop, ended.set))
@@ -601,7 +606,7 @@ class KazooZooKeeper:
         contents: list[Any] = []
         for path, response in zip(paths, pending, strict=True):
             try:
-                with translated(path):
+                with translate_errors(path):
                     contents.append(response.get())
             except ZooKeeperError as e:
                 if e.code is not ErrorCode.NO_NODE:
@@ -620,15 +625,15 @@ class KazooZooKeeper:
 
     def _enter_generation(self, generation: int, state: SessionState) -> None:
         self._client.known_generation = generation
-        self._changed(state)
+        self._set_state(state)
 
-    def _changed(self, state: SessionState) -> None:
+    def _set_state(self, state: SessionState) -> None:
         if state is not self._state:
             self._state = state
             self._state_changed.set()
-            self._tell_listeners(state)
+            self._notify_listeners(state)
 
-    def _tell_listeners(self, state: SessionState) -> None:
+    def _notify_listeners(self, state: SessionState) -> None:
         for listener in list(self._listeners):
             run_callback(partial(listener, state))
 
@@ -649,7 +654,7 @@ def kazoo_acl(acl: tuple[Acl, ...]) -> list[ACL]:
     return [ACL(a.permissions, Id(a.scheme, a.id)) for a in acl]
 
 
-def _our_acl(acl: list[ACL]) -> tuple[Acl, ...]:
+def _from_kazoo_acl(acl: list[ACL]) -> tuple[Acl, ...]:
     return tuple(Acl(entry.perms, entry.id.scheme, entry.id.id) for entry in acl)
 
 

@@ -35,7 +35,7 @@ class Entity:
 
 
 @attrs.frozen
-class Kept:
+class PreservedData:
     """Settings and znodes that are not copied to the metadata log, and that writes to ZooKeeper must preserve."""
 
     settings: Mapping[str, Mapping[str, str]] = attrs.Factory(dict)
@@ -57,7 +57,7 @@ class Kept:
         return {key: value for key, value in settings.items() if preserved.get(key) != value}
 
 
-NOTHING_KEPT: Final = Kept()
+NOTHING_PRESERVED: Final = PreservedData()
 
 
 @attrs.define
@@ -75,21 +75,23 @@ class Clients:
 def find_clients(child_index: ChildIndex) -> Clients:
     """Finds the quota entities below `/config`, from the names of their znodes alone."""
     clients = Clients()
-    users = list(_named(child_index, paths.USERS, clients))
+    users = list(_entity_children(child_index, paths.USERS, clients))
     for node, user in users:
         clients.entities.append(Entity(f"{paths.USERS}/{node}", (("user", user),)))
-    for node, client in _named(child_index, paths.CLIENTS, clients):
+    for node, client in _entity_children(child_index, paths.CLIENTS, clients):
         clients.entities.append(Entity(f"{paths.CLIENTS}/{node}", (("client-id", client),)))
     for user_node, user in users:
         folder = f"{paths.USERS}/{user_node}/clients"
-        for node, client in _named(child_index, folder, clients):
+        for node, client in _entity_children(child_index, folder, clients):
             clients.entities.append(Entity(f"{folder}/{node}", (("user", user), ("client-id", client))))
-    for node, ip in _named(child_index, paths.IPS, clients):
+    for node, ip in _entity_children(child_index, paths.IPS, clients):
         clients.entities.append(Entity(f"{paths.IPS}/{node}", (("ip", ip),)))
     return clients
 
 
-def _named(child_index: ChildIndex, folder: str, clients: Clients) -> Iterator[tuple[str, str | None]]:
+def _entity_children(
+    child_index: ChildIndex, folder: str, clients: Clients
+) -> Iterator[tuple[str, str | None]]:
     """Yields (znode name, entity name) for each valid child. Of duplicates it prefers the one in Kafka's spelling."""
     nodes: dict[str | None, list[str]] = {}
     for node in child_index.children(folder):
@@ -109,7 +111,7 @@ def _named(child_index: ChildIndex, folder: str, clients: Clients) -> Iterator[t
         yield effective, name
 
 
-def kept_in(child_index: ChildIndex, clients: Clients) -> Kept:
+def find_preserved(child_index: ChildIndex, clients: Clients) -> PreservedData:
     """Finds the settings that brokers ignore."""
     settings: dict[str, Mapping[str, str]] = {}
     for entity in clients.entities:
@@ -120,4 +122,4 @@ def kept_in(child_index: ChildIndex, clients: Clients) -> Kept:
         ignored = client_config(stored, entity.quota_type, is_named_user=entity.is_named_user).ignored
         if ignored:
             settings[entity.path] = {key: stored[key] for key in ignored}
-    return Kept(settings, frozenset({*settings, *clients.duplicates, *clients.duplicates.values()}))
+    return PreservedData(settings, frozenset({*settings, *clients.duplicates, *clients.duplicates.values()}))

@@ -11,10 +11,12 @@ from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 # Remedies for undecodable znodes: what is at stake, and a fix that loses nothing. None removes a znode whose absence
 # Kafka would take for "never existed".
 
-_NEWER: Final = "A newer Kafka wrote it: leave it, and migrate with a release of Quorate that supports it"
-_SECRET: Final = "Set password.encoder.secret to the value that the brokers have"
+_NEWER_KAFKA_REMEDY: Final = (
+    "A newer Kafka wrote it: leave it, and migrate with a release of Quorate that supports it"
+)
+_SECRET_REMEDY: Final = "Set password.encoder.secret to the value that the brokers have"
 
-DAMAGED: Final[Mapping[Category, str]] = {
+DEFAULT_REMEDIES: Final[Mapping[Category, str]] = {
     Category.CLUSTER: "Find out which client wrote it before you change anything",
     Category.BROKERS: "Restart the broker: it writes the znode again",
     Category.TOPICS: "Do not remove it: the topic would be gone, and its messages with it. Write the assignment "
@@ -37,15 +39,15 @@ DAMAGED: Final[Mapping[Category, str]] = {
 }
 """Default remedies, by category."""
 
-_KNOWN: Final[Mapping[tuple[Category, str], str]] = {
+_REMEDIES_BY_CODE: Final[Mapping[tuple[Category, str], str]] = {
     (Category.BROKERS, "malformed-name"): "Remove the znode: no broker created it",
     (Category.BROKER_CONFIGS, "malformed-name"): "Remove the znode: no broker reads it",
-    (Category.BROKER_CONFIGS, "no-secret"): _SECRET,
+    (Category.BROKER_CONFIGS, "no-secret"): _SECRET_REMEDY,
     (Category.BROKER_CONFIGS, "unknown-cipher"): "Set the config again, encrypted by AES/CBC or AES/GCM",
     (
         Category.BROKER_CONFIGS,
         "wrong-secret",
-    ): f"{_SECRET}; during a rotation, set password.encoder.old.secret too",
+    ): f"{_SECRET_REMEDY}; during a rotation, set password.encoder.old.secret too",
     (
         Category.CREDENTIALS,
         "misplaced-credential",
@@ -59,7 +61,11 @@ _KNOWN: Final[Mapping[tuple[Category, str], str]] = {
 
 def remedy_for(category: Category, code: str) -> str:
     """Returns the remedy for an undecodable znode, by the code of its `ZnodeFormatError`."""
-    return _NEWER if code == "unknown-version" else _KNOWN.get((category, code), DAMAGED[category])
+    return (
+        _NEWER_KAFKA_REMEDY
+        if code == "unknown-version"
+        else _REMEDIES_BY_CODE.get((category, code), DEFAULT_REMEDIES[category])
+    )
 
 
 @attrs.define
@@ -105,8 +111,8 @@ def in_order(issues: Iterable[Finding]) -> tuple[Finding, ...]:
     """Sorts issues with blockers first, then by category and path."""
     severities, categories = list(Severity), list(Category)
 
-    def place(issue: Finding) -> tuple[int, int, str, str]:
+    def sort_key(issue: Finding) -> tuple[int, int, str, str]:
         severity, category = severities.index(issue.severity), categories.index(issue.category)
         return severity, category, issue.path, issue.code
 
-    return tuple(sorted(issues, key=place))
+    return tuple(sorted(issues, key=sort_key))

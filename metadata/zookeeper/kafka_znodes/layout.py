@@ -13,7 +13,7 @@ from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
+from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_PRESERVED, PreservedData
 from quorate.metadata.zookeeper.kafka_znodes.configs import encode_credential, quota_text
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import ProducerIdBlock
@@ -41,7 +41,7 @@ class WriteOptions:
     encoder: EncoderSettings = attrs.Factory(EncoderSettings)
     entropy: Entropy
     """The source of random salts and IVs for encrypted passwords."""
-    kept: Kept = NOTHING_KEPT
+    kept: PreservedData = NOTHING_PRESERVED
     """Data that writes preserve in ZooKeeper."""
 
     def for_broker(self, name: str) -> "WriteOptions":
@@ -92,7 +92,7 @@ def client_path(entity: QuotaKey) -> str:
     """
     parts = dict(entity)
     for name in parts.values():
-        why = None if name is None else paths.why_no_node(paths.sanitized(name))
+        why = None if name is None else paths.why_invalid_name(paths.sanitized(name))
         if why is not None:
             raise ZnodeFormatError("no-place", f"a znode cannot have {why}")
     match tuple(sorted(parts)):
@@ -147,10 +147,10 @@ def client_entities(image: MetadataImage) -> list[QuotaKey]:
     """All entities with quotas or credentials, sorted."""
     entities = {entity for entity, _ in image.quotas.entities()}
     entities.update((("user", user),) for user, _ in image.credentials.by_user)
-    return sorted(entities, key=_any_name)
+    return sorted(entities, key=_entity_sort_key)
 
 
-def _any_name(entity: QuotaKey) -> tuple[tuple[str, bool, str], ...]:
+def _entity_sort_key(entity: QuotaKey) -> tuple[tuple[str, bool, str], ...]:
     return tuple((kind, name is not None, name or "") for kind, name in entity)
 
 
@@ -262,7 +262,7 @@ def _unwritable_acls(image: MetadataImage) -> Iterator[Unwritable]:
 
 def _unwritable_tokens(image: MetadataImage) -> Iterator[Unwritable]:
     for token_id, _ in image.tokens.sorted():
-        why = paths.why_no_node(token_id)
+        why = paths.why_invalid_name(token_id)
         if why is not None:
             yield Unwritable(Category.TOKENS, f"token {token_id}", f"a token with {why}")
 

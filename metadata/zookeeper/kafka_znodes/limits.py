@@ -49,7 +49,7 @@ _NAME_OVERHEAD: Final = 4
 _PASSWORD_OVERHEAD: Final = 1_024
 """The salt and the parameters of an encrypted password."""
 _WITH_CONFIGS: Final = (ResourceType.TOPIC, ResourceType.BROKER)
-_RAISE: Final = (
+_RAISE_LIMIT_HINT: Final = (
     "or raise jute.maxbuffer on ZooKeeper's servers and clients, then quorate.zookeeper.jute.maxbuffer"
 )
 
@@ -148,7 +148,7 @@ def oversized_znodes(
         if size > limit and len(data) > len(data_in(before)):
             yield (
                 f"the znode {shortened(path)} would need {size} bytes, but ZooKeeper accepts at most {limit}. "
-                f"Make it smaller, {_RAISE}"
+                f"Make it smaller, {_RAISE_LIMIT_HINT}"
             )
 
 
@@ -224,7 +224,7 @@ def _long_listings(
         if size > limit:
             yield (
                 f"the names of the children of {shortened(parent)} would need {size} bytes, and Kafka brokers read "
-                f"no more than {limit}. Delete some, {_RAISE}"
+                f"no more than {limit}. Delete some, {_RAISE_LIMIT_HINT}"
             )
 
 

@@ -49,7 +49,7 @@ LITERAL_ACL_CHANGE_PREFIX: Final = f"{LITERAL_ACL_CHANGES}/acl_changes_"
 PREFIXED_ACL_CHANGE_PREFIX: Final = f"{PREFIXED_ACL_CHANGES}/acl_changes_"
 TOKEN_CHANGE_PREFIX: Final = f"{TOKEN_CHANGES}/token_change_"
 
-ALWAYS_THERE: Final = (
+PERSISTENT_PATHS: Final = (
     CONSUMERS,
     BROKER_IDS,
     TOPICS,
@@ -165,7 +165,7 @@ def name(path: str) -> str:
     return path.rpartition("/")[2]
 
 
-def why_no_node(name: str) -> str | None:
+def why_invalid_name(name: str) -> str | None:
     """Returns why a name is invalid for a znode, or None if it is valid."""
     if not name:
         return "an empty name"

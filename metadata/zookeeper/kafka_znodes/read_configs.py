@@ -19,7 +19,13 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Entity, Kept, find_clients, kept_in
+from quorate.metadata.zookeeper.kafka_znodes.clients import (
+    NOTHING_PRESERVED,
+    Entity,
+    PreservedData,
+    find_clients,
+    find_preserved,
+)
 from quorate.metadata.zookeeper.kafka_znodes.configs import (
     MECHANISM_NUMBERS,
     QUOTA_KEYS,
@@ -64,7 +70,7 @@ class ConfigsReader:
     child_index: ChildIndex
     options: ReadOptions
     issues: FindingCollector
-    kept: Kept = NOTHING_KEPT
+    kept: PreservedData = NOTHING_PRESERVED
     """The data that stays in ZooKeeper and is not copied. It is set once `clients` is exhausted."""
 
     def brokers(self) -> Iterator[Batch]:
@@ -132,7 +138,7 @@ class ConfigsReader:
             message = f"Duplicate of {name}, which takes effect. It is not copied, and stays in ZooKeeper"
             remedy = "Set its values with kafka-configs, if intended, then remove it"
             self.issues.warn(Category.QUOTAS, path, "second-znode", message, remedy)
-        self.kept = kept_in(self.child_index, clients)
+        self.kept = find_preserved(self.child_index, clients)
         for entity in clients.entities:
             records = tuple(self._client(entity))
             if records:

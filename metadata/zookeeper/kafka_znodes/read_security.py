@@ -53,7 +53,7 @@ class SecurityReader:
         records: list[AnyDataRecord] = []
         seen: set[Acl] = set()
         for node in self._nodes():
-            for acl in self._of(node):
+            for acl in self._acls_of(node):
                 if acl in seen:
                     message = f"Duplicate ACL of {acl.principal}"
                     self.issues.note(Category.ACLS, node.path, "double-acl", message)
@@ -76,7 +76,7 @@ class SecurityReader:
                 for name in self.child_index.children(f"{store}/{kind}"):
                     yield AclNode(RESOURCE_NODES[kind], pattern, name)
 
-    def _of(self, node: AclNode) -> Iterator[Acl]:
+    def _acls_of(self, node: AclNode) -> Iterator[Acl]:
         try:
             entries = decode_acls(node, self.child_index.data(node.path))
         except ZnodeFormatError as error:

@@ -56,7 +56,7 @@ class TopicsReader:
     pending: list[str] = attrs.Factory(list)
     defaulted: list[tuple[str, int]] = attrs.Factory(list)
     assigned: Counter[int] = attrs.Factory(Counter)
-    named_by: dict[int, dict[str, None]] = attrs.Factory(dict)
+    topics_by_broker: dict[int, dict[str, None]] = attrs.Factory(dict)
     """The topics that have a replica on each broker."""
     highest_controller_epoch: int = 0
     _ids: dict[uuid.UUID, str] = attrs.Factory(dict)
@@ -199,7 +199,7 @@ class TopicsReader:
         replicas = topic.partitions[index]
         self.assigned.update(replicas)
         for broker_id in replicas:
-            self.named_by.setdefault(broker_id, {})[name] = None
+            self.topics_by_broker.setdefault(broker_id, {})[name] = None
         path = paths.state(name, index)
         state, epoch = self._state(name, index, replicas)
         self._check_state(path, index, topic, state)

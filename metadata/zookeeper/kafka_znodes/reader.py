@@ -35,10 +35,10 @@ T = TypeVar("T")
 _DEFAULT_MAX_BYTES: Final = 1_048_576
 """A znode with more data than this is beyond ZooKeeper's default limit (jute.maxbuffer)."""
 _TOPICS_SHOWN: Final = 5
-_BROKERS_ID: Final = (
+_CLUSTER_ID_REMEDY: Final = (
     "Write the id that the brokers have in meta.properties: with another id, none of them starts"
 )
-_EPOCH: Final = (
+_EPOCH_REMEDY: Final = (
     "Write a number there that is above every controller_epoch in the states of partitions: with a smaller one no "
     "broker's controller elects leaders for them"
 )
@@ -112,13 +112,13 @@ class _ClusterReader:
     def cluster_id(self) -> str | None:
         missing = "The cluster has no id: this ZooKeeper holds no Kafka cluster, or the chroot is wrong"
         remedy = "Use the brokers' chroot in --zookeeper and in the controllers' zookeeper.connect"
-        return self._decoded(paths.CLUSTER_ID, decode_cluster_id, _BROKERS_ID, (missing, remedy))
+        return self._decoded(paths.CLUSTER_ID, decode_cluster_id, _CLUSTER_ID_REMEDY, (missing, remedy))
 
     def controller_epoch(self) -> int | None:
         missing = "No controller was ever elected", "Start a broker once, which writes it"
         if self.child_index.children(paths.TOPICS):
-            missing = "The controller epoch is missing, although topics exist", _EPOCH
-        return self._decoded(paths.CONTROLLER_EPOCH, decode_controller_epoch, _EPOCH, missing)
+            missing = "The controller epoch is missing, although topics exist", _EPOCH_REMEDY
+        return self._decoded(paths.CONTROLLER_EPOCH, decode_controller_epoch, _EPOCH_REMEDY, missing)
 
     def _optional(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
         """Decodes a znode, or returns None if it is missing or invalid.
@@ -158,7 +158,7 @@ class _ClusterReader:
         for broker_id in sorted(topics.assigned):
             if broker_id in brokers:
                 continue
-            topic_names = list(topics.named_by[broker_id])
+            topic_names = list(topics.topics_by_broker[broker_id])
             more = f" and {len(topic_names) - _TOPICS_SHOWN} more" if len(topic_names) > _TOPICS_SHOWN else ""
             count = topics.assigned[broker_id]
             message = (

@@ -8,10 +8,10 @@ import attrs
 from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION
-from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
+from quorate.metadata.zookeeper.kafka_znodes.clients import PreservedData
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerZnode, ControllerZnode, MigrationZnode
 
-_OF_KEPT: Final = frozenset({"second-znode", "unheeded-quota", "unknown-quota"})
+_PRESERVED_CODES: Final = frozenset({"second-znode", "unheeded-quota", "unknown-quota"})
 
 
 @attrs.frozen(kw_only=True)
@@ -67,16 +67,16 @@ class Reading:
     defaulted: tuple[tuple[str, int], ...]
     """The (topic, partition) pairs without a state znode. Their records have the defaults of Kafka's migration."""
     batches: tuple[Batch, ...]
-    kept: Kept
+    kept: PreservedData
     """Data that is in no record, and that writes to ZooKeeper preserve."""
     issues: tuple[Finding, ...]
 
     def records(self) -> Iterator[AnyDataRecord]:
         return (record for batch in self.batches for record in batch.records)
 
-    def kept_issues(self) -> tuple[Finding, ...]:
+    def preserved_issues(self) -> tuple[Finding, ...]:
         """Returns the findings about data that stays in ZooKeeper and is not copied."""
-        return tuple(issue for issue in self.issues if issue.code in _OF_KEPT)
+        return tuple(issue for issue in self.issues if issue.code in _PRESERVED_CODES)
 
     def of(self, severity: Severity) -> tuple[Finding, ...]:
         return tuple(issue for issue in self.issues if issue.severity is severity)

@@ -16,7 +16,7 @@ from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.clients import find_clients, kept_in
+from quorate.metadata.zookeeper.kafka_znodes.clients import find_clients, find_preserved
 from quorate.metadata.zookeeper.kafka_znodes.configs import client_config, decode_config, encode_config
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.layout import (
@@ -79,7 +79,7 @@ class _Reconciler:
         self._options = options
         clients = find_clients(child_index)
         self._duplicates = clients.duplicates
-        self._kept = kept_in(child_index, clients)
+        self._kept = find_preserved(child_index, clients)
         self._writer = Writer(child_index)
 
     def writes(self) -> Iterator[Write]:
@@ -216,9 +216,9 @@ class _Reconciler:
         if secret is None:
             desired = {key: value for key, value in desired.items() if not is_password(key)}
             return {key: value for key, value in stored.items() if not is_password(key)} == desired
-        return {key: self._clear(value, secret) for key, value in stored.items()} == dict(desired)
+        return {key: self._decrypt(value, secret) for key, value in stored.items()} == dict(desired)
 
-    def _clear(self, value: str, secret: str) -> str | None:
+    def _decrypt(self, value: str, secret: str) -> str | None:
         if not looks_encrypted(value):
             return value
         try:
@@ -266,7 +266,7 @@ class _Reconciler:
                 yield from self._obsolete_user(user, desired, keeps_clients=keeps)
         for folder in (paths.CLIENTS, paths.IPS):
             for name in self._child_index.children(folder):
-                yield from self._removed(f"{folder}/{name}", [f"{folder}/{name}"], desired)
+                yield from self._remove_if_obsolete(f"{folder}/{name}", [f"{folder}/{name}"], desired)
 
     def _obsolete_user(
         self, user: str, desired: Mapping[str, None], *, keeps_clients: bool
@@ -275,16 +275,18 @@ class _Reconciler:
         pairs = [f"{user}/clients/{name}" for name in self._child_index.children(f"{user}/clients")]
         if keeps_clients:
             for pair in pairs:
-                yield from self._removed(pair, [pair], desired)
+                yield from self._remove_if_obsolete(pair, [pair], desired)
             if self._is_obsolete(user, desired):
                 emptied = Put(user, encode_config(self._kept.merged(user, {})))
                 yield from self._write(Category.QUOTAS, emptied, config_notification(user))
         elif user in desired:
-            yield from self._removed(f"{user}/clients", pairs, desired)
+            yield from self._remove_if_obsolete(f"{user}/clients", pairs, desired)
         else:
-            yield from self._removed(user, [user, *pairs], desired)
+            yield from self._remove_if_obsolete(user, [user, *pairs], desired)
 
-    def _removed(self, path: str, entities: list[str], desired: Mapping[str, None]) -> Iterator[Write]:
+    def _remove_if_obsolete(
+        self, path: str, entities: list[str], desired: Mapping[str, None]
+    ) -> Iterator[Write]:
         """Removes `path`, if any of its entities is obsolete."""
         obsolete = [entity for entity in entities if self._is_obsolete(entity, desired)]
         if obsolete:
@@ -341,7 +343,7 @@ class _Reconciler:
             if self._child_index.data(paths.token(name))
         }
         for token_id in sorted(stored | set(self._image.tokens.by_id)):
-            if paths.why_no_node(token_id) is not None:
+            if paths.why_invalid_name(token_id) is not None:
                 continue
             desired = self._image.tokens.by_id.get(token_id)
             decoded = self._decoded(paths.token(token_id), decode_token)
@@ -352,12 +354,12 @@ class _Reconciler:
 def _same_assignment(stored: TopicZnode, desired: TopicZnode) -> bool:
     """Whether two topic znodes are equivalent. An empty reassignment list equals a missing one."""
 
-    def moving(replicas: Mapping[int, tuple[int, ...]]) -> dict[int, tuple[int, ...]]:
+    def non_empty(replicas: Mapping[int, tuple[int, ...]]) -> dict[int, tuple[int, ...]]:
         return {index: ids for index, ids in replicas.items() if ids}
 
     return (
         stored.topic_id == desired.topic_id
         and dict(stored.partitions) == dict(desired.partitions)
-        and moving(stored.adding) == moving(desired.adding)
-        and moving(stored.removing) == moving(desired.removing)
+        and non_empty(stored.adding) == non_empty(desired.adding)
+        and non_empty(stored.removing) == non_empty(desired.removing)
     )

@@ -78,7 +78,7 @@ def why_no_acl_node(node: AclNode) -> str | None:
     """Returns why ZooKeeper cannot store ACLs of this resource, or None if it can."""
     if node.pattern_type not in _STORES or node.resource_type not in _NODE_OF_RESOURCE:
         return "a pattern or a type of resource that Kafka's ZooKeeper mode does not have"
-    return paths.why_no_node(node.name)
+    return paths.why_invalid_name(node.name)
 
 
 @attrs.frozen

@@ -18,7 +18,7 @@ from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
+from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_PRESERVED, PreservedData
 from quorate.metadata.zookeeper.kafka_znodes.configs import encode_config, encode_config_change
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.layout import (
@@ -141,7 +141,7 @@ class ImageWriter:
 
     def _tokens(self, changes: Changes) -> Iterator[Write]:
         for token_id in changes.changed_tokens:
-            if paths.why_no_node(token_id) is None:
+            if paths.why_invalid_name(token_id) is None:
                 steps = token_steps(self._after, token_id)
                 yield from self._writer.write(Category.TOKENS, steps)
 
@@ -196,7 +196,7 @@ def config_notification(path: str) -> Notify:
     return Notify(paths.CONFIG_CHANGE_PREFIX, encode_config_change(path.removeprefix(f"{paths.CONFIG}/")))
 
 
-def client_steps(after: MetadataImage, entity: QuotaKey, preserved: Kept) -> list[Step]:
+def client_steps(after: MetadataImage, entity: QuotaKey, preserved: PreservedData) -> list[Step]:
     """Writes an entity's znode with all its settings; removes it, and empty parents, if there are none."""
     try:
         path = client_path(entity)
@@ -223,7 +223,7 @@ def client_steps(after: MetadataImage, entity: QuotaKey, preserved: Kept) -> lis
     return [removal(path, preserved), config_notification(path)]
 
 
-def removal(path: str, preserved: Kept) -> Step:
+def removal(path: str, preserved: PreservedData) -> Step:
     """Removes an entity's znode with all below it; keeps settings that brokers ignore."""
     return Put(path, encode_config(preserved.merged(path, {}))) if preserved.holds(path) else Remove(path)
 
@@ -245,24 +245,24 @@ def token_steps(image: MetadataImage, token_id: str) -> list[Step]:
 class AssumedTree:
     """The znodes that ZooKeeper has if it equals an image; derived without reading it."""
 
-    def __init__(self, image: MetadataImage, preserved: Kept = NOTHING_KEPT) -> None:
+    def __init__(self, image: MetadataImage, preserved: PreservedData = NOTHING_PRESERVED) -> None:
         self._image = image
-        self._always = set(_FOLDERS)
+        self._persistent_paths = set(_FOLDERS)
         for path in preserved.znodes:
-            while path not in self._always:
-                self._always.add(path)
+            while path not in self._persistent_paths:
+                self._persistent_paths.add(path)
                 path = paths.parent(path)
 
     def exists(self, path: str) -> bool:
         """Whether the image implies that znode, or every Kafka cluster has it."""
-        if path in self._always:
+        if path in self._persistent_paths:
             return True
         top = path.split("/")[1]
         match top:
             case "brokers":
-                return self._topic_znode(path)
+                return self._has_topic_znode(path)
             case "config":
-                return self._config_znode(path)
+                return self._has_config_znode(path)
             case "kafka-acl" | "kafka-acl-extended":
                 return path in self._acl_paths
             case "delegation_token":
@@ -283,7 +283,7 @@ class AssumedTree:
             return sorted(inside, key=lambda descendant: -descendant.count("/"))
         return [path] if self.exists(path) else []
 
-    def _topic_znode(self, path: str) -> bool:
+    def _has_topic_znode(self, path: str) -> bool:
         _, _, _, name, *rest = path.split("/")
         topic = self._image.topics.by_name(name)
         if topic is None:
@@ -308,7 +308,7 @@ class AssumedTree:
         ]
         return [*descendants, *([paths.partitions(name)] if descendants else []), paths.topic(name)]
 
-    def _config_znode(self, path: str) -> bool:
+    def _has_config_znode(self, path: str) -> bool:
         _, _, kind, name, *_ = path.split("/")
         if kind == "topics":
             return self._image.topics.by_name(name) is not None
@@ -321,7 +321,7 @@ class AssumedTree:
     def _client_paths(self) -> set[str]:
         entities = filter(is_storable, client_entities(self._image))
         stored = (client_path(entity) for entity in entities if client_settings(self._image, entity))
-        return set(_with_parents(stored)) - self._always
+        return set(_with_parents(stored)) - self._persistent_paths
 
     @cached_property
     def _acl_paths(self) -> set[str]:
@@ -339,7 +339,7 @@ def _with_parents(leaves: Iterable[str]) -> Iterator[str]:
 _FOLDERS: Final = frozenset(
     _with_parents(
         [
-            *paths.ALWAYS_THERE,
+            *paths.PERSISTENT_PATHS,
             paths.TOKENS,
             paths.TOKEN_CHANGES,
             paths.LITERAL_ACL_CHANGES,

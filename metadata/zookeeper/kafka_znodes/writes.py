@@ -46,7 +46,7 @@ class Notify:
 Step = Put | Remove | Notify
 
 
-class Known(Protocol):
+class ExistingZnodes(Protocol):
     """The existing znodes, actual or assumed."""
 
     def exists(self, path: str) -> bool: ...
@@ -90,7 +90,7 @@ class Write:
 class Writer:
     """Groups steps into writes. Each write assumes that all earlier ones were applied."""
 
-    def __init__(self, existing: Known) -> None:
+    def __init__(self, existing: ExistingZnodes) -> None:
         self._plan: Final = _Plan(existing)
 
     def write(self, category: Category, steps: Iterable[Step]) -> Iterator[Write]:
@@ -120,13 +120,13 @@ class Writer:
 class _Plan:
     """Computes the ops of successive steps."""
 
-    def __init__(self, existing: Known) -> None:
-        self._known = existing
+    def __init__(self, existing: ExistingZnodes) -> None:
+        self._existing = existing
         self._created: set[str] = {"/"}
         self._deleted: set[str] = set()
 
     def _exists(self, path: str) -> bool:
-        return path in self._created or (path not in self._deleted and self._known.exists(path))
+        return path in self._created or (path not in self._deleted and self._existing.exists(path))
 
     def ops(self, steps: Iterable[Step]) -> Iterator[Op]:
         for step in steps:
@@ -160,7 +160,9 @@ class _Plan:
             yield Create(ancestor, None)
 
     def _remove(self, path: str) -> Iterator[Op]:
-        existing = [znode_path for znode_path in self._known.below(path) if znode_path not in self._deleted]
+        existing = [
+            znode_path for znode_path in self._existing.below(path) if znode_path not in self._deleted
+        ]
         existing += [
             znode_path
             for znode_path in self._created

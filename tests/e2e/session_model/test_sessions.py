@@ -7,7 +7,7 @@ import trio
 
 from quorate.ensemble.connections import Connections
 from quorate.ensemble.reads import short
-from quorate.ensemble.serving import Serving
+from quorate.ensemble.serving import RequestScheduler
 from quorate.metadata.zookeeper.acls import OPEN
 from quorate.testing import ensemble
 from tests.e2e.session_model.calls import Call, Result
@@ -43,7 +43,7 @@ async def test_one_member_follows_the_model(tmp_path):
 
 
 def passed_reads_are_answered_after_their_write(monkeypatch):
-    answer_reads = Serving.answer_passed_reads
+    answer_reads = RequestScheduler.answer_overtaken_reads
     answer_write = Connections._answer_write
 
     def answer_both(self, connection, *outcome):

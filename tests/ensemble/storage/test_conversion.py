@@ -13,7 +13,7 @@ import pytest
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.settings import MemberSettings, Server
-from quorate.ensemble.storage.conversion import ASIDE, import_tree, prepare_directory
+from quorate.ensemble.storage.conversion import PRE_CONVERSION_DIR, import_tree, prepare_directory
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
 from quorate.ensemble.storage.source import SourceRefused
 from quorate.metadata.ids import NodeId
@@ -68,8 +68,11 @@ def check_former_release_is_right_or_refuses(disk: Files) -> None:
     if FENCE not in names:
         assert META_PROPERTIES not in names
         assert picture(read_old_directory(disk, HOME).state) == picture(state_after())
-    if ASIDE in names:
-        assert {name: read_whole(disk, HOME / ASIDE / name) for name in disk.names(HOME / ASIDE)} == OLD
+    if PRE_CONVERSION_DIR in names:
+        assert {
+            name: read_whole(disk, HOME / PRE_CONVERSION_DIR / name)
+            for name in disk.names(HOME / PRE_CONVERSION_DIR)
+        } == OLD
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -85,7 +88,7 @@ def test_a_conversion_survives_a_power_failure_at_every_step_and_another_one_lat
 
         check_has_the_tree(disk)
         check_former_release_is_right_or_refuses(disk)
-        assert ASIDE in disk.names(HOME)
+        assert PRE_CONVERSION_DIR in disk.names(HOME)
         assert old_files(disk.names(HOME)) == []
         if is_done:
             break
@@ -143,9 +146,9 @@ def test_a_released_directory_gives_the_tree_that_its_server_served(release: str
     (note,) = prepare_directory(MemberConfig(directory=data))
 
     assert picture(first_state(data)) == served["tree"]
-    assert {path.name: path.read_bytes() for path in (data / ASIDE).iterdir()} == before
+    assert {path.name: path.read_bytes() for path in (data / PRE_CONVERSION_DIR).iterdir()} == before
     assert {name.partition(".")[0] for name in before} == {"journal", "snapshot"}
-    assert ASIDE in note
+    assert PRE_CONVERSION_DIR in note
     assert prepare_directory(MemberConfig(directory=data)) == ()
 
 
@@ -170,7 +173,7 @@ class TestRefusals:
 
     def test_a_log_without_its_identity_is_not_replaced(self, converted: MemberConfig) -> None:
         (converted.directory / META_PROPERTIES).unlink()
-        (converted.directory / ASIDE).rename(converted.directory / "elsewhere")
+        (converted.directory / PRE_CONVERSION_DIR).rename(converted.directory / "elsewhere")
         (converted.directory / FIRST).write_bytes(journal(HISTORY))
 
         with pytest.raises(IdentityLost):

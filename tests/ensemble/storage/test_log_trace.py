@@ -10,7 +10,7 @@ import pytest
 from quorate.ensemble.config.member_config import standalone_config
 from quorate.ensemble.main import running_member
 from quorate.ensemble.storage.conversion import import_tree
-from quorate.ensemble.storage.log_trace import TRACE, leave_trace, traced_directory
+from quorate.ensemble.storage.log_trace import TRACE, traced_directory, update_trace_file
 from quorate.ensemble.storage.source import SourceRefused
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.raft.log.files import RealFiles
@@ -89,5 +89,5 @@ def test_a_read_only_data_dir_is_a_note(tmp_path: Path) -> None:
         def make_directory(self, directory: Path) -> None:
             raise OSError(errno.EROFS, "Read-only file system")
 
-    (note,) = leave_trace(attrs.evolve(CONFIG, data_dir=tmp_path), ReadOnly())
+    (note,) = update_trace_file(attrs.evolve(CONFIG, data_dir=tmp_path), ReadOnly())
     assert "(Read-only file system): if dataLogDir is lost, this member starts empty" in note

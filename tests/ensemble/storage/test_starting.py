@@ -15,7 +15,7 @@ from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.main import Running, running_member, running_server
 from quorate.ensemble.settings import MemberSettings, Server
-from quorate.ensemble.storage.conversion import ASIDE, prepare_directory
+from quorate.ensemble.storage.conversion import PRE_CONVERSION_DIR, prepare_directory
 from quorate.ensemble.storage.old_journal import FENCE
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address
@@ -91,9 +91,9 @@ def test_the_last_release_with_a_journal_refuses_a_converted_directory_and_serve
     ran = quorate("zookeeper", "start", "--directory", str(data), "--listen", "127.0.0.1:0")
 
     assert (ran.code, FENCE in ran.err) == (1, True), ran
-    with server(data / ASIDE) as ready, client(int(ready["address"].rpartition(":")[2])) as zk:
+    with server(data / PRE_CONVERSION_DIR) as ready, client(int(ready["address"].rpartition(":")[2])) as zk:
         assert served_by(zk) == served["tree"]
-    assert not (data / ASIDE / FENCE).exists()
+    assert not (data / PRE_CONVERSION_DIR / FENCE).exists()
 
 
 @contextlib.contextmanager

@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ensemble.forward import (
+    Accepted,
     Forward,
     Handshake,
-    Taken,
     Touch,
     Writes,
+    read_accepted,
     read_forward,
-    read_taken,
+    write_accepted,
     write_forward,
-    write_taken,
 )
 from quorate.ensemble.in_memory import InMemory, MemoryLink
 from quorate.ensemble.records import read_entry, write_entry
@@ -60,7 +60,7 @@ def forward(data: bytes, _: Path) -> None:
 
 
 def taken(data: bytes, _: Path) -> None:
-    assert read_taken(write_taken(found := read_taken(data))) == found
+    assert read_accepted(write_accepted(found := read_accepted(data))) == found
 
 
 def record(data: bytes, _: Path) -> None:
@@ -195,7 +195,7 @@ TARGET: Final = Target(
         Parser(session, (RemoteProtocolError,), _session_seeds),
         Parser(stream, (RemoteProtocolError,), lambda: [b"\2" + Writer().buffer(_CONNECT).done() * 2]),
         Parser(forward, (RemoteProtocolError,), _forward_seeds),
-        Parser(taken, (RemoteProtocolError,), lambda: [write_taken(Taken(5, [1, 2]))]),
+        Parser(taken, (RemoteProtocolError,), lambda: [write_accepted(Accepted(5, [1, 2]))]),
         Parser(record, (RemoteProtocolError, InvariantViolated), _record_seeds),
         Parser(snapshot, (InvariantViolated,), lambda: [SEPARATOR.join(blocks(busy_host().member.state))]),
     ),

@@ -69,7 +69,7 @@ class FaultyServer(EmbeddedServer):
         for session, client in self.clients.items():
             if not client.is_disconnected:
                 self._touch(session)
-        while (session := self._expiry.pop_ended(self.now_ms)) is not None:
+        while (session := self._expiry.pop_due(self.now_ms)) is not None:
             if self.is_alive(session):
                 self.publish(self.state.close_session(session, time_ms=self.wall_ms))
 

@@ -11,10 +11,10 @@ from quorate.ensemble.main import running_server
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.client import ensemble_guard, own_ensemble
 from quorate.metadata.zookeeper.client.own_ensemble import (
-    Marks,
+    EnsembleFingerprint,
     ProbeOutcome,
     compare,
-    is_own_gone,
+    is_own_ensemble_gone,
     members_in,
 )
 from quorate.metadata.zookeeper.client.queue_client import QueueClient
@@ -142,12 +142,14 @@ async def test_an_emptied_server_is_a_warning_or_an_error(nursery, tmp_path, cap
     ],
 )
 def test_a_lower_zxid_is_the_last_resort(others, waited_s, is_gone):
-    assert is_own_gone(ProbeOutcome.LOWER_ZXID, [ProbeOutcome.LOWER_ZXID, *others], waited_s) == is_gone
+    assert (
+        is_own_ensemble_gone(ProbeOutcome.LOWER_ZXID, [ProbeOutcome.LOWER_ZXID, *others], waited_s) == is_gone
+    )
 
 
 def test_one_shared_member_shows_the_own_ensemble():
     def marks(config):
-        return Marks(1, members_in(config, ("a", "127.0.0.1", 2181)))
+        return EnsembleFingerprint(1, members_in(config, ("a", "127.0.0.1", 2181)))
 
     own = marks(b"server.1=a:2888:3888:participant\nserver.2=[::1]:2888:3888\nversion=1")
 

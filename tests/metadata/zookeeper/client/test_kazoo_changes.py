@@ -61,7 +61,7 @@ async def test_expand_client_hosts_takes_our_addresses(settings, monkeypatch):
     monkeypatch.setattr(ServerAddresses, "expand", lambda *_: [("ours", "127.0.0.1", port)])
 
     async with connected(settings) as zookeeper:
-        assert zookeeper._client._latest == ("ours", "127.0.0.1", port)
+        assert zookeeper._client._last_address == ("ours", "127.0.0.1", port)
 
 
 async def test_connect_attempt_is_repeated_after_an_unexpected_error(settings, monkeypatch):

@@ -23,7 +23,7 @@ from quorate.metadata.zookeeper.client.kazoo_changes import Handler
 from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp
 from quorate.metadata.zookeeper.client.session import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.lock_queue import Place
+from quorate.metadata.zookeeper.lock_queue import QueuePosition
 from quorate.metadata.zookeeper.tree_loading import Ephemerals, load_tree, read_dump, read_tree
 from quorate.metadata.zookeeper.znodes import (
     Create,
@@ -295,10 +295,10 @@ async def test_watch_events_arrive_before_later_responses(tmp_path: pathlib.Path
 
 async def test_second_candidate_leads_when_the_first_session_closes(tmp_path: pathlib.Path) -> None:
     """As on the embedded tree: the second one takes over when the first session ends."""
-    told: dict[str, list[Place | None]] = {"a": [], "b": []}
+    told: dict[str, list[QueuePosition | None]] = {"a": [], "b": []}
     leads = {name: trio.Event() for name in told}
 
-    def tell(name: str, leading: Place | None) -> None:
+    def tell(name: str, leading: QueuePosition | None) -> None:
         told[name].append(leading)
         if leading is not None:
             leads[name].set()

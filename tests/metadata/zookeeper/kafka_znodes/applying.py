@@ -23,7 +23,7 @@ from quorate.metadata.zookeeper.znodes import (
 from tests.metadata.zookeeper.kafka_znodes.trees import Content, made
 
 NEW_CLUSTER: Content = {
-    **dict.fromkeys(paths.ALWAYS_THERE),
+    **dict.fromkeys(paths.PERSISTENT_PATHS),
     **{f"{paths.LITERAL_ACLS}/{kind}": None for kind in RESOURCE_NODES},
     **{f"{paths.PREFIXED_ACLS}/{kind}": None for kind in RESOURCE_NODES},
     paths.TOKENS: None,

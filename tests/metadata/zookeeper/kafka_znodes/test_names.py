@@ -36,7 +36,7 @@ def test_sanitized_name_survives_a_round_trip(name: str) -> None:
 
 @given(st.text(st.characters(exclude_categories=["Cs"]), min_size=1))
 def test_sanitized_names_are_valid_znode_names_except_dots(name: str) -> None:
-    assert (paths.why_no_node(paths.sanitized(name)) is None) == (name not in (".", ".."))
+    assert (paths.why_invalid_name(paths.sanitized(name)) is None) == (name not in (".", ".."))
 
 
 def test_default_entity_differs_from_a_user_named_default() -> None:
@@ -57,4 +57,4 @@ def test_plus_is_decoded_as_a_space() -> None:
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\0b", "a\x7fb", "\ue000", "\ufff9"])
 def test_invalid_znode_names_are_detected(name: str) -> None:
-    assert paths.why_no_node(name) is not None
+    assert paths.why_invalid_name(name) is not None
