@@ -94,7 +94,7 @@ class Nodes:
 
     def _check_running(self) -> None:
         for node in self.by_id.values():
-            if node.ended_by_itself:
+            if node.exited_unexpectedly:
                 raise Refused(f"{node.name} has exited.", why=node.last_output())
         if not self.has_majority():
             raise Refused(

@@ -20,7 +20,7 @@ from quorate.admin.replicas.goals import Goal
 from quorate.admin.replicas.planning import Plan, Planner
 from quorate.admin.replicas.progress import bytes_to_copy, duration_text, throttled_seconds
 from quorate.admin.replicas.reading import read_sizes, require_applied_configs
-from quorate.admin.replicas.rights import read_rights_warnings
+from quorate.admin.replicas.rights import read_permission_warnings
 from quorate.admin.replicas.run import Mover
 from quorate.admin.replicas.state import MoveState, StateFile, open_state, read_state
 from quorate.admin.text import parsing
@@ -129,7 +129,7 @@ class MoveCommand:
 
     async def _check_permissions(self, state: MoveState, plan: Plan) -> None:
         self.session.printer.warn(
-            await read_rights_warnings(self.session, plan.moves, is_throttled=state.throttle is not None)
+            await read_permission_warnings(self.session, plan.moves, is_throttled=state.throttle is not None)
         )
 
     def _mover(self) -> Mover:

@@ -61,7 +61,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
         return self._process is not None and self._process.poll() is None
 
     @property
-    def ended_by_itself(self) -> bool:
+    def exited_unexpectedly(self) -> bool:
         """Whether it has exited although this launcher did not stop it."""
         return self._process is not None and not self.running and not self._stop_requested
 

@@ -57,7 +57,7 @@ class Node(Protocol):
     def running(self) -> bool: ...
 
     @property
-    def ended_by_itself(self) -> bool:
+    def exited_unexpectedly(self) -> bool:
         """Whether it has exited although this launcher did not stop it."""
         ...
 
@@ -180,7 +180,7 @@ class Cluster(Generic[NodeOfCluster]):
         for (
             node
         ) in self.nodes.values():  # even if all responses are good: a node that has exited got no request
-            if node.ended_by_itself:
+            if node.exited_unexpectedly:
                 raise exit_error(node, await node.wait())
         return readiness
 

@@ -45,9 +45,9 @@ DEFAULT_CONTROLLERS: Final = 3
 DEFAULT_BROKERS: Final = 2
 FIRST_BROKER_ID: Final = 101
 """The id of the first broker. It is far above the controller ids, so that an id shows the node's role."""
-_SUMMARY: Final = "cluster.json"
-_CLIENT: Final = "client.properties"
-_UNFINISHED: Final = "cluster.json.unfinished"
+_SUMMARY_FILE: Final = "cluster.json"
+_CLIENT_FILE: Final = "client.properties"
+_UNFINISHED_FILE: Final = "cluster.json.unfinished"
 _CONTROLLER_LISTENER: Final = "CONTROLLER"
 _BROKER_LISTENER: Final = "PLAINTEXT"
 _BROKER_GRACE_MS: Final = 5_000
@@ -109,7 +109,7 @@ class ClusterFiles:
         """The file with the administrator's client settings, or None if the nodes require no authentication."""
         if self.security is not None:
             return self.security.command_config(security_files.ADMIN)
-        path = self.directory / _CLIENT
+        path = self.directory / _CLIENT_FILE
         return path if path.exists() else None
 
     def client_security(self) -> ClientSecurity:
@@ -151,9 +151,9 @@ def lay_out(
     """
     spec = spec or ClusterSpec()
     directory = directory.absolute()
-    _make(directory)
-    if (directory / _SUMMARY).exists():
-        files = _read(directory)
+    _make_directory(directory)
+    if (directory / _SUMMARY_FILE).exists():
+        files = _read_cluster(directory)
         _check_controllers(files, spec)
         _check_security(files, spec)
         for node in files.nodes:
@@ -167,7 +167,7 @@ def lay_out(
     return files
 
 
-def _make(directory: pathlib.Path) -> None:
+def _make_directory(directory: pathlib.Path) -> None:
     try:
         directory.mkdir(parents=True, exist_ok=True)
     except FileExistsError as error:
@@ -182,8 +182,8 @@ def _make(directory: pathlib.Path) -> None:
 # --- an existing cluster
 
 
-def _read(directory: pathlib.Path) -> ClusterFiles:
-    summary = directory / _SUMMARY
+def _read_cluster(directory: pathlib.Path) -> ClusterFiles:
+    summary = directory / _SUMMARY_FILE
     try:
         cluster_id = json.loads(summary.read_text())["cluster_id"]
     except (ValueError, KeyError, TypeError) as error:
@@ -193,8 +193,8 @@ def _read(directory: pathlib.Path) -> ClusterFiles:
             why=f"the file does not have the format that `quorate dev` writes: {error}",
             remedy="restore the file, or use another --dir",
         ) from error
-    controllers = [_node_of(config, "controller") for config in directory.glob("controller-*.toml")]
-    brokers = [_node_of(config, "broker") for config in directory.glob("broker-*.toml")]
+    controllers = [_read_node(config, "controller") for config in directory.glob("controller-*.toml")]
+    brokers = [_read_node(config, "broker") for config in directory.glob("broker-*.toml")]
     return ClusterFiles(
         directory=directory,
         cluster_id=cluster_id,
@@ -203,7 +203,7 @@ def _read(directory: pathlib.Path) -> ClusterFiles:
     )
 
 
-def _node_of(config: pathlib.Path, role: Role) -> NodeFiles:
+def _read_node(config: pathlib.Path, role: Role) -> NodeFiles:
     """Reads a node's id, port and directory from its current configuration, as the node itself does."""
     kind = ControllerConfig if role == "controller" else BrokerConfig
     loaded, _ = kind.load(config, {})
@@ -252,8 +252,8 @@ def _with_brokers(
         return files
     while len(brokers) < spec.brokers:
         id = NodeId(max((node.id for node in brokers), default=FIRST_BROKER_ID - 1) + 1)
-        added = _plan(files.directory, "broker", id, ports, rng)
-        _write_config(added, files, {**_settings_like(files.brokers), **spec.broker_settings})
+        added = _plan_node(files.directory, "broker", id, ports, rng)
+        _write_config(added, files, {**_shared_settings(files.brokers), **spec.broker_settings})
         _format(added, files.cluster_id, (), rng)
         brokers.append(added)
     return attrs.evolve(files, brokers=tuple(brokers[: spec.brokers]))
@@ -263,13 +263,13 @@ def with_spare_controller(
     files: ClusterFiles, ports: HeldPorts, rng: random.Random
 ) -> tuple[ClusterFiles, NodeFiles]:
     """Configures and formats one more controller, which is an observer until `quorate quorum add-controller`."""
-    spare = _plan(files.directory, "controller", NodeId(files.controllers[-1].id + 1), ports, rng)
-    _write_config(spare, files, _settings_like(files.controllers))
+    spare = _plan_node(files.directory, "controller", NodeId(files.controllers[-1].id + 1), ports, rng)
+    _write_config(spare, files, _shared_settings(files.controllers))
     format_spare(spare, files.cluster_id, rng)
     return attrs.evolve(files, controllers=(*files.controllers, spare)), spare
 
 
-def _settings_like(nodes: tuple[NodeFiles, ...]) -> dict[str, str]:
+def _shared_settings(nodes: tuple[NodeFiles, ...]) -> dict[str, str]:
     """The settings that a new node copies from the last one: all but those that differ between nodes."""
     if not nodes:
         return {}
@@ -298,9 +298,9 @@ def format_spare(node: NodeFiles, cluster_id: str, rng: random.Random) -> None:
 
 def _remove_unfinished(directory: pathlib.Path) -> None:
     """Removes the files of an incomplete layout, and nothing else: no node has ever run on them."""
-    unfinished = directory / _UNFINISHED
+    unfinished = directory / _UNFINISHED_FILE
     if unfinished.exists():
-        for pattern in ("controller-*", "broker-*", security_files.FOLDER, _CLIENT):
+        for pattern in ("controller-*", "broker-*", security_files.FOLDER, _CLIENT_FILE):
             for leftover in directory.glob(pattern):
                 if leftover.is_dir():
                     shutil.rmtree(leftover)
@@ -312,24 +312,24 @@ def _remove_unfinished(directory: pathlib.Path) -> None:
         raise Refused(
             "This directory is used for something else.",
             where=str(directory),
-            why=f"it holds {entries[0]}{' and more' if len(entries) > 1 else ''}, and no {_SUMMARY}",
+            why=f"it holds {entries[0]}{' and more' if len(entries) > 1 else ''}, and no {_SUMMARY_FILE}",
             remedy="name an empty or new directory with --dir",
         )
 
 
 def _create(directory: pathlib.Path, ports: HeldPorts, rng: random.Random, spec: ClusterSpec) -> ClusterFiles:
-    (directory / _UNFINISHED).touch()
+    (directory / _UNFINISHED_FILE).touch()
     controllers = DEFAULT_CONTROLLERS if spec.controllers is None else spec.controllers
     brokers = DEFAULT_BROKERS if spec.brokers is None else spec.brokers
     files = ClusterFiles(
         directory=directory,
         cluster_id=spec.cluster_id or uuid_to_text(random_uuid(rng)),
         controllers=tuple(
-            _plan(directory, "controller", NodeId(spec.first_controller_id + index), ports, rng)
+            _plan_node(directory, "controller", NodeId(spec.first_controller_id + index), ports, rng)
             for index in range(controllers)
         ),
         brokers=tuple(
-            _plan(directory, "broker", NodeId(FIRST_BROKER_ID + index), ports, rng)
+            _plan_node(directory, "broker", NodeId(FIRST_BROKER_ID + index), ports, rng)
             for index in range(brokers)
         ),
     )
@@ -344,14 +344,16 @@ def _create(directory: pathlib.Path, ports: HeldPorts, rng: random.Random, spec:
     for node in files.nodes:
         _format(node, files.cluster_id, voters, rng, spec.metadata_version, users)
     if spec.client_settings:
-        write_private(directory / _CLIENT, properties_text(spec.client_settings))
+        write_private(directory / _CLIENT_FILE, properties_text(spec.client_settings))
     summary = json.dumps({"cluster_id": files.cluster_id}) + "\n"
-    (directory / _UNFINISHED).write_text(summary)
-    (directory / _UNFINISHED).rename(directory / _SUMMARY)
+    (directory / _UNFINISHED_FILE).write_text(summary)
+    (directory / _UNFINISHED_FILE).rename(directory / _SUMMARY_FILE)
     return files
 
 
-def _plan(directory: pathlib.Path, role: Role, id: NodeId, ports: HeldPorts, rng: random.Random) -> NodeFiles:
+def _plan_node(
+    directory: pathlib.Path, role: Role, id: NodeId, ports: HeldPorts, rng: random.Random
+) -> NodeFiles:
     return node_files(directory, f"{role}-{id}", id, ports.reserve(rng), role)
 
 

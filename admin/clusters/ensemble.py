@@ -28,11 +28,11 @@ from quorate.metadata.network.background import background_tasks
 
 MAX_MEMBERS: Final = 9
 TICK_MS: Final = 500
-_WORD_WITHIN_S: Final = 2.0
-_MAX_ANSWER_BYTES: Final = 1024 * 1024
+_COMMAND_TIMEOUT_S: Final = 2.0
+_MAX_RESPONSE_BYTES: Final = 1024 * 1024
 _MODE: Final = re.compile(r"^Mode: (\w+)$", re.MULTILINE)
 _DATA_DIR: Final = re.compile(rb"^dataDir\b.*\n?", re.MULTILINE)
-_CALLER: Final = re.compile(r"(?:raft-client|member)-(\d+)")
+_MEMBER_CLIENT_ID: Final = re.compile(r"(?:raft-client|member)-(\d+)")
 
 
 @attrs.frozen(kw_only=True)
@@ -105,7 +105,7 @@ def write_members(members: Sequence[MemberFiles], settings: Mapping[str, str] | 
     }
     for member in members:
         if member.config.exists():
-            _follow_directory(member)
+            _update_data_dir(member)
             continue
         member.data.mkdir(parents=True, exist_ok=True)
         values = {"dataDir": str(member.data), "tickTime": str(TICK_MS), "maxClientCnxns": "0"}
@@ -119,7 +119,7 @@ def write_members(members: Sequence[MemberFiles], settings: Mapping[str, str] | 
         member.config.write_text(properties_text({**values, **servers, **(settings or {})}))
 
 
-def _follow_directory(member: MemberFiles) -> None:
+def _update_data_dir(member: MemberFiles) -> None:
     """Points dataDir at the member's current directory, so that a copy does not use the original's data."""
     text, line = member.config.read_bytes(), properties_text({"dataDir": str(member.data)}).encode()
     if line not in text:
@@ -135,10 +135,10 @@ class MemberProcess(QuorateProcess[MemberFiles]):
     async def ask(self, command: str) -> str:
         """Sends a four-letter word, and returns the response, which is empty if the member does not respond."""
         response = b""
-        with trio.move_on_after(_WORD_WITHIN_S), contextlib.suppress(OSError, trio.BrokenResourceError):
+        with trio.move_on_after(_COMMAND_TIMEOUT_S), contextlib.suppress(OSError, trio.BrokenResourceError):
             async with await trio.open_tcp_stream(LOOPBACK, self.files.port) as stream:
                 await stream.send_all(command.encode())
-                while len(response) < _MAX_ANSWER_BYTES and (more := await stream.receive_some()):
+                while len(response) < _MAX_RESPONSE_BYTES and (more := await stream.receive_some()):
                     response += more
         return response.decode(errors="replace")
 
@@ -204,7 +204,7 @@ class Ensemble:
 
     async def _poll(self, without: Collection[int]) -> Readiness:
         for member in self.members.values():
-            if member.ended_by_itself:
+            if member.exited_unexpectedly:
                 raise Refused(
                     f"{member.name} has exited.", where=str(member.files.log), why=member.last_output()
                 )
@@ -228,7 +228,7 @@ class Ensemble:
 
 def party_of(client_id: str) -> Party:
     """Maps a client id to its party in the proxy network: a member's id, or else the clients."""
-    match = _CALLER.fullmatch(client_id)
+    match = _MEMBER_CLIENT_ID.fullmatch(client_id)
     return Party(match[1]) if match else CLIENTS
 
 

@@ -65,7 +65,7 @@ class NodeTask:
         return self._scope is not None and not self._ended.is_set()
 
     @property
-    def ended_by_itself(self) -> bool:
+    def exited_unexpectedly(self) -> bool:
         return self._ended.is_set() and not self._stop_requested
 
     async def start(self) -> None:

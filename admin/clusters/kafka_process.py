@@ -18,7 +18,7 @@ _FLAGS: Final = (
     "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
 )
 _LAST_LINES: Final = 12
-_ERROR_WORDS: Final = ("ERROR", "FATAL", "Exception")
+_ERROR_MARKERS: Final = ("ERROR", "FATAL", "Exception")
 
 
 class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
@@ -50,7 +50,7 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
 
     def last_output(self) -> str:
         """Returns the last error messages since the latest start, or else the last lines of output."""
-        return errors_or_end(self.lines()[self._earlier_lines :])
+        return errors_or_last_lines(self.lines()[self._earlier_lines :])
 
 
 def java_command(java: str, class_path: str, flags: Sequence[str]) -> list[str]:
@@ -58,7 +58,7 @@ def java_command(java: str, class_path: str, flags: Sequence[str]) -> list[str]:
     return [java, *os.environ.get(_HEAP, _DEFAULT_HEAP).split(), *_FLAGS, *flags, "-cp", class_path]
 
 
-def errors_or_end(lines: Sequence[str]) -> str:
+def errors_or_last_lines(lines: Sequence[str]) -> str:
     """The last error messages in a JVM's output, or else its last lines."""
-    errors = [line for line in lines if any(marker in line for marker in _ERROR_WORDS)]
+    errors = [line for line in lines if any(marker in line for marker in _ERROR_MARKERS)]
     return "\n".join((errors or lines)[-_LAST_LINES:])

@@ -21,7 +21,7 @@ import attrs
 import trio
 
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
-from quorate.admin.clusters.rehearsal_changes import Changes, sort_changes
+from quorate.admin.clusters.rehearsal_changes import Changes, classify_changes
 from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.errors import Refused
 from quorate.admin.logs import configure_logs
@@ -174,7 +174,7 @@ class _RehearsalRun:
         began = time.monotonic()
         await self._register_brokers()
         await (self._steer(RUN) if replaces is None else self._steer(REPLACE, replaces))
-        status = await self._until(
+        status = await self._wait_for_status(
             lambda current: (
                 current["state"] == "DUAL_WRITE"
                 or (bool(current["blockers"]) and current["log"]["order"] == "WAIT")
@@ -182,22 +182,24 @@ class _RehearsalRun:
         )
         copied, blockers = status["copied"], tuple(status["blockers"])
         if blockers:
-            self._done("copy", began, f"{plural(len(blockers), 'blocker')}; nothing was copied")
+            self._record_step("copy", began, f"{plural(len(blockers), 'blocker')}; nothing was copied")
             return Rehearsal(
                 steps=tuple(self._steps), status=status, copied=None, blockers=blockers, changes=Changes()
             )
-        self._done("copy", began, f"{plural(copied['records'], 'record')}, up to offset {copied['offset']}")
+        self._record_step(
+            "copy", began, f"{plural(copied['records'], 'record')}, up to offset {copied['offset']}"
+        )
         began = time.monotonic()
-        await self._quota(1024.0)
-        await self._quota(None)
-        await self._until(lambda current: current["zookeeper"]["lag_records"] == 0)
-        self._done("both sides", began, "a quota was set and removed, also in ZooKeeper")
+        await self._set_quota(1024.0)
+        await self._set_quota(None)
+        await self._wait_for_status(lambda current: current["zookeeper"]["lag_records"] == 0)
+        self._record_step("both sides", began, "a quota was set and removed, also in ZooKeeper")
         began = time.monotonic()
         await self._steer(ROLL_BACK)
-        status = await self._until(lambda current: current["state"] == "ROLLED_BACK")
-        self._done("give back", began, "ZooKeeper was equal to the log, and was released")
+        status = await self._wait_for_status(lambda current: current["state"] == "ROLLED_BACK")
+        self._record_step("give back", began, "ZooKeeper was equal to the log, and was released")
         began, changes = time.monotonic(), self._changes()
-        self._done("compare", began, _in_words(changes))
+        self._record_step("compare", began, _summarize(changes))
         return Rehearsal(steps=tuple(self._steps), status=status, copied=copied, blockers=(), changes=changes)
 
     async def _register_brokers(self) -> None:
@@ -227,7 +229,7 @@ class _RehearsalRun:
             )
             await self._client.call_controller(heartbeat, _TIMEOUT_MS)
 
-    def _done(self, name: str, began: float, summary: str) -> None:
+    def _record_step(self, name: str, began: float, summary: str) -> None:
         step = Step(name=name, seconds=round(time.monotonic() - began, 2), words=summary)
         self._steps.append(step)
         self._report(f"{step.title}: {step.words} ({step.seconds} s)")
@@ -241,12 +243,12 @@ class _RehearsalRun:
         status: dict[str, Any] = json.loads(response.status)
         return status
 
-    async def _until(self, is_reached: Callable[[dict[str, Any]], bool]) -> dict[str, Any]:
+    async def _wait_for_status(self, is_reached: Callable[[dict[str, Any]], bool]) -> dict[str, Any]:
         while not is_reached(status := await self._steer(STATUS)):  # noqa: ASYNC110  a remote state
             await trio.sleep(_POLL_INTERVAL_S)
         return status
 
-    async def _quota(self, value: float | None) -> None:
+    async def _set_quota(self, value: float | None) -> None:
         op = OpData(key="producer_byte_rate", value=value or 0.0, remove=value is None)
         entity = EntityData(entity_type="user", entity_name=_QUOTA_USER)
         request = AlterClientQuotasRequest(entries=(AlteredEntry(entity=(entity,), ops=(op,)),))
@@ -259,10 +261,10 @@ class _RehearsalRun:
         after = {node.path: node.data for node in all_znodes(self._server.state.tree)}
         before = {path: node.data for path, node in self._tree.items()}
         planned = cache(partial(plan, self._tree, PlanOptions(reading=ReadOptions(), entropy=os.urandom)))
-        return sort_changes(before, after, lambda path: planned().removes(path))
+        return classify_changes(before, after, lambda path: planned().removes(path))
 
 
-def _in_words(changes: Changes) -> str:
+def _summarize(changes: Changes) -> str:
     failed = changes.unexplained
     summary = f"{plural(len(failed), 'znode')} changed" if failed else "all znodes are unchanged"
     if changes.removed:

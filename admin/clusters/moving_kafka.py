@@ -22,7 +22,7 @@ import attrs
 import trio
 
 from quorate.admin.clusters import kafka_distribution
-from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_end, java_command
+from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_last_lines, java_command
 from quorate.admin.clusters.server_process import (
     ZOOKEEPER_CLASS,
     ServerFiles,
@@ -35,7 +35,7 @@ from quorate.admin.ports import HeldPorts
 
 BROKERS: Final = (1, 2)
 CONTROLLERS: Final = (101, 102, 103)
-_SHORT_LIVED: Final = (
+_FAST_START_FLAGS: Final = (
     "-XX:TieredStopAtLevel=1",
     "-XX:+UnlockDiagnosticVMOptions",
     "-XX:-BytecodeVerificationRemote",
@@ -68,7 +68,7 @@ class Release:
 
     def command(self, *args: str | pathlib.Path) -> list[str]:
         """Returns a Java command line. `args` has JVM options, a class or source file, and its arguments."""
-        return [*java_command(kafka_distribution.java(), self.class_path, _SHORT_LIVED), *map(str, args)]
+        return [*java_command(kafka_distribution.java(), self.class_path, _FAST_START_FLAGS), *map(str, args)]
 
 
 class _JavaServer(ServerProcess):
@@ -175,7 +175,7 @@ async def _until_listening(server: ServerProcess, earlier_lines: int) -> None:
             if await server.listens():
                 return
             await trio.sleep(_POLL_INTERVAL_S)
-    why = f"its last output:\n{errors_or_end(server.lines()[earlier_lines:])}"
+    why = f"its last output:\n{errors_or_last_lines(server.lines()[earlier_lines:])}"
     if server.running:
         raise TimedOut(f"{server.name} does not listen after {_LISTENS_WITHIN_S:g} s.", why=why)
     raise Refused(f"{server.name} has exited with code {await server.wait()}.", why=why)

@@ -27,11 +27,11 @@ Party = NewType("Party", str)
 CLIENTS: Final = Party("clients")
 
 _CHUNK_BYTES: Final = 64 * 1024
-_CHUNKS: Final = 64
+_MAX_QUEUED_CHUNKS: Final = 64
 """The maximum number of chunks queued in one direction. Beyond it, the proxy stops reading from the sender."""
 _ROUNDS_PER_ADMISSION: Final = 16
 """Rounds of trio's scheduler between two admissions: about what a new connection needs for its first response."""
-_HEAD: Final = struct.Struct(">ihhih")
+_REQUEST_HEADER: Final = struct.Struct(">ihhih")
 """The start of a request: length, API key, version, correlation id, length of the client id."""
 
 
@@ -69,7 +69,7 @@ class Network:
         for direction in itertools.product(tuple(senders), tuple(receivers)):
             if direction[0] != direction[1]:
                 self._rules[direction] = rule
-        self._tell()
+        self._notify_rule_change()
 
     def separate(self, parties: Iterable[Party], others: Iterable[Party], rule: Rule) -> None:
         """Sets the rule between two groups of parties, in both directions."""
@@ -84,11 +84,11 @@ class Network:
             if link.torn:
                 self.counts["reset: bytes were lost on it"] += 1
                 link.reset()
-        self._tell()
+        self._notify_rule_change()
 
     def reset(self, parties: Iterable[Party]) -> int:
         """Resets every connection from or to these parties, and returns their number."""
-        links = self._of(parties)
+        links = self._links_of(parties)
         for link in links:
             link.reset()
         self.counts["reset"] += len(links)
@@ -96,20 +96,20 @@ class Network:
 
     def half_close(self, parties: Iterable[Party]) -> int:
         """Closes one random direction of every connection from or to these parties, and returns their number."""
-        links = self._of(parties)
+        links = self._links_of(parties)
         for link in links:
             link.half_close(self._rng.random() < 0.5)
         self.counts["half-closed"] += len(links)
         return len(links)
 
-    def _of(self, parties: Iterable[Party]) -> "list[_Link]":
+    def _links_of(self, parties: Iterable[Party]) -> "list[_Link]":
         selected_parties = frozenset(parties)
         return sorted(
             (link for link in self._links if selected_parties & {link.source, link.target}),
             key=lambda link: link.number,
         )
 
-    def _tell(self) -> None:
+    def _notify_rule_change(self) -> None:
         changed, self._changed = self._changed, trio.Event()
         changed.set()
 
@@ -126,13 +126,13 @@ class Network:
             admission = Admission()
 
             async def accepted(stream: trio.SocketStream) -> None:
-                await self._carry(stream, admission, target, real_port)
+                await self._forward(stream, admission, target, real_port)
 
             nursery.start_soon(admission.run)
             await nursery.start(functools.partial(trio.serve_tcp, accepted, port, host=LOOPBACK))
             task_status.started()
 
-    async def _carry(
+    async def _forward(
         self, stream: trio.SocketStream, admission: "Admission", target: Party, real_port: int
     ) -> None:
         """Forwards one connection until it ends."""
@@ -215,7 +215,9 @@ async def _first_request(stream: trio.SocketStream) -> bytes:
         ValueError: it ended before.
     """
     data = b""
-    while len(data) < _HEAD.size or len(data) < _HEAD.size + max(0, _HEAD.unpack_from(data)[4]):
+    while len(data) < _REQUEST_HEADER.size or len(data) < _REQUEST_HEADER.size + max(
+        0, _REQUEST_HEADER.unpack_from(data)[4]
+    ):
         more = await stream.receive_some(_CHUNK_BYTES)
         if not more:
             raise ValueError("no request came")
@@ -225,8 +227,8 @@ async def _first_request(stream: trio.SocketStream) -> bytes:
 
 def client_id_of(first: bytes) -> str:
     """Returns the client id in a connection's first request."""
-    length = max(0, _HEAD.unpack_from(first)[4])
-    return first[_HEAD.size : _HEAD.size + length].decode(errors="replace")
+    length = max(0, _REQUEST_HEADER.unpack_from(first)[4])
+    return first[_REQUEST_HEADER.size : _REQUEST_HEADER.size + length].decode(errors="replace")
 
 
 def _reset(stream: trio.SocketStream) -> None:
@@ -255,7 +257,7 @@ class _Link:
         self._network = network
         self._downstream, self._upstream = downstream, upstream
         self._half_closed: set[trio.SocketStream] = set()
-        self._life = trio.CancelScope()
+        self._cancel_scope = trio.CancelScope()
         self._was_reset = False
 
     @property
@@ -264,17 +266,17 @@ class _Link:
         return bool(self._torn)
 
     async def run(self, first: bytes) -> None:
-        with self._life:
+        with self._cancel_scope:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._direction, self._downstream, self._upstream, first)
-                nursery.start_soon(self._direction, self._upstream, self._downstream, b"")
+                nursery.start_soon(self._forward_direction, self._downstream, self._upstream, first)
+                nursery.start_soon(self._forward_direction, self._upstream, self._downstream, b"")
         if self._was_reset:
             _reset(self._downstream)
             _reset(self._upstream)
 
     def reset(self) -> None:
         self._was_reset = True
-        self._life.cancel()
+        self._cancel_scope.cancel()
 
     def half_close(self, towards_target: bool) -> None:
         """Sends EOF to that side and forwards nothing more to it."""
@@ -283,27 +285,27 @@ class _Link:
         with contextlib.suppress(OSError):  # it is closed already
             output_stream.socket.shutdown(socket.SHUT_WR)
 
-    async def _direction(
+    async def _forward_direction(
         self, input_stream: trio.SocketStream, output_stream: trio.SocketStream, first: bytes
     ) -> None:
         """Forwards one direction. A reset of one end is passed to the other as soon as the rule allows."""
-        send, receive = trio.open_memory_channel[tuple[float, bytes]](_CHUNKS)
+        send, receive = trio.open_memory_channel[tuple[float, bytes]](_MAX_QUEUED_CHUNKS)
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._take, input_stream, output_stream, send, first)
+                nursery.start_soon(self._read_chunks, input_stream, output_stream, send, first)
                 await self._deliver(output_stream, receive)
                 nursery.cancel_scope.cancel()
         except* (trio.BrokenResourceError, trio.ClosedResourceError):
             self.reset()
 
-    async def _take(
+    async def _read_chunks(
         self,
         input_stream: trio.SocketStream,
         output_stream: trio.SocketStream,
         send: "trio.MemorySendChannel[tuple[float, bytes]]",
         first: bytes,
     ) -> None:
-        sender, receiver = self._way(output_stream)
+        sender, receiver = self._sender_and_receiver(output_stream)
         async with send:
             data: bytes | bytearray = first or await input_stream.receive_some(_CHUNK_BYTES)
             while data:
@@ -314,7 +316,7 @@ class _Link:
     async def _deliver(
         self, output_stream: trio.SocketStream, receive: "trio.MemoryReceiveChannel[tuple[float, bytes]]"
     ) -> None:
-        sender, receiver = self._way(output_stream)
+        sender, receiver = self._sender_and_receiver(output_stream)
         async for due, data in receive:
             await trio.sleep_until(due)
             rule = await self._network.passable(sender, receiver)
@@ -326,5 +328,5 @@ class _Link:
         if output_stream not in self._half_closed:
             await output_stream.send_eof()
 
-    def _way(self, output_stream: trio.SocketStream) -> tuple[Party, Party]:
+    def _sender_and_receiver(self, output_stream: trio.SocketStream) -> tuple[Party, Party]:
         return (self.source, self.target) if output_stream is self._upstream else (self.target, self.source)

@@ -19,8 +19,8 @@ Contents = Mapping[str, bytes | None]
 
 _NOT_COMPARED: Final = frozenset({paths.CONTROLLER, paths.CONTROLLER_EPOCH, paths.MIGRATION})
 """Znodes that always remain after a rollback."""
-_NOTICES: Final = (f"{paths.CONFIG_CHANGES}/", f"{paths.DELETE_TOPICS}/")
-_STATE: Final = re.compile(rf"{paths.TOPICS}/[^/]+/partitions/\d+/state")
+_NOTIFICATION_PREFIXES: Final = (f"{paths.CONFIG_CHANGES}/", f"{paths.DELETE_TOPICS}/")
+_PARTITION_STATE_PATH: Final = re.compile(rf"{paths.TOPICS}/[^/]+/partitions/\d+/state")
 
 
 @attrs.frozen(kw_only=True)
@@ -36,28 +36,28 @@ class Changes:
     """Partitions whose reassignment ended, as `topic-index`."""
 
 
-def _differing(before: Contents, after: Contents) -> list[str]:
+def _changed_paths(before: Contents, after: Contents) -> list[str]:
     """Returns the paths whose data or existence differs, except for notifications and `_NOT_COMPARED`."""
     return [
         path
         for path in sorted(before.keys() | after.keys())
         if path not in _NOT_COMPARED
-        and not path.startswith(_NOTICES)
+        and not path.startswith(_NOTIFICATION_PREFIXES)
         and (path in after, after.get(path)) != (path in before, before.get(path))
     ]
 
 
-def sort_changes(before: Contents, after: Contents, is_planned_removal: Callable[[str], bool]) -> Changes:
+def classify_changes(before: Contents, after: Contents, is_planned_removal: Callable[[str], bool]) -> Changes:
     """Classifies the znodes that differ between the original tree and the tree after the rollback."""
-    changed = _differing(before, after)
+    changed = _changed_paths(before, after)
     removed = {path for path in changed if path not in after and is_planned_removal(path)}
-    states = [path for path in changed if path in after and _STATE.fullmatch(path)]
+    states = [path for path in changed if path in after and _PARTITION_STATE_PATH.fullmatch(path)]
     parents = {parent for path in (*states, *paths.PERSISTENT_PATHS) for parent in _with_parents(path)}
     unexplained: list[str] = []
     reassigned: list[str] = []
     for path in changed:
         is_new_parent = path in parents and path not in before and not after[path]
-        if path in removed or is_new_parent or (path in after and _STATE.fullmatch(path)):
+        if path in removed or is_new_parent or (path in after and _PARTITION_STATE_PATH.fullmatch(path)):
             continue
         if paths.parent(path) == paths.TOPICS and (ended := _ended_reassignments(path, before, after)):
             reassigned += ended
@@ -82,8 +82,15 @@ def _ended_reassignments(path: str, before: Contents, after: Contents) -> list[s
     """
     name = paths.name(path)
     try:
-        old, new = _moving(decode_topic(before.get(path))), _moving(decode_topic(after.get(path)))
-        ended = {index for index in old.partitions if _is_moving(old, index) and not _is_moving(new, index)}
+        old, new = (
+            _without_empty_reassignments(decode_topic(before.get(path))),
+            _without_empty_reassignments(decode_topic(after.get(path))),
+        )
+        ended = {
+            index
+            for index in old.partitions
+            if _is_reassigning(old, index) and not _is_reassigning(new, index)
+        }
         for index in ended:
             if not set(old.adding.get(index, ())) <= set(
                 decode_state(after.get(paths.state(name, index))).isr
@@ -106,7 +113,7 @@ def _ended_reassignments(path: str, before: Contents, after: Contents) -> list[s
     return [f"{name}-{index}" for index in sorted(ended)] if new == expected else []
 
 
-def _moving(topic: TopicZnode) -> TopicZnode:
+def _without_empty_reassignments(topic: TopicZnode) -> TopicZnode:
     """Returns the topic without empty reassignment lists, which mean the same as missing ones."""
     adding, removing = (
         {index: ids for index, ids in replicas.items() if ids} for replicas in (topic.adding, topic.removing)
@@ -114,5 +121,5 @@ def _moving(topic: TopicZnode) -> TopicZnode:
     return attrs.evolve(topic, adding=adding, removing=removing)
 
 
-def _is_moving(topic: TopicZnode, index: int) -> bool:
+def _is_reassigning(topic: TopicZnode, index: int) -> bool:
     return index in topic.adding or index in topic.removing

@@ -37,8 +37,8 @@ DEFAULT_BROKERS: Final = 3
 CHROOT: Final = "/kafka"
 SESSION_MS: Final = 3_000
 """The brokers' ZooKeeper session timeout. It is short, so that a killed controller is replaced soon."""
-_SUMMARY: Final = "zookeeper.json"
-_QUORUM: Final = "cluster.json"
+_SUMMARY_FILE: Final = "zookeeper.json"
+_QUORUM_SUMMARY_FILE: Final = "cluster.json"
 _SERVES_WITHIN_S: Final = 60.0
 
 
@@ -74,18 +74,18 @@ def lay_out(
     """
     directory = directory.absolute()
     directory.mkdir(parents=True, exist_ok=True)
-    if (directory / _QUORUM).exists():
+    if (directory / _QUORUM_SUMMARY_FILE).exists():
         raise Refused(
             "This directory has a cluster with a quorum.",
             where=str(directory),
             why="its metadata is not in ZooKeeper, and cannot be moved there",
             remedy="name another directory with --dir, or omit --zookeeper",
         )
-    summary = directory / _SUMMARY
+    summary = directory / _SUMMARY_FILE
     if summary.exists():
-        servers = _known_members(summary, members, ports)
+        servers = _load_members(summary, members, ports)
         configs = sorted(directory.glob("broker-*.toml"))
-        nodes = [_known(directory, config) for config in configs]
+        nodes = [_read_broker(directory, config) for config in configs]
         for node in nodes:
             ports.hold(node.port, node.name)
     else:
@@ -95,7 +95,7 @@ def lay_out(
     while len(nodes) < count:
         node_id = NodeId(len(nodes) + 1)
         added = node_files(directory, f"broker-{node_id}", node_id, ports.reserve(rng))
-        _write(added, _connect_string(servers), settings or {})
+        _write_broker_config(added, _connect_string(servers), settings or {})
         nodes.append(added)
     pairs = [[member.port, member.quorum_port] for member in servers]
     summary.write_text(json.dumps({"port": servers[0].port, "members": pairs}) + "\n")
@@ -125,7 +125,7 @@ def _connect_string(members: tuple[MemberFiles, ...]) -> str:
     return ",".join(member.address for member in members) + CHROOT
 
 
-def _known_members(summary: pathlib.Path, count: int | None, ports: HeldPorts) -> tuple[MemberFiles, ...]:
+def _load_members(summary: pathlib.Path, count: int | None, ports: HeldPorts) -> tuple[MemberFiles, ...]:
     """Loads the existing members, and reserves their ports. Earlier releases wrote only a standalone server's port."""
     document = json.loads(summary.read_text())
     pairs = document.get("members", [[document["port"], None]])
@@ -146,14 +146,14 @@ def _known_members(summary: pathlib.Path, count: int | None, ports: HeldPorts) -
     return members
 
 
-def _known(directory: pathlib.Path, config: pathlib.Path) -> NodeFiles:
+def _read_broker(directory: pathlib.Path, config: pathlib.Path) -> NodeFiles:
     """Reads an existing broker's id and port from its current configuration."""
     texts = read(config).texts
     port = int(texts["listeners"].value.rpartition(":")[2])
     return node_files(directory, config.stem, NodeId(int(texts["broker.id"].value)), port)
 
 
-def _write(node: NodeFiles, zookeeper: str, settings: Mapping[str, str]) -> None:
+def _write_broker_config(node: NodeFiles, zookeeper: str, settings: Mapping[str, str]) -> None:
     values = {
         "broker.id": str(node.id),
         "listeners": f"PLAINTEXT://{node.address}",

@@ -204,7 +204,7 @@ async def _ready(session: CommandSession, processes: Sequence[KafkaProcess]) -> 
     with trio.move_on_after(_READY_WITHIN_S):
         while True:
             for process in processes:
-                if process.ended_by_itself:
+                if process.exited_unexpectedly:
                     raise _exit_error(process, await process.wait())
             missing -= await _unfenced(session)
             if not missing:

@@ -20,7 +20,7 @@ from quorate.admin.directories.diff import Divergence, compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.admin.directories.log_source import LogSource, newest
-from quorate.admin.directories.offline_log import KeptChanging, LogFiles, described_either
+from quorate.admin.directories.offline_log import DirectoryKeptChanging, LogFiles, describe_any_directory
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.text.parsing import names
@@ -255,7 +255,9 @@ def verify(
             if len(paths) == 1:
                 raise
             failed.append(path)
-            verdict = "NOT VERIFIED" if isinstance(error, KeptChanging | MalformedRecord) else "DAMAGED"
+            verdict = (
+                "NOT VERIFIED" if isinstance(error, DirectoryKeptChanging | MalformedRecord) else "DAMAGED"
+            )
             printer.line(
                 {"directory": str(path), "error": error.document()},
                 f"{path}: {verdict}\n{error.text()}\n",
@@ -377,7 +379,7 @@ def export(printer: Printer, path: WholeDirectory, show_data: ShowDataOption = F
     record, or end (the last line); see docs/recovery.md. Secrets are omitted.
     """
     note_running(path)
-    info = described_either(path)
+    info = describe_any_directory(path)
     lines = Printer(OutputFormat.JSON)
     printer.printed = True
     for document in exported(path, info, reveal=show_data):

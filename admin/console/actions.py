@@ -23,7 +23,7 @@ from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 
-_COMMANDS_AT_ONCE: Final = 4
+_MAX_CONCURRENT_COMMANDS: Final = 4
 
 
 @attrs.frozen
@@ -148,7 +148,9 @@ class Actions:
     """Previews and applies the console's forms by running `quorate` commands."""
 
     cluster_options: Sequence[str]
-    _limiter: trio.CapacityLimiter = attrs.field(factory=lambda: trio.CapacityLimiter(_COMMANDS_AT_ONCE))
+    _limiter: trio.CapacityLimiter = attrs.field(
+        factory=lambda: trio.CapacityLimiter(_MAX_CONCURRENT_COMMANDS)
+    )
 
     async def preview(self, values: dict[str, Any], image: MetadataImage) -> object:
         planned = plan(values, image)

@@ -151,12 +151,15 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
             key=lambda entry: partition_health(entry[2], required) if entry[2] else HEALTHY, reverse=True
         )
         lines = [
-            {"label": f"{key}-{index}", **_shown(_partition_differences(old, new), limit)}
+            {"label": f"{key}-{index}", **_displayed_fields(_partition_differences(old, new), limit)}
             for index, old, new in changed[:limit]
         ]
         more = len(changed) - len(lines)
     else:
-        lines, more = [_shown(_differences(FIELDS[kind](before, key), FIELDS[kind](after, key)), limit)], 0
+        lines, more = (
+            [_displayed_fields(_differences(FIELDS[kind](before, key), FIELDS[kind](after, key)), limit)],
+            0,
+        )
     shows_health = kind == "partition" or (kind == "config" and change.tone)
     health = after.health_of(topic) if topic and shows_health else None
     return {
@@ -171,7 +174,7 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
     }
 
 
-def _shown(differences: list[tuple[str, str, str]], limit: int) -> dict[str, Any]:
+def _displayed_fields(differences: list[tuple[str, str, str]], limit: int) -> dict[str, Any]:
     fields = [tuple(map(_shortened, difference)) for difference in differences[: max(limit, _MAX_FIELDS)]]
     return {"fields": fields, "more_fields": len(differences) - len(fields)}
 

@@ -111,7 +111,7 @@ class History:
         self._state = state
         self._steps = [Step(first=offset, last=offset, time_ms=time_ms, state=state)]
         self._transactions = TransactionReader()
-        self._held: list[tuple[int, r.AnyRecord]] = []
+        self._pending_records: list[tuple[int, r.AnyRecord]] = []
         self._size = 0
         self.end_offset, self._end_ms = offset, time_ms
         self.trimmed = False
@@ -167,19 +167,19 @@ class History:
             numbered = list(enumerate(records, batch.base_offset))
             self._append(batch, numbered, attrs.evolve(self._state, quorum=quorum), [("quorum", "")])
         else:
-            for run in _runs(self._visible(batch, records)):
+            for run in _split_at_overwrites(self._visible_records(batch, records)):
                 self._replay(batch, run)
         self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
 
-    def _visible(self, batch: RecordBatch, records: Sequence[r.AnyRecord]) -> _Run:
+    def _visible_records(self, batch: RecordBatch, records: Sequence[r.AnyRecord]) -> _Run:
         """Returns the records that take effect with this batch. A transaction's records wait until it ends."""
         visible: list[tuple[int, r.AnyRecord]] = []
         for part, first, _, run in self._transactions.split(batch.base_offset, records):
-            self._held += enumerate(run, first)
+            self._pending_records += enumerate(run, first)
             if part in ("visible", "end"):
-                visible += self._held
+                visible += self._pending_records
             if part != "held":
-                self._held = []
+                self._pending_records = []
         return visible
 
     def _replay(self, batch: RecordBatch, run: _Run) -> None:
@@ -232,13 +232,13 @@ def _after_control(quorum: Quorum, record: r.AnyRecord, epoch: int) -> Quorum:
     return quorum
 
 
-def _runs(records: _Run) -> Iterator[_Run]:
+def _split_at_overwrites(records: _Run) -> Iterator[_Run]:
     """Splits a batch where it writes a value for the second time: one step would hide the first value."""
     run: dict[Hashable, tuple[int, r.AnyRecord]] = {}
     for offset, record in records:
         if isinstance(record, r.NoOpRecord):
             continue
-        target = _target(record)
+        target = _written_key(record)
         if target in run:
             yield list(run.values())
             run = {}
@@ -247,7 +247,7 @@ def _runs(records: _Run) -> Iterator[_Run]:
         yield list(run.values())
 
 
-def _target(record: r.AnyRecord) -> Hashable:
+def _written_key(record: r.AnyRecord) -> Hashable:
     """Returns a key for the value that a record writes, such as a partition or a config."""
     match record:
         case r.PartitionRecord() | r.PartitionChangeRecord():

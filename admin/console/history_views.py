@@ -13,10 +13,10 @@ from quorate.admin.console.subjects import acl_covers
 from quorate.admin.text.wording import plural
 from quorate.metadata.image.configs import BROKER
 
-_STEPS_OF_A_PAGE: Final = 30
-_CHANGES_OF_A_STEP: Final = 4
+_STEPS_PER_PAGE: Final = 30
+_CHANGES_PER_STEP: Final = 4
 _BUCKETS: Final = 120
-_ELECTIONS: Final = 50
+_MAX_ELECTIONS: Final = 50
 
 
 @attrs.frozen
@@ -69,7 +69,7 @@ class Filter:
 
 def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change]) -> Document:
     step, before = steps[index], steps[index - 1].state
-    shown = changes[:_CHANGES_OF_A_STEP]
+    shown = changes[:_CHANGES_PER_STEP]
     return {
         "first": step.first,
         "last": step.last,
@@ -89,7 +89,7 @@ def history(query: Query) -> Document:
     """Returns one page of the changes that match the query, newest first."""
     last = min(query.index, query.window.index_at(query.text("until")))
     matching_steps = newest_steps(query.window.steps, last, Filter.of(query))
-    steps = list(itertools.islice(matching_steps, _STEPS_OF_A_PAGE))
+    steps = list(itertools.islice(matching_steps, _STEPS_PER_PAGE))
     return {"steps": steps, "older": next((step["last"] for step in matching_steps), None)}
 
 
@@ -147,9 +147,9 @@ def quorum(query: Query) -> Document:
     epochs = [(a, b) for a, b in itertools.pairwise([*starts, len(steps)]) if a <= query.index]
     return {
         **attrs.asdict(query.state.quorum),
-        "first_leader": steps[0].state.quorum.leader if len(epochs) <= _ELECTIONS else None,
+        "first_leader": steps[0].state.quorum.leader if len(epochs) <= _MAX_ELECTIONS else None,
         "next_election": next((steps[index].time_ms for index in starts if index > query.index), None),
-        "elections": [_election(steps[a - 1], steps[a:b]) for a, b in epochs[-_ELECTIONS:]],
+        "elections": [_election(steps[a - 1], steps[a:b]) for a, b in epochs[-_MAX_ELECTIONS:]],
     }
 
 

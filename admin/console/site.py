@@ -15,13 +15,13 @@ from quorate.admin.console.subjects import KINDS
 from quorate.admin.errors import WrongUsage
 from quorate.admin.web.site import Handler, Site
 
-_VIEWS_AT_ONCE: Final = 4
+_MAX_CONCURRENT_VIEWS: Final = 4
 """The most views that are computed at once. Each needs memory and a thread. Replay threads have another limiter."""
 
 
 def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
     """Builds the console's site. Without `actions`, it has no route that changes anything."""
-    limiter = trio.CapacityLimiter(_VIEWS_AT_ONCE)
+    limiter = trio.CapacityLimiter(_MAX_CONCURRENT_VIEWS)
     by_number = {str(number): source for number, source in enumerate(sources)}
     constants = {
         "sources": [source.name for source in sources],

@@ -29,9 +29,9 @@ from quorate.metadata.records.codec import MalformedRecord
 _FETCH_INTERVAL_S: Final = 0.1
 _SAMPLE_INTERVAL_S: Final = 2.0
 _SAMPLE_TIMEOUT_MS: Final = 4_000
-_SAMPLES: Final = 150
-_MOST_NODES: Final = 16
-_BYTES_OF_A_REPLAY: Final = 256 * 1024
+_MAX_SAMPLES: Final = 150
+_MAX_NODES: Final = 16
+_BYTES_PER_REPLAY: Final = 256 * 1024
 
 
 class Source(abc.ABC):
@@ -42,7 +42,7 @@ class Source(abc.ABC):
         self.history = History(budget_bytes)
         self.loading = True
         self.version = 0
-        self.samples: deque[Document] = deque(maxlen=_SAMPLES)
+        self.samples: deque[Document] = deque(maxlen=_MAX_SAMPLES)
         self._changed = trio.Event()
         self._error: ExplainedError | None = None
         self._bytes_read = 0
@@ -60,7 +60,7 @@ class Source(abc.ABC):
         except Exception as error:  # noqa: BLE001 - the page shows it
             self._report(error)
         self.loading = False
-        self._announce()
+        self._notify_change()
 
     async def wait_for_change(self) -> None:
         with trio.move_on_after(0.2 if self.loading else 5):
@@ -81,7 +81,7 @@ class Source(abc.ABC):
             **self._details(),
         }
 
-    def _announce(self) -> None:
+    def _notify_change(self) -> None:
         self.version += 1
         self._changed.set()
         self._changed = trio.Event()
@@ -90,7 +90,7 @@ class Source(abc.ABC):
         previous, self._error = self._error, as_explained(error)
         if previous is None:
             self._warn([self._error.text()])
-        self._announce()
+        self._notify_change()
 
     def _replay(self, pieces: Iterable[LoadedSnapshot | RecordBatch]) -> None:
         try:
@@ -143,9 +143,9 @@ def stored_sources(
     sources: list[StoredSource] = []
     for path in paths:
         nodes = node_directories(path)
-        if len(nodes) > _MOST_NODES:
+        if len(nodes) > _MAX_NODES:
             raise Refused(
-                f"This directory has {len(nodes)} nodes, and the console opens at most {_MOST_NODES} by itself.",
+                f"This directory has {len(nodes)} nodes, and the console opens at most {_MAX_NODES} by itself.",
                 where=str(path),
                 why="it keeps the history of each in memory",
                 remedy=f"name those that you need: {names_of(nodes)}",
@@ -187,7 +187,7 @@ class LiveSource(Source):
                 pieces.clear()  # their bytes hold secrets
             self.loading = self.loading and not at_end
             if shown != (self.history.last_change, self.loading):
-                self._announce()
+                self._notify_change()
             if at_end or self._error:
                 await trio.sleep(1 if self._error else _FETCH_INTERVAL_S)
 
@@ -195,7 +195,7 @@ class LiveSource(Source):
         """Fetches the next batches or snapshot. Also returns whether the high watermark was reached."""
         pieces: list[LoadedSnapshot | RecordBatch] = []
         size = 0
-        while size < _BYTES_OF_A_REPLAY:
+        while size < _BYTES_PER_REPLAY:
             try:
                 piece = await self._log.next(wait=False)
             except Exception as error:  # noqa: BLE001 - a leader or an ACL may come later
@@ -226,5 +226,5 @@ class LiveSource(Source):
                 if node["role"] == "voter"
             }
             self.samples.append({"time": wall_ms(), "voters": voters})
-            self._announce()
+            self._notify_change()
             await trio.sleep(_SAMPLE_INTERVAL_S)

@@ -32,7 +32,7 @@ def name_of(kind: str, key: Any) -> str:
     match kind:
         case "config":
             is_default = key == (ResourceType.BROKER, "")
-            return "all brokers" if is_default else f"{_word(ResourceType, key[0]).lower()} {key[1]}"
+            return "all brokers" if is_default else f"{_enum_name(ResourceType, key[0]).lower()} {key[1]}"
         case "acl":
             return "{permission} {principal} {operation} on {resource}".format_map(acl_fields(key))
         case "quota":
@@ -51,10 +51,10 @@ def acl_covers(acl: Acl, topic: str) -> bool:
 def acl_fields(acl: Acl) -> Fields:
     prefix = " prefix" if acl.pattern_type == Pattern.PREFIXED else ""
     return {
-        "resource": f"{_word(Resource, acl.resource_type).lower()}{prefix} {acl.resource_name}",
+        "resource": f"{_enum_name(Resource, acl.resource_type).lower()}{prefix} {acl.resource_name}",
         "principal": acl.principal,
-        "permission": _word(Permission, acl.permission_type),
-        "operation": _word(Operation, acl.operation),
+        "permission": _enum_name(Permission, acl.permission_type),
+        "operation": _enum_name(Operation, acl.operation),
         "host": acl.host,
     }
 
@@ -74,7 +74,7 @@ def partition_fields(partition: PartitionRegistration | None) -> Fields:
     }
 
 
-def _word(names: type[enum.IntEnum], number: int) -> str:
+def _enum_name(names: type[enum.IntEnum], number: int) -> str:
     try:
         return names(number).name
     except ValueError:
@@ -156,7 +156,7 @@ def _cluster(state: State, _: str) -> Fields:
     return {
         "next producer id": str(max(0, image.producer_ids.next_producer_id)),
         "migration": image.migration.name,
-        "migration order": _word(MigrationOrder, image.migration_order.order)
+        "migration order": _enum_name(MigrationOrder, image.migration_order.order)
         if image.migration_order
         else "",
         "recoveries": listed(

@@ -39,8 +39,8 @@ _INPUTS: Final = (
 )
 """Other settings are derived from these keys, so their QUORATE_* overrides are applied first."""
 _PREFIX: Final = "KAFKA_"
-_FOR_THE_JVM: Final = re.compile(r"KAFKA_(VERSION|HOME|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)")
-_ABOUT_SECURITY: Final = re.compile(r"_(SSL|TLS|SASL|JAAS|KERBEROS|SECURITY|ACLS?|AUTH|PASSWORDS?)(_|$)")
+_JVM_VARIABLE: Final = re.compile(r"KAFKA_(VERSION|HOME|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)")
+_SECURITY_VARIABLE: Final = re.compile(r"_(SSL|TLS|SASL|JAAS|KERBEROS|SECURITY|ACLS?|AUTH|PASSWORDS?)(_|$)")
 _STORE_FILES: Final = {
     "KAFKA_SSL_KEYSTORE_FILENAME": "ssl.keystore.location",
     "KAFKA_SSL_TRUSTSTORE_FILENAME": "ssl.truststore.location",
@@ -60,7 +60,7 @@ def kafka_variables(environment: Mapping[str, str]) -> dict[str, str]:
     return {
         name: value
         for name, value in without_service_links(environment).items()
-        if name.startswith(_PREFIX) and not _FOR_THE_JVM.fullmatch(name)
+        if name.startswith(_PREFIX) and not _JVM_VARIABLE.fullmatch(name)
     }
 
 
@@ -172,7 +172,7 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
             )
         elif key.startswith("authorizer") and not _value(texts, _AUTHORIZER):
             yield rejected(name, "No ACL would be enforced. Set KAFKA_AUTHORIZER_CLASS_NAME, or unset it.")
-        elif _ABOUT_SECURITY.search(name) and not key.startswith(("config.providers.", "authorizer.")):
+        elif _SECURITY_VARIABLE.search(name) and not key.startswith(("config.providers.", "authorizer.")):
             yield rejected(name, f"There is no security setting {key}. See docs/security.md, and unset it.")
     for flag in unused_jvm_flags(environment, remedy=""):
         if flag.key != "jute.maxbuffer":  # all others configure security, or may hide such a flag

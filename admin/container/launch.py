@@ -26,7 +26,7 @@ MEMBER_FILE: Final = "etc/quorate/zoo.cfg"
 _KAFKA_FILE: Final = "mnt/shared/config/server.properties"
 _CONTROLLER_START: Final = ["controller", "start"]
 _MEMBER_START: Final = ["zookeeper", "start"]
-_ONLY_LOOPBACK: Final = (
+_LOOPBACK_WARNING: Final = (
     "this server listens only on the container's loopback address, which a published port does not reach. "
     "To accept other clients, add --listen 0.0.0.0:2181"
 )
@@ -56,7 +56,7 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
         zookeeper.check_standalone(os.environ)
         if not any(arg.startswith("--listen") for arg in args):
             warn(
-                [_ONLY_LOOPBACK]
+                [_LOOPBACK_WARNING]
             )  # the address is not widened automatically, because this server has no authentication
     return args
 

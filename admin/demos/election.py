@@ -74,7 +74,7 @@ class _Worker(QuorateProcess[_WorkerFiles]):
         return [sys.executable, "-P", election_worker.__file__, hosts, self.name]
 
     def events(self, kind: str, since: float = 0.0) -> list[_Event]:
-        if self.ended_by_itself:
+        if self.exited_unexpectedly:
             raise Refused(f"{self.name} has exited.", why=self.last_output())
         matches = filter(None, map(_EVENT.fullmatch, self.lines()))
         return [

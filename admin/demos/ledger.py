@@ -10,7 +10,7 @@ import attrs
 import trio
 
 from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.clusters.kafka_process import errors_or_end
+from quorate.admin.clusters.kafka_process import errors_or_last_lines
 from quorate.admin.clusters.moving_kafka import Release
 from quorate.admin.errors import Refused
 
@@ -90,4 +90,6 @@ class LedgerClient(ChildProcess[_ClientFiles]):
         return self.ledger()
 
     def _failure(self) -> Refused:
-        return Refused("The Kafka client has failed.", why=f"its last output:\n{errors_or_end(self.lines())}")
+        return Refused(
+            "The Kafka client has failed.", why=f"its last output:\n{errors_or_last_lines(self.lines())}"
+        )

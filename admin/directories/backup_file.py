@@ -27,12 +27,12 @@ from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotCheck
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 
 _FORMAT: Final = 1
-_HEAD: Final = "quorate_backup"
+_FORMAT_KEY: Final = "quorate_backup"
 _STATE: Final = "state"
 _CONFIRMED: Final = "leader_confirmed"
 _UNCOMMITTED: Final = "may_have_uncommitted"
-_OF_ENSEMBLE: Final = "zookeeper"
-_MAX_HEAD_BYTES: Final = 64 * 1024
+_ENSEMBLE_STATE: Final = "zookeeper"
+_MAX_HEADER_BYTES: Final = 64 * 1024
 
 
 @attrs.frozen(kw_only=True)
@@ -84,12 +84,12 @@ def backup_content(
     for piece in pieces:
         sha256.update(piece)
     header: dict[str, Any] = {
-        _HEAD: _FORMAT,
+        _FORMAT_KEY: _FORMAT,
         "cluster_id": cluster_id,
         "snapshot_id": {"end_offset": snapshot_id.offset, "epoch": snapshot_id.epoch},
         "sha256": sha256.hexdigest(),
         "image_digest": digest,
-        **({_STATE: _OF_ENSEMBLE} if is_of_ensemble else {}),
+        **({_STATE: _ENSEMBLE_STATE} if is_of_ensemble else {}),
         **({} if leader_confirmed is None else {_CONFIRMED: leader_confirmed}),
         **({_UNCOMMITTED: True} if may_have_uncommitted else {}),
     }
@@ -116,7 +116,7 @@ def is_backup(path: pathlib.Path) -> bool:
     """Whether the path is a file that begins like a backup."""
     if not path.is_file():
         return False
-    beginning = f'{{"{_HEAD}"'.encode()
+    beginning = f'{{"{_FORMAT_KEY}"'.encode()
     with path.open("rb") as file:
         return file.read(len(beginning)) == beginning
 
@@ -131,10 +131,10 @@ def read_backup_file(path: pathlib.Path) -> BackupFile:
             "and `quorate snapshot save` writes a backup",
         )
     with path.open("rb") as file:
-        header = _parse_header(path, file.readline(_MAX_HEAD_BYTES))
+        header = _parse_header(path, file.readline(_MAX_HEADER_BYTES))
         content = file.read()
     if (sha256 := hashlib.sha256(content).hexdigest()) != header.sha256:
-        raise _bad(path, f"its SHA-256 is {sha256}, its header line has {header.sha256}")
+        raise _invalid_backup(path, f"its SHA-256 is {sha256}, its header line has {header.sha256}")
     checker = SnapshotChecker(header.snapshot_id)
     with replaying(path):
         batches = tuple(decode_batches(content))
@@ -147,29 +147,29 @@ def read_backup_file(path: pathlib.Path) -> BackupFile:
 def read_backup_header(path: pathlib.Path) -> BackupHeader:
     """Reads only the header line. Raises `Refused` if the file does not begin like a backup."""
     with path.open("rb") as file:
-        return _parse_header(path, file.readline(_MAX_HEAD_BYTES))
+        return _parse_header(path, file.readline(_MAX_HEADER_BYTES))
 
 
 def _parse_header(path: pathlib.Path, line: bytes) -> BackupHeader:
     try:
         header = json.loads(line)
-        if header[_HEAD] != _FORMAT:
-            raise _bad(path, f"it has format {header[_HEAD]}, this release reads {_FORMAT}")
+        if header[_FORMAT_KEY] != _FORMAT:
+            raise _invalid_backup(path, f"it has format {header[_FORMAT_KEY]}, this release reads {_FORMAT}")
         point = header["snapshot_id"]
         snapshot_id = OffsetAndEpoch(Offset(point["end_offset"]), Epoch(point["epoch"]))
         cluster_id, sha256, digest = header["cluster_id"], header["sha256"], header["image_digest"]
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise _bad(path, "it does not begin with a backup's header line") from error
+        raise _invalid_backup(path, "it does not begin with a backup's header line") from error
     if not (type(cluster_id) is str and cluster_id.isprintable()):
-        raise _bad(path, "its header line has no valid cluster_id")
+        raise _invalid_backup(path, "its header line has no valid cluster_id")
     if {type(snapshot_id.offset), type(snapshot_id.epoch)} != {int}:
-        raise _bad(path, "its header line has no valid snapshot_id")
+        raise _invalid_backup(path, "its header line has no valid snapshot_id")
     return BackupHeader(
         cluster_id=cluster_id,
         snapshot_id=snapshot_id,
         sha256=sha256,
         image_digest=digest,
-        is_of_ensemble=header.get(_STATE) == _OF_ENSEMBLE,
+        is_of_ensemble=header.get(_STATE) == _ENSEMBLE_STATE,
         leader_confirmed=header[_CONFIRMED] is True if _CONFIRMED in header else None,
         may_have_uncommitted=header.get(_UNCOMMITTED) is True,
     )
@@ -181,16 +181,16 @@ def replaying(path: pathlib.Path) -> Iterator[None]:
     try:
         yield
     except (CorruptBatch, BadSnapshot, InvariantViolated) as error:
-        raise _bad(path, str(error)) from error
+        raise _invalid_backup(path, str(error)) from error
 
 
 def check_digest(path: pathlib.Path, backup: BackupFile, actual_digest: str) -> None:
     if actual_digest != backup.image_digest:
         why = f"its records have the image digest {actual_digest}, its header line has {backup.image_digest}"
-        raise _bad(path, why)
+        raise _invalid_backup(path, why)
 
 
-def _bad(path: pathlib.Path, why: str) -> Refused:
+def _invalid_backup(path: pathlib.Path, why: str) -> Refused:
     return Refused(
         "The backup is invalid.",
         where=str(path),

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.directories.offline_log import LogFiles, described_either
+from quorate.admin.directories.offline_log import LogFiles, describe_any_directory
 from quorate.admin.directories.salvage import batches_between
 from quorate.admin.errors import Refused
 from quorate.admin.text.record_text import kind_name, record_document
@@ -124,7 +124,7 @@ def compare(left: pathlib.Path, right: pathlib.Path) -> Divergence:
         StorageRefused: a node would not start with one of them.
         Refused: they belong to different clusters.
     """
-    infos = described_either(left), described_either(right)
+    infos = describe_any_directory(left), describe_any_directory(right)
     if infos[0].meta.cluster_id != infos[1].meta.cluster_id:
         raise Refused(
             "These logs belong to different clusters.",

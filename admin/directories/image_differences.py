@@ -24,7 +24,7 @@ def image_differences(log: MetadataImage, snapshot: MetadataImage) -> Iterator[s
         if other is None:
             yield f"topic {topic.name!r} is only in the log"
         elif other != topic:
-            yield from _compared(_topic_entries(topic), _topic_entries(other))
+            yield from _entry_differences(_topic_entries(topic), _topic_entries(other))
     for topic in snapshot.topics:
         if log.topics.by_name(topic.name) is None:
             yield f"topic {topic.name!r} is only in the snapshot"
@@ -39,7 +39,7 @@ def _differences_outside_topics(log: MetadataImage, snapshot: MetadataImage) -> 
 
     shown_log = image_without_secrets(log, numbered)
     shown_snapshot = image_without_secrets(snapshot, numbered)
-    yield from _compared(dict(_entries(shown_log)), dict(_entries(shown_snapshot)))
+    yield from _entry_differences(dict(_entries(shown_log)), dict(_entries(shown_snapshot)))
     # The snapshot writer made the copies, so they lack whatever a bug in that writer loses.
     for part in attrs.fields_dict(MetadataImage):
         differs = part != "topics" and getattr(log, part) != getattr(snapshot, part)
@@ -83,27 +83,27 @@ def _topic_entries(topic: TopicImage) -> dict[str, object]:
     return {f"the id of topic {topic.name!r}": uuid_to_text(topic.id), **partitions}
 
 
-def _compared(log: Mapping[str, Any], snapshot: Mapping[str, Any]) -> Iterator[str]:
+def _entry_differences(log: Mapping[str, Any], snapshot: Mapping[str, Any]) -> Iterator[str]:
     for subject, value in log.items():
         if subject not in snapshot:
             yield f"{subject} is only in the log"
         elif value != snapshot[subject]:
-            yield from _changed(subject, value, snapshot[subject])
+            yield from _value_differences(subject, value, snapshot[subject])
     yield from (f"{subject} is only in the snapshot" for subject in snapshot if subject not in log)
 
 
-def _changed(subject: str, log: Any, snapshot: Any) -> Iterator[str]:
+def _value_differences(subject: str, log: Any, snapshot: Any) -> Iterator[str]:
     if attrs.has(type(log)) and type(log) is type(snapshot):
         for field in attrs.fields(type(log)):
             in_log, in_snapshot = getattr(log, field.name), getattr(snapshot, field.name)
             if in_log != in_snapshot:
-                yield from _changed(f"{field.name} of {subject}", in_log, in_snapshot)
+                yield from _value_differences(f"{field.name} of {subject}", in_log, in_snapshot)
     elif REDACTED in repr(log):
         yield f"{subject} differs"
     else:
-        yield f"{subject} is {_shown(log)} in the log and {_shown(snapshot)} in the snapshot"
+        yield f"{subject} is {_short_repr(log)} in the log and {_short_repr(snapshot)} in the snapshot"
 
 
-def _shown(value: object) -> str:
+def _short_repr(value: object) -> str:
     text = repr(value)
     return text if len(text) <= _MAX_VALUE_CHARACTERS else text[:_MAX_VALUE_CHARACTERS] + "…"

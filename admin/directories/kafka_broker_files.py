@@ -125,7 +125,7 @@ def lay_out_broker(plan: KafkaBrokerPlan, rng: random.Random) -> KafkaBrokerFile
     for log_dir in log_dirs:
         RealFiles().make_directory(log_dir)
         write_meta(log_dir, cluster_id=plan.cluster_id, broker_id=plan.id, rng=rng)
-    values = _values(plan, log_dirs) | dict(plan.settings)
+    values = _broker_settings(plan, log_dirs) | dict(plan.settings)
     comments = [
         f"{files.name}: an Apache Kafka broker that uses Quorate controllers.",
         "To change settings, edit this file and restart the broker. Keep id, ports and directories.",
@@ -184,7 +184,7 @@ def write_meta(directory: pathlib.Path, *, cluster_id: str, broker_id: int, rng:
     return directory_id
 
 
-def _values(plan: KafkaBrokerPlan, log_dirs: list[pathlib.Path]) -> dict[str, str]:
+def _broker_settings(plan: KafkaBrokerPlan, log_dirs: list[pathlib.Path]) -> dict[str, str]:
     controller = plan.controller_listener
     return {
         "node.id": str(plan.id),

@@ -16,8 +16,8 @@ from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.server.config.files import read
 
-_KEYS_OF_DIRECTORIES: Final = ("log.dirs", "log.dir")
-_KEYS: Final = ("process.roles", "node.id", "metadata.log.dir", *_KEYS_OF_DIRECTORIES)
+_DIRECTORY_KEYS: Final = ("log.dirs", "log.dir")
+_KEYS: Final = ("process.roles", "node.id", "metadata.log.dir", *_DIRECTORY_KEYS)
 
 
 @attrs.frozen(kw_only=True)
@@ -53,7 +53,7 @@ def format_kafka_broker(
     directories = _directories(config, values)
     identities = {directory: read_meta_values(directory) for directory in directories}
     for directory, identity in identities.items():
-        _check(directory, identity, cluster_id, broker_id, ignore_formatted=ignore_formatted)
+        _check_directory(directory, identity, cluster_id, broker_id, ignore_formatted=ignore_formatted)
     formatted = []
     for directory, identity in identities.items():
         directory_id = identity.get("directory.id")
@@ -77,7 +77,7 @@ def _broker_id(config: pathlib.Path, values: dict[str, str]) -> int:
 
 
 def _directories(config: pathlib.Path, values: dict[str, str]) -> list[pathlib.Path]:
-    configured = next((values[key] for key in _KEYS_OF_DIRECTORIES if values.get(key)), "")
+    configured = next((values[key] for key in _DIRECTORY_KEYS if values.get(key)), "")
     paths = [
         part.strip() for part in (*configured.split(","), values.get("metadata.log.dir", "")) if part.strip()
     ]
@@ -96,7 +96,7 @@ def _directories(config: pathlib.Path, values: dict[str, str]) -> list[pathlib.P
         ) from None
 
 
-def _check(
+def _check_directory(
     directory: pathlib.Path,
     identity: dict[str, str],
     cluster_id: str,

@@ -18,7 +18,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_directory, read_kraft_directory
-from quorate.admin.directories.kraft_import import check_copy, interpret, opening_batches
+from quorate.admin.directories.kraft_import import check_copy, opening_batches, replay_kraft_directory
 from quorate.admin.directories.new_directory import sealed
 from quorate.admin.directories.offline_log import LogFiles, refuse_kafka_directory
 from quorate.admin.errors import Refused
@@ -107,8 +107,8 @@ def export_dynamic(
     if voters is None:
         raise Refused("The exported quorum would have no voters.", where=str(into))
     epoch = first_epoch([source.known_epoch])
-    opening = [*_opening(source, epoch, voters)]
-    epochs = _epochs(chain(source.batches(), opening))
+    opening = [*_new_epoch_batches(source, epoch, voters)]
+    epochs = _epoch_start_offsets(chain(source.batches(), opening))
     snapshot = None
     if source.snapshot_id is not None:
         reader = SnapshotReader(_FILES, directory)
@@ -119,7 +119,7 @@ def export_dynamic(
             cluster_id=source.meta.cluster_id,
             node_id=node_id,
             directory_id=directory_id,
-            bootstrap=_bootstrap(source.image),
+            bootstrap=_bootstrap_checkpoint(source.image),
             snapshot=snapshot,
             log_start=LOG_START.offset if source.snapshot_id is None else source.snapshot_id.offset,
             log=map(in_kafka_format, chain(source.batches(), opening)),
@@ -128,10 +128,10 @@ def export_dynamic(
             static_voters=None,
         )
     )
-    return _checked(source, directory, into, node_id, directory_id, epoch, voters)
+    return _verify_export(source, directory, into, node_id, directory_id, epoch, voters)
 
 
-def _opening(source: _Source, epoch: Epoch, voters: VotersRecord) -> Iterator[RecordBatch]:
+def _new_epoch_batches(source: _Source, epoch: Epoch, voters: VotersRecord) -> Iterator[RecordBatch]:
     """Yields the batches that start the new epoch, followed by a NoOp record.
 
     Kafka's metadata shell waits for the last record, and never receives it if it is in a control batch.
@@ -181,7 +181,7 @@ def export_static(
             cluster_id=source.meta.cluster_id,
             node_id=node_id,
             directory_id=directory_id,
-            bootstrap=_bootstrap(source.image),
+            bootstrap=_bootstrap_checkpoint(source.image),
             snapshot=(snapshot_id, map(in_kafka_format, sealed(snapshot_id, image, None))),
             log_start=snapshot_id.offset,
             log=(),
@@ -190,7 +190,7 @@ def export_static(
             static_voters=tuple(sorted(voter_ids)),
         )
     )
-    return _checked(source, directory, into, node_id, directory_id, epoch, None)
+    return _verify_export(source, directory, into, node_id, directory_id, epoch, None)
 
 
 def _read_source(directory: pathlib.Path) -> _Source:
@@ -240,7 +240,7 @@ def _read_source(directory: pathlib.Path) -> _Source:
     )
 
 
-def _epochs(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
+def _epoch_start_offsets(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
     """The first offset of each epoch."""
     start_offsets: dict[Epoch, Offset] = {}
     for batch in batches:
@@ -248,13 +248,13 @@ def _epochs(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
     return tuple(start_offsets.items())
 
 
-def _bootstrap(image: MetadataImage) -> bytes:
+def _bootstrap_checkpoint(image: MetadataImage) -> bytes:
     level = image.features.metadata_version
     snapshot = first_snapshot(None, features.format_records(level))
     return b"".join(in_kafka_format(batch) for batch in decode_batches(snapshot))
 
 
-def _checked(
+def _verify_export(
     source: _Source,
     directory: pathlib.Path,
     into: pathlib.Path,
@@ -265,7 +265,7 @@ def _checked(
 ) -> Exported:
     """Reads the exported directory as a Kafka controller would, and compares its image with the source's."""
     written = read_kraft_directory(into)
-    image, _, _ = interpret(written)
+    image, _, _ = replay_kraft_directory(written)
     check_copy(into, image, attrs.evolve(source.image, recoveries=(), recovery_state=None), "the source")
     return Exported(
         source=directory,

@@ -47,7 +47,7 @@ from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, descr
 from quorate.metadata.records.kafka_format import KafkaBatch
 from quorate.metadata.server.kafka_controllers.snapshots import header_from_kafka
 
-_APPENDED_AT_ONCE: Final = 64
+_BATCHES_PER_APPEND: Final = 64
 
 
 @attrs.frozen(kw_only=True)
@@ -106,7 +106,7 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
             remedy="create a new cluster: `quorate storage format`",
         )
     try:
-        image, is_open, time_ms = interpret(chosen)
+        image, is_open, time_ms = replay_kraft_directory(chosen)
     except ReplayError as error:
         raise Refused(
             "The log cannot be read.",
@@ -120,7 +120,7 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
     )
 
 
-def interpret(directory: KraftDirectory) -> tuple[MetadataImage, bool, int]:
+def replay_kraft_directory(directory: KraftDirectory) -> tuple[MetadataImage, bool, int]:
     """Replays a directory. Returns the final image, whether a transaction is open, and the time of the last batch."""
     image, time_ms = MetadataImage.EMPTY, 0
     for batch in directory.snapshot_batches():
@@ -235,7 +235,7 @@ def import_kraft(
         _write_snapshot(files, directory, source.chosen)
         log, _ = SegmentedLog.open(files, directory)
         try:
-            for group in _grouped(itertools.chain(_sealed(source.chosen.log_batches()), opening)):
+            for group in _grouped(itertools.chain(_in_quorate_format(source.chosen.log_batches()), opening)):
                 log.append(group, log.summary().start)
             log.flush()
             end = log.summary().end
@@ -279,7 +279,7 @@ def opening_batches(
         )
 
 
-def _sealed(batches: Iterable[KafkaBatch]) -> Iterator[RecordBatch]:
+def _in_quorate_format(batches: Iterable[KafkaBatch]) -> Iterator[RecordBatch]:
     """Converts Kafka batches to Quorate's format at the same offsets, and splits those that exceed its limits."""
     for batch in batches:
         parts = split_if_too_large(batch.records)
@@ -290,7 +290,7 @@ def _sealed(batches: Iterable[KafkaBatch]) -> Iterator[RecordBatch]:
 
 def _grouped(batches: Iterable[RecordBatch]) -> Iterator[list[RecordBatch]]:
     iterator = iter(batches)
-    while group := list(itertools.islice(iterator, _APPENDED_AT_ONCE)):
+    while group := list(itertools.islice(iterator, _BATCHES_PER_APPEND)):
         yield group
 
 

@@ -49,7 +49,7 @@ from quorate.metadata.server.config.settings import InvalidSettings
 
 PARTITION: Final = f"{METADATA_TOPIC}-0"
 
-_QUORATES_KEY: Final = re.compile(r"^[ \t]*quorate\.format[ \t]*=", re.MULTILINE)
+_QUORATE_FORMAT_KEY: Final = re.compile(r"^[ \t]*quorate\.format[ \t]*=", re.MULTILINE)
 _META_CHARACTERS: Final = 64 * 1024
 
 
@@ -76,7 +76,7 @@ def is_quorate_directory(directory: Path) -> bool:
     """Returns whether meta.properties has `quorate.format`. It searches the text, so that a damaged file works too."""
     try:
         with (directory / META_PROPERTIES).open(encoding="utf-8-sig", errors="replace") as file:
-            return _QUORATES_KEY.search(file.read(_META_CHARACTERS)) is not None
+            return _QUORATE_FORMAT_KEY.search(file.read(_META_CHARACTERS)) is not None
     except FileNotFoundError:
         return False
 
@@ -317,7 +317,7 @@ def check_votes(directory: Path, info: DirectoryInfo) -> None:
 def describe(directory: Path) -> DirectoryInfo:
     """Checks the whole log, and returns the directory's identity, election state and voters."""
     meta = read_identity(directory)
-    log, history = _survey(directory)
+    log, history = _check_log(directory)
     election, static_voters = read_election(directory)
     return DirectoryInfo(
         meta=meta,
@@ -329,7 +329,7 @@ def describe(directory: Path) -> DirectoryInfo:
     )
 
 
-def _survey(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
+def _check_log(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
     """Checks the newest snapshot and every batch of the log."""
     snapshots = tuple(
         id for name in sorted(os.listdir(directory)) if (id := snapshot_id_of(name)) is not None
@@ -356,7 +356,7 @@ def _survey(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
             )
             break
         batch = piece.batch
-        if (why := _out_of_order(previous, batch, newest)) is not None:
+        if (why := _why_out_of_order(previous, batch, newest)) is not None:
             raise KraftDamaged(piece.path, f"byte {piece.position}: {why}")
         start, previous, count = min(start, batch.base_offset), batch, count + 1
         if batch.end_offset > newest.offset:
@@ -376,7 +376,9 @@ def _survey(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
     return report, VoterHistory.of(control)
 
 
-def _out_of_order(previous: RecordBatch | None, batch: RecordBatch, snapshot: OffsetAndEpoch) -> str | None:
+def _why_out_of_order(
+    previous: RecordBatch | None, batch: RecordBatch, snapshot: OffsetAndEpoch
+) -> str | None:
     """Returns why a batch is out of order, or None. Kafka's CRC covers neither the offset nor the epoch."""
     if previous is None:
         if batch.base_offset > snapshot.offset:

@@ -44,7 +44,7 @@ class KafkaAllowances:
         """Returns the log's image with the snapshot's expected differences applied."""
         delta = MetadataDelta(log)
         delta.replay_all(_dropped_configs(log, snapshot))
-        delta.replay_all(self._left_configs(log, snapshot))
+        delta.replay_all(self._configs_of_deleted_topics(log, snapshot))
         return attrs.evolve(
             delta.apply(log.provenance),
             cluster=ClusterImage(
@@ -54,7 +54,9 @@ class KafkaAllowances:
             migration=MigrationState.NONE if snapshot.migration is MigrationState.NONE else log.migration,
         )
 
-    def _left_configs(self, log: MetadataImage, snapshot: MetadataImage) -> Iterator[ConfigRecord]:
+    def _configs_of_deleted_topics(
+        self, log: MetadataImage, snapshot: MetadataImage
+    ) -> Iterator[ConfigRecord]:
         for topic in self._deleted:
             for name, value in snapshot.configs.of(TOPIC, topic).items():
                 if name not in log.configs.of(TOPIC, topic):

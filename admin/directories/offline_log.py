@@ -49,7 +49,7 @@ _TRANSIENT_ERRORS: Final = (
 """Errors that a reader may get while the node changes the files."""
 
 
-class KeptChanging(Refused):
+class DirectoryKeptChanging(Refused):
     """Each read of a running node's directory failed at another place."""
 
     def __init__(self, directory: pathlib.Path) -> None:
@@ -122,7 +122,7 @@ def read_consistently(directory: pathlib.Path, read: Callable[[], Read]) -> Read
             if failure == previous_failure or not (process or running_on(directory)):
                 raise
             previous_failure = failure
-    raise KeptChanging(directory)
+    raise DirectoryKeptChanging(directory)
 
 
 def running_on(path: pathlib.Path) -> str | None:
@@ -137,7 +137,7 @@ def described(directory: pathlib.Path) -> DirectoryInfo:
     return read_consistently(path, lambda: format.describe(path))
 
 
-def described_member(directory: pathlib.Path) -> DirectoryInfo | None:
+def describe_member_directory(directory: pathlib.Path) -> DirectoryInfo | None:
     """Describes a ZooKeeper member's directory, or returns None if it is another kind of directory."""
     try:
         read_meta(_FILES, directory, ENSEMBLE_FORMAT)
@@ -147,7 +147,7 @@ def described_member(directory: pathlib.Path) -> DirectoryInfo | None:
         return read_consistently(directory, lambda: describe_directory(directory, form=ENSEMBLE_FORMAT))
 
 
-def described_either(directory: pathlib.Path) -> DirectoryInfo:
+def describe_any_directory(directory: pathlib.Path) -> DirectoryInfo:
     """Describes the directory of a controller, a broker or a ZooKeeper member."""
     if directory.is_file():
         LogFiles.at(directory)  # names the commands for a backup
@@ -156,7 +156,7 @@ def described_either(directory: pathlib.Path) -> DirectoryInfo:
             where=str(directory),
             remedy="`quorate log dump` reads one file",
         )
-    return described_member(directory) or described(directory)
+    return describe_member_directory(directory) or described(directory)
 
 
 @attrs.frozen(kw_only=True)
@@ -282,14 +282,14 @@ class LogFiles:
     def built(self, last: Offset | None = None) -> ImageBuilder:
         """Replays the log like `image`, but returns the builder."""
         self.refuse_member()
-        return read_consistently(self.path, lambda: LogFiles.at(self.path)._built(last))
+        return read_consistently(self.path, lambda: LogFiles.at(self.path)._replay(last))
 
-    def _built(self, last: Offset | None) -> ImageBuilder:
+    def _replay(self, last: Offset | None) -> ImageBuilder:
         target_end = None if last is None else Offset(last + 1)
         builder = ImageBuilder()
         if (file_snapshot_id := snapshot_id_of(self.path.name)) is not None and file_snapshot_id.offset > 0:
             if target_end not in (None, file_snapshot_id.offset):
-                raise self._beyond(
+                raise self._no_image_error(
                     last, f"the snapshot has only the image at offset {file_snapshot_id.offset - 1}"
                 )
             builder.load_snapshot(file_snapshot_id, self.snapshot_batches(file_snapshot_id))
@@ -305,19 +305,19 @@ class LogFiles:
         end = start.offset
         for batch in self.batches(start.offset):
             if batch.base_offset > end:
-                raise self._beyond(last, f"the log begins at offset {batch.base_offset}")
+                raise self._no_image_error(last, f"the log begins at offset {batch.base_offset}")
             if target_end is not None and batch.end_offset > target_end:
                 break  # batches are atomic: there is no image inside a batch
             builder.add(batch)
             end = batch.end_offset
         if target_end is not None and end < target_end:
-            raise self._beyond(
+            raise self._no_image_error(
                 last,
                 f"a batch ends at offset {end - 1}; the next one ends elsewhere, or is not written yet",
             )
         return builder
 
-    def _beyond(self, last: Offset | None, why: str) -> Refused:
+    def _no_image_error(self, last: Offset | None, why: str) -> Refused:
         return Refused(
             "This directory has no image at that offset." if last is not None else "The log has a gap.",
             where=str(self.path),

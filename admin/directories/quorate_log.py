@@ -29,10 +29,10 @@ def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | Un
     if base is None:
         raise ValueError(f"{path} is not a segment")
     with contextlib.closing(_FILES.open(path, "read")) as file:
-        stop = yield from _intact(path, file, base, position)
+        stop = yield from _intact_pieces(path, file, base, position)
         while stop.bad is not None and running_on(path.parent):
             before = stop
-            stop = yield from _intact(path, file, base, before.position)
+            stop = yield from _intact_pieces(path, file, base, before.position)
             if stop == before:
                 break  # otherwise the node was writing a batch, which is complete now
         if stop.bad is not None:
@@ -79,7 +79,9 @@ def position_before(path: pathlib.Path, offset: int) -> int:
     return 0
 
 
-def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Generator[Piece, None, Stop]:
+def _intact_pieces(
+    path: pathlib.Path, file: File, base: Offset, position: int
+) -> Generator[Piece, None, Stop]:
     stop = Stop(position, None)
     for scanned in scan(file, base, position, file.size()):
         if isinstance(scanned, Stop):

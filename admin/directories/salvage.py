@@ -24,7 +24,7 @@ import attrs
 from quorate.admin.directories import kraft_log
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.log_format import Piece, UnreadableTail
-from quorate.admin.directories.offline_log import KeptChanging, LogFiles, locate, read_consistently
+from quorate.admin.directories.offline_log import DirectoryKeptChanging, LogFiles, locate, read_consistently
 from quorate.admin.errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, NodeId, Offset, OffsetAndEpoch
@@ -138,11 +138,11 @@ class Salvage:
                 builder.add(batch)
                 reached = batch.end_offset
         except (*_UNREADABLE, InvariantViolated, ReplayError) as error:
-            raise self._not_replayed(reached, _reason(error)) from error
+            raise self._replay_error(reached, _reason(error)) from error
         if reached != end:
-            raise self._not_replayed(reached, "the log has changed while it was read")
+            raise self._replay_error(reached, "the log has changed while it was read")
 
-    def _not_replayed(self, offset: Offset, why: str) -> StorageRefused:
+    def _replay_error(self, offset: Offset, why: str) -> StorageRefused:
         return StorageRefused(
             f"The log cannot be replayed at offset {offset}",
             where=self.files.path,
@@ -167,7 +167,7 @@ def salvage(directory: pathlib.Path) -> Salvage:
         salvaged = read_consistently(directory, lambda: _salvage(directory))
         if (salvaged.damage, salvaged.cut_short) == problems:
             return salvaged
-    raise KeptChanging(directory)
+    raise DirectoryKeptChanging(directory)
 
 
 def batches_between(files: LogFiles, start: Offset, end: Offset) -> Iterator[RecordBatch]:
@@ -193,7 +193,7 @@ def _salvage(directory: pathlib.Path) -> Salvage:
     meta = _read_identity(files, damage)
     intact = _intact_snapshots(files, damage)
     snapshot = next(reversed(intact), LOG_START)
-    walk = _Walk(files, snapshot, intact.get(snapshot, VoterHistory()), flushed_to, damage)
+    walk = _LogScan(files, snapshot, intact.get(snapshot, VoterHistory()), flushed_to, damage)
     walk.read_log()
     election, static_voters = format.read_election(path)
     if election is None:
@@ -340,7 +340,7 @@ def _surviving_pieces(files: LogFiles, segments: Iterable[pathlib.Path]) -> Iter
             yield UnreadableTail(path, 0, _reason(error))
 
 
-class _Walk:
+class _LogScan:
     """Scans all segments once, to find the batches that continue a snapshot and to record any damage."""
 
     def __init__(
@@ -375,7 +375,7 @@ class _Walk:
             if isinstance(piece, UnreadableTail):
                 self._breaks.setdefault(piece.path, piece)
             else:
-                self._take(piece)
+                self._add_piece(piece)
         if self.cut_short() is not None or not self._has_reached_snapshot():
             self._note_breaks_as_damage()
 
@@ -384,7 +384,7 @@ class _Walk:
             return self._previous.end_offset >= self._snapshot.offset
         return all(segment_base(path.name) == self._snapshot.offset for path in self._breaks)
 
-    def _take(self, piece: Piece) -> None:
+    def _add_piece(self, piece: Piece) -> None:
         batch, previous = piece.batch, self._previous
         self._previous = batch
         if previous is None or previous.end_offset != batch.base_offset:
@@ -392,7 +392,7 @@ class _Walk:
             if previous is not None and not self._breaks:
                 self._break_at(piece, f"offset {batch.base_offset} follows offset {previous.end_offset - 1}")
         if batch.base_offset < self._snapshot.offset:
-            self._take_before_snapshot(batch)
+            self._add_batch_before_snapshot(batch)
             return
         if self._has_reliable_epoch(batch):
             self.known_epoch = max(self.known_epoch, batch.epoch)
@@ -409,7 +409,7 @@ class _Walk:
         for offset, record in quorum_records(batch) if batch.is_control else ():
             self.history = self.history.with_record(offset, record)
 
-    def _take_before_snapshot(self, batch: RecordBatch) -> None:
+    def _add_batch_before_snapshot(self, batch: RecordBatch) -> None:
         self._note_breaks_as_damage()
         self._batches += 1
         if batch.end == self._snapshot:

@@ -28,8 +28,8 @@ from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.layout import META_PROPERTIES, QUORUM_STATE, SETTING_ASIDE
 from quorate.metadata.raft.log.ownership import copy_access
 
-_KEPT: Final = re.compile(re.escape(layout.SET_ASIDE_PREFIX) + "([0-9]{1,9})")
-_OF_A_NODE: Final = (
+_SET_ASIDE_FOLDER: Final = re.compile(re.escape(layout.SET_ASIDE_PREFIX) + "([0-9]{1,9})")
+_NODE_FILES: Final = (
     META_PROPERTIES,
     QUORUM_STATE,
     METADATA_LOG,
@@ -44,7 +44,7 @@ _OF_A_NODE: Final = (
     layout.STAGED_META,
     layout.SUCCESSOR,
 )
-_OF_A_LOG: Final = re.compile(r"[0-9]{20}[.-].*")
+_LOG_FILE: Final = re.compile(r"[0-9]{20}[.-].*")
 _INTERRUPTED: Final = b'"`quorate storage set-aside` was interrupted. Run it again."\n'
 """A deliberately invalid quorum-state. A Kafka broker refuses to start with it, and prints this text."""
 
@@ -61,9 +61,9 @@ def set_aside(files: Files, directory: Path) -> Path | None:
     """
     if not directory.is_dir() or not _was_used(files, directory):
         return None
-    with failing_storage("Setting the files aside", directory), _stopped(files, directory):
+    with failing_storage("Setting the files aside", directory), _lock_directory(files, directory):
         _check_has_no_partitions(directory)
-        names = [name for name in files.names(directory) if _is_of_a_node(name)]
+        names = [name for name in files.names(directory) if _is_node_file(name)]
         if not names and SETTING_ASIDE not in files.names(directory):
             return None
         folder = _begin(files, directory)
@@ -76,7 +76,7 @@ def set_aside(files: Files, directory: Path) -> Path | None:
 def set_aside_for_kafka_broker(files: Files, directory: Path, epoch: int) -> Path | None:
     """Sets aside only a Kafka broker's metadata log. The broker then ignores leaders of epochs below `epoch`."""
     log = directory / METADATA_LOG
-    with failing_storage("Setting the metadata log aside", log), _stopped(files, directory):
+    with failing_storage("Setting the metadata log aside", log), _lock_directory(files, directory):
         files.make_directory(log)
         folder = None
         if _has_records(log) or SETTING_ASIDE in files.names(log):
@@ -92,12 +92,12 @@ def set_aside_for_kafka_broker(files: Files, directory: Path, epoch: int) -> Pat
         return folder
 
 
-def kept_folders(directory: Path) -> list[Path]:
+def set_aside_folders(directory: Path) -> list[Path]:
     """Returns what was set aside in a node's directory, oldest first."""
-    return [*_numbered(directory / METADATA_LOG).values(), *_numbered(directory).values()]
+    return [*_folders_by_number(directory / METADATA_LOG).values(), *_folders_by_number(directory).values()]
 
 
-def kept_log(directory: Path) -> Path:
+def current_or_set_aside_log(directory: Path) -> Path:
     """Returns the directory if it has a log, or else the newest log that was set aside there, if any.
 
     Raises:
@@ -105,7 +105,7 @@ def kept_log(directory: Path) -> Path:
     """
     if (directory / SETTING_ASIDE).is_dir() or (directory / METADATA_LOG / SETTING_ASIDE).is_dir():
         raise HalfSetAside(directory)
-    for candidate in (directory, *reversed(kept_folders(directory))):
+    for candidate in (directory, *reversed(set_aside_folders(directory))):
         if _has_records(candidate) or _has_records(candidate / METADATA_LOG):
             return candidate
     return directory
@@ -128,12 +128,12 @@ def _was_used(files: Files, directory: Path) -> bool:
     """Returns whether a node has used the directory. A member that waits for its peers has only a lock file."""
     with failing_storage("Reading the directory", directory):
         names = files.names(directory)
-    return any(name in (SETTING_ASIDE, layout.LOCK) or _is_of_a_node(name) for name in names)
+    return any(name in (SETTING_ASIDE, layout.LOCK) or _is_node_file(name) for name in names)
 
 
-def _is_of_a_node(name: str) -> bool:
+def _is_node_file(name: str) -> bool:
     name = name.removesuffix(layout.TEMPORARY_SUFFIX)
-    return name in _OF_A_NODE or _OF_A_LOG.fullmatch(name) is not None or is_conversion_file(name)
+    return name in _NODE_FILES or _LOG_FILE.fullmatch(name) is not None or is_conversion_file(name)
 
 
 def _has_records(directory: Path) -> bool:
@@ -165,7 +165,7 @@ def _check_has_no_partitions(directory: Path) -> None:
             )
 
 
-def _stopped(files: Files, directory: Path) -> contextlib.ExitStack:
+def _lock_directory(files: Files, directory: Path) -> contextlib.ExitStack:
     """Takes the directory lock, which Kafka uses too, so that a service manager cannot start the node meanwhile."""
     stack = contextlib.ExitStack()
     try:
@@ -204,12 +204,16 @@ def _move(files: Files, names: Iterable[str], source: Path, target: Path) -> Non
 
 
 def _commit(files: Files, directory: Path) -> Path:
-    folder = directory / f"{layout.SET_ASIDE_PREFIX}{max(_numbered(directory), default=0) + 1}"
+    folder = directory / f"{layout.SET_ASIDE_PREFIX}{max(_folders_by_number(directory), default=0) + 1}"
     files.rename(directory / SETTING_ASIDE, folder)
     files.sync_directory(directory)
     return folder
 
 
-def _numbered(directory: Path) -> dict[int, Path]:
-    folders = {int(match[1]): path for path in _entries(directory) if (match := _KEPT.fullmatch(path.name))}
+def _folders_by_number(directory: Path) -> dict[int, Path]:
+    folders = {
+        int(match[1]): path
+        for path in _entries(directory)
+        if (match := _SET_ASIDE_FOLDER.fullmatch(path.name))
+    }
     return dict(sorted(folders.items()))

@@ -29,14 +29,14 @@ from quorate.metadata.server.snapshot_formats import unwrapped
 
 
 @attrs.frozen(kw_only=True)
-class Wrapped:
+class WrappedBatches:
     """Where a directory has batches in format 2."""
 
     log_batches: int = 0
     snapshots: tuple[OffsetAndEpoch, ...] = ()
 
 
-def find_wrapped(directory: pathlib.Path, log: RecoveryReport) -> Wrapped:
+def find_wrapped(directory: pathlib.Path, log: RecoveryReport) -> WrappedBatches:
     """Finds the batches in format 2, and checks that each can be converted. It changes nothing.
 
     Raises:
@@ -59,7 +59,7 @@ def find_wrapped(directory: pathlib.Path, log: RecoveryReport) -> Wrapped:
                 pieces = _in_format_1(batch)
             if len(pieces) > 1 and batch.end_offset > covered:
                 raise _too_large(batch, directory)
-    return Wrapped(log_batches=count, snapshots=tuple(snapshots))
+    return WrappedBatches(log_batches=count, snapshots=tuple(snapshots))
 
 
 def unwrap_log(files: Files, directory: pathlib.Path) -> None:
@@ -83,11 +83,11 @@ def unwrap_log(files: Files, directory: pathlib.Path) -> None:
 def _unwrap_segment(files: Files, path: pathlib.Path, base: Offset) -> None:
     temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
     with contextlib.closing(files.open(path, "read")) as source:
-        if not any(stored.batch.wraps_kafka_batch for stored in _stored(source, base)):
+        if not any(stored.batch.wraps_kafka_batch for stored in _stored_batches(source, base)):
             return
         with contextlib.closing(files.open(temporary, "replace")) as target:
             position = 0
-            for stored in _stored(source, base):
+            for stored in _stored_batches(source, base):
                 for batch in _in_format_1(stored.batch):
                     prefix = pack_prefix(base, position, stored.flushed_to, batch.data)
                     position = write_fully(target, [prefix, batch.data], position)
@@ -96,7 +96,7 @@ def _unwrap_segment(files: Files, path: pathlib.Path, base: Offset) -> None:
     files.sync_directory(path.parent)
 
 
-def _stored(file: File, base: Offset) -> Iterator[ScannedBatch]:
+def _stored_batches(file: File, base: Offset) -> Iterator[ScannedBatch]:
     """Yields a segment's batches. Safety rule: it never ends early, or the copy would lack the rest."""
     for stored in scan(file, base, 0, file.size()):
         if isinstance(stored, ScannedBatch):

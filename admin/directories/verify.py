@@ -16,7 +16,12 @@ import attrs
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.image_differences import image_differences
 from quorate.admin.directories.kraft_snapshots import KafkaAllowances
-from quorate.admin.directories.offline_log import LogFiles, described_member, locate, read_consistently
+from quorate.admin.directories.offline_log import (
+    LogFiles,
+    describe_member_directory,
+    locate,
+    read_consistently,
+)
 from quorate.admin.directories.stored_index import has_wrong_index
 from quorate.admin.errors import Refused
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
@@ -92,7 +97,7 @@ def verify_directory(directory: pathlib.Path) -> Verified:
 
 def _verify(directory: pathlib.Path) -> Verified:
     format, path = locate(directory)
-    member_info = described_member(directory)
+    member_info = describe_member_directory(directory)
     if member_info is not None:
         with with_ensemble_remedies():
             format.check_votes(path, member_info)
@@ -177,7 +182,7 @@ def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[Verifi
             agrees=None,
             has_wrong_index=_has_wrong_index(files, id),
         )
-        yield verified if from_log is None else _compared(verified, from_log, builder.image())
+        yield verified if from_log is None else _compare_with_log(verified, from_log, builder.image())
 
 
 def _has_wrong_index(files: LogFiles, id: OffsetAndEpoch) -> bool:
@@ -194,7 +199,9 @@ def _replay(batch: RecordBatch, builder: ImageBuilder, kafka: KafkaAllowances | 
         kafka.add(records)
 
 
-def _compared(verified: VerifiedSnapshot, log: MetadataImage, snapshot: MetadataImage) -> VerifiedSnapshot:
+def _compare_with_log(
+    verified: VerifiedSnapshot, log: MetadataImage, snapshot: MetadataImage
+) -> VerifiedSnapshot:
     if digest(log).hex() == verified.digest:
         return attrs.evolve(verified, agrees=True)
     lines = image_differences(log, snapshot)

@@ -44,7 +44,7 @@ def load_dumped_tree(dump: pathlib.Path, secrets: tuple[str, ...]) -> LoadedTree
         Refused: the file is no dump, or lacks some of Kafka's znodes.
     """
     contents = read_dump_file(dump)
-    missing = _of_kafka(contents.unreadable)
+    missing = _kafka_paths(contents.unreadable)
     if missing:
         raise Refused(
             "The dump lacks some of Kafka's znodes.",
@@ -57,7 +57,7 @@ def load_dumped_tree(dump: pathlib.Path, secrets: tuple[str, ...]) -> LoadedTree
         source=str(dump),
         seconds=None,
         secrets=secrets,
-        changed_znodes=_of_kafka(contents.changed),
+        changed_znodes=_kafka_paths(contents.changed),
     )
 
 
@@ -88,7 +88,7 @@ async def read_with_progress(reporter: Reporter, session: ZooKeeper) -> Tree:
         return await read_tree(session, progress=progress)
 
 
-def _of_kafka(paths: tuple[str, ...]) -> tuple[str, ...]:
+def _kafka_paths(paths: tuple[str, ...]) -> tuple[str, ...]:
     prefixes = tuple(f"{root}/" for root in ROOTS)
     return tuple(path for path in paths if f"{path}/".startswith(prefixes))
 

@@ -53,7 +53,7 @@ def _awaits_every_broker(image: MetadataImage) -> bool:
     return bool(state.awaited_brokers) and registered <= set(state.awaited_brokers)
 
 
-def left_behind_at(image: MetadataImage, other_end: OffsetAndEpoch) -> OffsetAndEpoch | None:
+def abandoned_at(image: MetadataImage, other_end: OffsetAndEpoch) -> OffsetAndEpoch | None:
     """Returns the point at which a recovery of this image abandoned another log that continues past it, or None."""
     later = next((record for record in image.recoveries if record.epoch > other_end.epoch), None)
     if later is None or not is_later(other_end, source_end(later)):

@@ -28,7 +28,7 @@ from quorate.metadata.records import RecoveryStateRecord
 _OLD_INVENTORY_MS: Final = 3_600_000
 
 
-class Uncompared(enum.Enum):
+class NoInventoryPolicy(enum.Enum):
     """How a recovery treats Kafka brokers when there are no inventories of their disks."""
 
     KAFKA_BROKERS_BLOCKED = enum.auto()
@@ -89,7 +89,7 @@ class InitialMetadata:
         registered = self.image.cluster.brokers.values()
         return bool(self.image.awaited_brokers) or any(not broker.is_lightweight for broker in registered)
 
-    def check_is_no_broker(self, node_id: int) -> None:
+    def check_not_broker_id(self, node_id: int) -> None:
         """Raises `Refused` if a broker has the new controller's id, as it does after Kafka's combined mode."""
         if node_id in self.image.awaited_brokers or self.image.cluster.broker(node_id) is not None:
             raise Refused(
@@ -116,7 +116,7 @@ def begin(
     copy: MetadataImage,
     end: OffsetAndEpoch,
     *,
-    disks: Disks | Running | Uncompared,
+    disks: Disks | Running | NoInventoryPolicy,
     former_voters: int,
     known_epochs: Iterable[int],
     reached: HighestCounters,
@@ -139,23 +139,25 @@ def begin(
     snapshot_id = OffsetAndEpoch(Offset(last_offset + OFFSETS_SKIPPED), epoch)
     # During a live migration ZooKeeper has the counters too, and they must stay equal.
     is_migrating = migration_guard.is_migrating(copy) or migration_guard.is_handed_back(copy)
-    must_wait = disks is Uncompared.KAFKA_BROKERS_BLOCKED and bool(kafka_brokers(copy))
-    keeps_counters = is_migrating and isinstance(disks, Uncompared) and not must_wait
-    if disks is Uncompared.NEW or keeps_counters:
+    must_wait = disks is NoInventoryPolicy.KAFKA_BROKERS_BLOCKED and bool(kafka_brokers(copy))
+    keeps_counters = is_migrating and isinstance(disks, NoInventoryPolicy) and not must_wait
+    if disks is NoInventoryPolicy.NEW or keeps_counters:
         return InitialMetadata(
-            image=_awaiting_nobody(copy), snapshot_id=snapshot_id, is_for_new_brokers=disks is Uncompared.NEW
+            image=_without_awaited_brokers(copy),
+            snapshot_id=snapshot_id,
+            is_for_new_brokers=disks is NoInventoryPolicy.NEW,
         )
-    state = _state_of(copy, snapshot_id, former_voters, reached)
+    state = _initial_recovery_state(copy, snapshot_id, former_voters, reached)
     if isinstance(disks, Running):
-        return _without_a_stop(copy, end, disks, state, snapshot_id)
+        return _for_running_brokers(copy, end, disks, state, snapshot_id)
     if isinstance(disks, Disks):
-        return _compared(copy, end, disks, state, snapshot_id, now_ms)
-    _check_room(state)
-    state = attrs.evolve(state, holds_kafka_brokers=disks is Uncompared.KAFKA_BROKERS_BLOCKED)
+        return _from_inventories(copy, end, disks, state, snapshot_id, now_ms)
+    _check_counter_limits(state)
+    state = attrs.evolve(state, holds_kafka_brokers=disks is NoInventoryPolicy.KAFKA_BROKERS_BLOCKED)
     return InitialMetadata(image=attrs.evolve(copy, recovery_state=state), snapshot_id=snapshot_id)
 
 
-def _without_a_stop(
+def _for_running_brokers(
     copy: MetadataImage,
     end: OffsetAndEpoch,
     running: Running,
@@ -169,13 +171,15 @@ def _without_a_stop(
     fenced = [broker.id for broker in copy.cluster.brokers.values() if broker.fenced and broker.id in brokers]
     state = attrs.evolve(state, running_brokers=brokers, awaited_brokers=(*state.awaited_brokers, *fenced))
     state = missing_brokers.recorded(state, copy, absent=absent, lost=lost, epoch=snapshot_id.epoch)
-    _check_room(state)
-    image = missing_brokers.out_of_service(attrs.evolve(copy, recovery_state=state), absent=absent, lost=lost)
+    _check_counter_limits(state)
+    image = missing_brokers.fence_or_unregister(
+        attrs.evolve(copy, recovery_state=state), absent=absent, lost=lost
+    )
     remarks = (*running_remarks(image, running), *missing_brokers.remarks_of(image, lost))
     return InitialMetadata(image=image, snapshot_id=snapshot_id, running=running, remarks=remarks)
 
 
-def _compared(
+def _from_inventories(
     copy: MetadataImage,
     end: OffsetAndEpoch,
     disks: Disks,
@@ -187,12 +191,14 @@ def _compared(
     absent, lost = disks.absent_brokers, disks.lost_brokers
     missing_brokers.check_named_once(copy, absent, lost)
     was_held = recovery.holds_kafka_brokers(copy) or absence.holds_absent_brokers(copy)
-    is_current = disks.show_as_current(copy, end) and not was_held
+    is_current = disks.confirm_is_current(copy, end) and not was_held
     image, remarks = disks_comparison.compare(copy, disks, now_ms, is_current=is_current)
-    state = attrs.evolve(_above_disks(state, disks), holds_absent_brokers=bool(absent) and not is_current)
+    state = attrs.evolve(
+        _with_counters_from_disks(state, disks), holds_absent_brokers=bool(absent) and not is_current
+    )
     state = missing_brokers.recorded(state, copy, absent=absent, lost=lost, epoch=snapshot_id.epoch)
-    _check_room(state)
-    image = missing_brokers.out_of_service(
+    _check_counter_limits(state)
+    image = missing_brokers.fence_or_unregister(
         attrs.evolve(image, recovery_state=state), absent=absent, lost=lost
     )
     remarks += missing_brokers.remarks_of(image, lost)
@@ -212,7 +218,7 @@ def _epochs_on_disks(inventories: Iterable[Inventory]) -> Iterator[int]:
             yield from (replica.leader_epoch for replica in directory.replicas)
 
 
-def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
+def _without_awaited_brokers(copy: MetadataImage) -> MetadataImage:
     """Clears what an earlier recovery still waits for.
 
     The rest of the recovery state is kept, because broker epochs depend on it.
@@ -233,7 +239,7 @@ def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
     return attrs.evolve(copy, recovery_state=state, former_isrs=NO_FORMER_ISRS)
 
 
-def _state_of(
+def _initial_recovery_state(
     copy: MetadataImage, snapshot_id: OffsetAndEpoch, former_voters: int, reached: HighestCounters
 ) -> RecoveryStateRecord:
     earlier = copy.recovery_state
@@ -252,7 +258,7 @@ def _state_of(
     )
 
 
-def _above_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecord:
+def _with_counters_from_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecord:
     """Raises the state's counters to the highest values on the disks, and makes it wait for the inspected brokers."""
     replicas = [holder.replica for stored in disks.by_topic.values() for holder in stored]
     # A client may write with any producer id. The controllers never reach such a high one, so it needs no skip.
@@ -271,7 +277,7 @@ def _above_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecor
     )
 
 
-def _check_room(state: RecoveryStateRecord) -> None:
+def _check_counter_limits(state: RecoveryStateRecord) -> None:
     """Raises `Refused` if a counter is too close to its limit for the recovery to raise it."""
     for name, counter, highest in (
         ("partition epochs", recovery.EPOCHS, state.highest_epoch),

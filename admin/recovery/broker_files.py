@@ -25,7 +25,7 @@ def unknown_addresses(addresses: Iterable[str], known: Iterable[str]) -> list[st
     return [address for address in addresses if address.lower() not in lowered]
 
 
-def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> Iterator[RecoveryRisk]:
+def config_file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> Iterator[RecoveryRisk]:
     """Yields a remark for each broker whose configuration must change.
 
     `servers` has the HOST:PORT of the new controllers, beginning with the first voter. It is empty if they are not

@@ -90,14 +90,14 @@ def remaining_risks(image: MetadataImage) -> Iterator[str]:
     if image.recovery_state is not None:
         yield from (risk for risk in image.recovery_state.accepted_risks if not is_accepted(risk))
     yield from throttle_warnings(image)
-    if _was_live(image):
+    if _had_running_brokers(image):
         yield (
             "Producers that retried during the recovery may have stored duplicates outside transactions, even with "
             "librdkafka's idempotence."
         )
 
 
-def _was_live(image: MetadataImage) -> bool:
+def _had_running_brokers(image: MetadataImage) -> bool:
     return image.recovery_state is not None and bool(image.recovery_state.running_brokers)
 
 
@@ -139,13 +139,13 @@ def _lagging_replicas(image: MetadataImage) -> Iterator[str]:
 
 
 def _causes_of_lag(image: MetadataImage) -> Iterator[str]:
-    if _was_live(image):
+    if _had_running_brokers(image):
         yield (
             "If an old controller's host is silent, leaders expand their ISRs late, and producers stall. "
             f"{SILENT_HOST_DELAY} Make that address reset connections (docs/recovery.md#a-silent-host)."
         )
     yield "If the list does not shrink, look for failed fetches in that broker's log."
-    if not _was_live(image):
+    if not _had_running_brokers(image):
         yield "The metadata may have an outdated broker password (`quorate users alter`), or lack an ACL."
 
 

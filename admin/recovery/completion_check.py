@@ -41,7 +41,7 @@ _SILENT_HOST: Final = (
     "Its host is silent, which can stall running brokers unless that address resets connections "
     f"(docs/recovery.md#a-silent-host). {SILENT_HOST_DELAY}"
 )
-_RETIRE: Final = "run `quorate storage set-aside CONFIG` on its host"
+_SET_ASIDE_REMEDY: Final = "run `quorate storage set-aside CONFIG` on its host"
 
 
 @attrs.frozen
@@ -57,7 +57,7 @@ class Verdict:
     """Whether partitions stay offline until the operator has compared their logs."""
 
 
-async def judge_recovery(
+async def evaluate_recovery(
     session: Session,
     view: QuorumView,
     *,
@@ -102,7 +102,7 @@ async def ask_old_voters(
         if not isinstance(response, Failure):
             if await _is_of_old_quorum(view, addresses[name], response, options):
                 verdict.problems.append(
-                    f"{name} runs outside the new quorum, and brokers may follow it. Stop it, and {_RETIRE}."
+                    f"{name} runs outside the new quorum, and brokers may follow it. Stop it, and {_SET_ASIDE_REMEDY}."
                 )
         elif response.kind in ACCEPTED_CONNECTION:
             verdict.problems.append(
@@ -111,7 +111,7 @@ async def ask_old_voters(
         else:
             silence = "" if response.kind is FailureKind.REFUSED else f" {_SILENT_HOST}"
             verdict.warnings.append(
-                f"{name} does not respond. If its disk returns, {_RETIRE} before it starts.{silence}"
+                f"{name} does not respond. If its disk returns, {_SET_ASIDE_REMEDY} before it starts.{silence}"
             )
     return verdict
 
@@ -138,15 +138,15 @@ async def compare_offsets(
 ) -> tuple[list[str], list[str]]:
     """Returns problems for partitions that end earlier than on the disks, and warnings for those that begin later."""
     expected = expected_ends(image, disks)
-    ends, unanswered = await _ask_leaders(image, expected, LATEST, options)
+    ends, unanswered = await _list_offsets_at_leaders(image, expected, LATEST, options)
     problems = [*unanswered, *missing_messages(expected, ends)]
     if unanswered:
         return problems, []
-    starts, _ = await _ask_leaders(image, expected, EARLIEST, options)
+    starts, _ = await _list_offsets_at_leaders(image, expected, EARLIEST, options)
     return problems, list(removed_messages(expected, starts))
 
 
-async def _ask_leaders(
+async def _list_offsets_at_leaders(
     image: MetadataImage, expected: Mapping[Partition, Expected], timestamp: int, options: RequestOptions
 ) -> tuple[dict[Partition, int | ErrorCode], list[str]]:
     """Returns the EARLIEST or LATEST offsets, and a problem for each broker that could not be asked."""
@@ -156,7 +156,9 @@ async def _ask_leaders(
     problems: list[str] = []
     offsets: dict[Partition, int | ErrorCode] = {}
     for broker_id, broker in sorted(image.cluster.brokers.items()):
-        result = await _ask_any_listener(broker, partitions_by_leader[broker_id], timestamp, options)
+        result = await _list_offsets_at_any_listener(
+            broker, partitions_by_leader[broker_id], timestamp, options
+        )
         if isinstance(result, str):
             problems.append(
                 f"Broker {broker_id} could not be asked where its partitions end: {result}. "
@@ -168,14 +170,14 @@ async def _ask_leaders(
     return offsets, problems
 
 
-async def _ask_any_listener(
+async def _list_offsets_at_any_listener(
     broker: BrokerRegistration, partitions: Sequence[Partition], timestamp: int, options: RequestOptions
 ) -> dict[Partition, int | ErrorCode] | str:
     """Returns the offsets, or why no listener reported them. A listener may deny topics that another one allows."""
     reasons = []
     offsets: dict[Partition, int | ErrorCode] = {}
     for listener in broker.listeners:
-        result = await _ask(Address(listener.host, listener.port), partitions, timestamp, options)
+        result = await _list_offsets(Address(listener.host, listener.port), partitions, timestamp, options)
         if isinstance(result, Failure):
             reasons.append(result.text)
             continue
@@ -186,7 +188,7 @@ async def _ask_any_listener(
     return offsets or "; ".join(reasons) or "it has no listener"
 
 
-async def _ask(
+async def _list_offsets(
     address: Address, partitions: Sequence[Partition], timestamp: int, options: RequestOptions
 ) -> dict[Partition, int | ErrorCode] | Failure:
     offsets: dict[Partition, int | ErrorCode] = dict.fromkeys(

@@ -76,7 +76,7 @@ class Disks:
     def missing_brokers(self) -> frozenset[int]:
         return self.lost_brokers | self.absent_brokers
 
-    def show_as_current(self, copy: MetadataImage, end: OffsetAndEpoch) -> bool:
+    def confirm_is_current(self, copy: MetadataImage, end: OffsetAndEpoch) -> bool:
         """Returns whether the disks confirm that a copy is current.
 
         They do if a broker has a metadata log, none has a newer log, and no replica has a later leader epoch.

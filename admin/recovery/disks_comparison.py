@@ -251,7 +251,7 @@ class _Comparison:
                 "only lost brokers were in sync, so its newest messages may be LOST",
             )
         if (leader := holders.get(isr[0])) is not None:
-            self._note_cut_replicas(leader, holders)
+            self._note_truncated_replicas(leader, holders)
         on_disks = max((holder.replica.leader_epoch for holder in holders.values()), default=0)
         return PartitionRecord(
             version=self._version,
@@ -353,7 +353,7 @@ class _Comparison:
         is_replaced = directory.int >= FIRST_FREE_UUID and directory not in self._disks.directory_ids
         return is_replaced or broker_id not in before.isr
 
-    def _note_cut_replicas(self, leader: StoredReplica, holders: _Holders) -> None:
+    def _note_truncated_replicas(self, leader: StoredReplica, holders: _Holders) -> None:
         """Adds a remark for each follower that will be truncated. A shorter log can diverge from the leader's too."""
         for follower in holders.values():
             end = follower.replica.end_offset

@@ -98,7 +98,7 @@ def _number(text: str | None) -> int | None:
 def rejected_configs(image: MetadataImage, disks: Disks) -> Iterator[RecoveryRisk]:
     """Yields a remark for each broker that will reject all its dynamic configs when it starts (KAFKA-20890)."""
     for broker in disks.inventories:
-        if steps := _rejected_steps(_stored_configs(image, broker)):
+        if steps := _rejected_thread_counts(_stored_configs(image, broker)):
             yield RecoveryRisk(Kind.REJECTED_CONFIGS, f"broker {broker.broker_id}", "; ".join(steps))
 
 
@@ -110,7 +110,7 @@ def _stored_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
     )
 
 
-def _rejected_steps(configs: NodeConfigs) -> list[str]:
+def _rejected_thread_counts(configs: NodeConfigs) -> list[str]:
     """Describes each dynamic thread count that is less than half, or more than twice, its value at startup."""
     steps = []
     for name, dynamic in sorted({**configs.cluster_dynamic, **configs.broker_dynamic}.items()):
@@ -126,7 +126,7 @@ def _rejected_steps(configs: NodeConfigs) -> list[str]:
 
 def _applied_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
     stored = _stored_configs(image, broker)
-    if _rejected_steps(stored):
+    if _rejected_thread_counts(stored):
         return NodeConfigs(static=stored.static)
     return stored
 
@@ -143,7 +143,7 @@ class Removals:
     ) -> Iterator[RecoveryRisk]:
         affected: dict[tuple[Kind, str], set[int]] = {}
         in_force = {
-            broker_id: self._in_force(configs, broker_id)
+            broker_id: self._effective_values(configs, broker_id)
             for broker_id in {holder.broker_id for holder in stored}
         }
         for holder in stored:
@@ -158,7 +158,7 @@ class Removals:
         (config,) = effective_topic_configs(configs, self._defaults[broker_id], [key])
         return _ORIGINS[config.source].format(broker_id=broker_id)
 
-    def _in_force(self, configs: Mapping[str, str], broker_id: int) -> dict[str, str]:
+    def _effective_values(self, configs: Mapping[str, str], broker_id: int) -> dict[str, str]:
         return {
             key: effective_topic_value(key, configs, self._defaults[broker_id]) or ""
             for key in KEEP_EVERYTHING

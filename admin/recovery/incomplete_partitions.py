@@ -23,14 +23,14 @@ def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool
             if holder.replica.topic_id in (uuid_to_text(topic.id), None):
                 holders[holder.replica.partition][holder.broker_id] = holder
         for index, partition in topic.partitions():
-            on_disks, complete = holders.get(index), _complete(partition)
+            on_disks, complete = holders.get(index), _complete_replicas(partition)
             if not on_disks or disks.lost_brokers.issuperset(complete):
                 continue
             name = f"{topic.name}-{index}"
             affected_brokers = [
                 broker
                 for broker in partition.replicas
-                if broker in without_a_disk and not _has_it(broker, partition, on_disks, disks)
+                if broker in without_a_disk and not _has_replica_data(broker, partition, on_disks, disks)
             ]
             if _lacks_complete_replica(partition, on_disks, disks, has_lost_disk=bool(affected_brokers)):
                 best = max(on_disks.values(), key=lambda holder: holder.position)
@@ -76,11 +76,11 @@ def _brokers_without_a_disk(copy: MetadataImage, disks: Disks) -> set[int]:
     return brokers
 
 
-def _complete(partition: PartitionRegistration) -> list[int]:
+def _complete_replicas(partition: PartitionRegistration) -> list[int]:
     return sorted({*partition.isr, *partition.eligible_leader_replicas} or set(partition.last_known_elr))
 
 
-def _has_it(
+def _has_replica_data(
     broker_id: int, partition: PartitionRegistration, holders: Mapping[int, StoredReplica], disks: Disks
 ) -> bool:
     """Returns whether a broker still has its replica's data. After losing a disk, it recreates the replica empty."""
@@ -101,10 +101,10 @@ def _lacks_complete_replica(
     *,
     has_lost_disk: bool,
 ) -> bool:
-    complete = _complete(partition)
+    complete = _complete_replicas(partition)
     if not disks.absent_brokers.isdisjoint(complete):  # the partition waits for that broker
         return False
-    if any(_has_it(broker, partition, holders, disks) for broker in complete):
+    if any(_has_replica_data(broker, partition, holders, disks) for broker in complete):
         return False
     was_moved = not holders.keys() <= set(partition.replicas)
     had_later_leader = any(

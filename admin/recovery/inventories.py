@@ -33,7 +33,7 @@ from quorate.metadata.server.config.settings import InvalidSettings
 INSPECT: Final = "quorate storage inspect server.properties --out FILE"
 _NEWEST_EPOCHS: Final = 7
 """How many of a replica's newest leader epochs an inventory records, in addition to the oldest."""
-_UNREADABLE: Final = (
+_UNREADABLE_REMEDY: Final = (
     "if another broker has this partition, move all files out of this replica's directory except partition.metadata. "
     "Otherwise copy the directory, and move only the damaged file out. Then inspect again"
 )
@@ -85,7 +85,7 @@ def _blockers(
 ) -> Iterator[Finding]:
     # The broker itself goes on with a move between its log directories.
     yield from (blocker for blocker in log_dirs.unexpected_directories(broker) if blocker.code != "future")
-    yield from (attrs.evolve(blocker, remedy=_UNREADABLE) for blocker in reader.blockers)
+    yield from (attrs.evolve(blocker, remedy=_UNREADABLE_REMEDY) for blocker in reader.blockers)
     for directory in directories:
         for replica in directory.replicas:
             if replica.topic_id is None and replica.end_offset > 0:
@@ -184,7 +184,7 @@ def read_inventories(paths: Sequence[pathlib.Path], cluster_id: str) -> tuple[In
     return tuple(by_broker[broker_id] for broker_id in sorted(by_broker))
 
 
-def check_still_true(inventories: Sequence[Inventory], progress: Progress) -> None:
+def check_local_inventories_current(inventories: Sequence[Inventory], progress: Progress) -> None:
     """Checks that the inventories taken on this host still match their disks. Those of other hosts cannot be
     checked.
 

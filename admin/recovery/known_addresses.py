@@ -20,7 +20,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 
-_BROKERS_AT_ONCE: Final = 100
+_MAX_CONCURRENT_BROKERS: Final = 100
 
 
 async def address_warnings(view: QuorumView, image: MetadataImage, options: RequestOptions) -> list[str]:
@@ -29,7 +29,9 @@ async def address_warnings(view: QuorumView, image: MetadataImage, options: Requ
     brokers = [broker for _, broker in sorted(image.cluster.brokers.items()) if not broker.is_lightweight]
     # The copy of a cluster has the original's registrations, so only brokers that follow this quorum are asked.
     following = {replica.id for replica in view.replicas}
-    configured = await _ask([broker for broker in brokers if broker.id in following], options)
+    configured = await _read_configured_addresses(
+        [broker for broker in brokers if broker.id in following], options
+    )
     former_voters = () if image.recovery_state is None else image.recovery_state.former_addresses
     former = [voter.partition("@")[2] for voter in former_voters]
     affected: defaultdict[str, list[int]] = defaultdict(list)
@@ -48,13 +50,15 @@ def _warning(broker_ids: Sequence[int], finding: str, voters: Collection[str]) -
     )
 
 
-async def _ask(brokers: Sequence[BrokerRegistration], options: RequestOptions) -> dict[int, list[str]]:
+async def _read_configured_addresses(
+    brokers: Sequence[BrokerRegistration], options: RequestOptions
+) -> dict[int, list[str]]:
     """Returns the configured addresses of the brokers that answer on any listener."""
     configured = {}
-    for first in range(0, len(brokers), _BROKERS_AT_ONCE):
+    for first in range(0, len(brokers), _MAX_CONCURRENT_BROKERS):
         requests = {
             (broker.id, listener.name): (Address(listener.host, listener.port), _request(broker.id))
-            for broker in brokers[first : first + _BROKERS_AT_ONCE]
+            for broker in brokers[first : first + _MAX_CONCURRENT_BROKERS]
             for listener in broker.listeners
         }
         for (broker_id, _), response in (await call_nodes(requests, options)).items():

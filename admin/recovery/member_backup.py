@@ -236,7 +236,7 @@ def recover_member(
     take_over(state, zxid)
     source_id = info.meta.cluster_id
     cluster_id = _successor_of(source_id)
-    with _unchanged(directory, info):
+    with _lock_if_unchanged(directory, info):
         if into is None:
             meta, aside = replace_log(_FILES, directory, member_id, endpoint, state, cluster_id)
             return NewEnsemble(directory=directory, source_id=source_id, meta=meta, zxid=zxid, aside=aside)
@@ -272,7 +272,7 @@ def _check_target(target: pathlib.Path, member_id: NodeId) -> None:
 
 
 @contextlib.contextmanager
-def _unchanged(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[None]:
+def _lock_if_unchanged(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[None]:
     """Holds the directory's lock, after checking that its log and identity still match `info`."""
     lock = DirectoryLock.take(_FILES, directory)
     try:

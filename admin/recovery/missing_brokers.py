@@ -71,7 +71,9 @@ def _directories(copy: MetadataImage, broker_id: int) -> tuple[uuid.UUID, ...]:
     )
 
 
-def out_of_service(image: MetadataImage, *, absent: Collection[int], lost: Collection[int]) -> MetadataImage:
+def fence_or_unregister(
+    image: MetadataImage, *, absent: Collection[int], lost: Collection[int]
+) -> MetadataImage:
     """Unregisters the lost brokers. Absent ones are only fenced, so a process that still runs can return."""
     delta = MetadataDelta(image)
     for _, broker in sorted(image.cluster.brokers.items()):

@@ -13,7 +13,7 @@ from quorate.admin.recovery.remarks import SILENT_HOST_DELAY, Kind
 from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.ids import uuid_to_text
 
-_ABOUT_CONFIGS: Final = (
+_CONFIG_RISK_KINDS: Final = (
     Kind.REJECTED_CONFIGS,
     Kind.RETENTION,
     Kind.COMPACTION,
@@ -69,7 +69,7 @@ def next_steps(
     if starts_brokers:
         steps += _prepare_brokers(initial_metadata)
     steps += _start_controllers(initial_metadata, first)
-    if not kinds.isdisjoint(_ABOUT_CONFIGS):
+    if not kinds.isdisjoint(_CONFIG_RISK_KINDS):
         steps.append(
             Step(
                 f"Correct the configs that the report names, with `{_command('configs alter', *connect_options)}`."

@@ -22,7 +22,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 
 @attrs.frozen
-class _Run:
+class _RunEvidence:
     """Evidence from a metadata log that a broker was running, and had fetched at least this far."""
 
     fetched_to: OffsetAndEpoch
@@ -55,15 +55,15 @@ def _metadata_end(inventory: Inventory) -> OffsetAndEpoch:
     return OffsetAndEpoch(Offset(inventory.metadata_end or 0), Epoch(inventory.metadata_epoch or 0))
 
 
-def _runs(source: Source, image: MetadataImage) -> Iterator[tuple[int, _Run]]:
+def _runs(source: Source, image: MetadataImage) -> Iterator[tuple[int, _RunEvidence]]:
     """Yields the evidence in a source that brokers have run, weakest first."""
     yield from _runs_in_image(image)
     yield from _runs_in_log(source.batches())
     if source.is_kafka and source.info is not None:
-        yield source.info.meta.node_id, _Run(source.end, image.provenance.append_time_ms)
+        yield source.info.meta.node_id, _RunEvidence(source.end, image.provenance.append_time_ms)
 
 
-def _runs_in_image(image: MetadataImage) -> Iterator[tuple[int, _Run]]:
+def _runs_in_image(image: MetadataImage) -> Iterator[tuple[int, _RunEvidence]]:
     """Yields the brokers whose epoch shows that they have registered since the last recovery."""
     state = image.recovery_state
     if state is None or not image.recoveries:
@@ -71,10 +71,10 @@ def _runs_in_image(image: MetadataImage) -> Iterator[tuple[int, _Run]]:
     beginning = OffsetAndEpoch(Offset(state.first_offset), Epoch(image.recoveries[-1].epoch))
     for broker in image.cluster.brokers.values():
         if broker.epoch > state.highest_broker_epoch and broker.id not in state.awaited_brokers:
-            yield broker.id, _Run(beginning)
+            yield broker.id, _RunEvidence(beginning)
 
 
-def _runs_in_log(batches: Iterable[RecordBatch]) -> Iterator[tuple[int, _Run]]:
+def _runs_in_log(batches: Iterable[RecordBatch]) -> Iterator[tuple[int, _RunEvidence]]:
     registered_at: dict[int, OffsetAndEpoch] = {}
     for batch in batches:
         for record in batch.records():
@@ -82,12 +82,15 @@ def _runs_in_log(batches: Iterable[RecordBatch]) -> Iterator[tuple[int, _Run]]:
                 case RegisterBrokerRecord():
                     registered_at[record.broker_id] = batch.end
                 case BrokerRegistrationChangeRecord(fenced=False) if record.broker_id in registered_at:
-                    yield record.broker_id, _Run(registered_at[record.broker_id], batch.append_time_ms)
+                    yield (
+                        record.broker_id,
+                        _RunEvidence(registered_at[record.broker_id], batch.append_time_ms),
+                    )
                 case _:
                     pass
 
 
-def _why_outdated(inventory: Inventory, run: _Run, image: MetadataImage) -> str | None:
+def _why_outdated(inventory: Inventory, run: _RunEvidence, image: MetadataImage) -> str | None:
     if inventory.metadata_end:
         ended = _metadata_end(inventory)
         if not is_later(run.fetched_to, ended):

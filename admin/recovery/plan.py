@@ -8,8 +8,8 @@ import attrs
 
 from quorate.admin.recovery import outdated
 from quorate.admin.recovery.attempts import HighestCounters, is_later
-from quorate.admin.recovery.beginning import InitialMetadata, Uncompared, begin
-from quorate.admin.recovery.broker_files import file_remarks, unknown_addresses
+from quorate.admin.recovery.beginning import InitialMetadata, NoInventoryPolicy, begin
+from quorate.admin.recovery.broker_files import config_file_remarks, unknown_addresses
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.incomplete_partitions import incomplete_partitions
 from quorate.admin.recovery.old_voters import voter_addresses
@@ -39,28 +39,28 @@ _MAX_HOST_LENGTH: Final = 255
 
 def without_inventories(
     choice: Choice, *, accepts_loss: bool = False, new_cluster_id: str | None = None
-) -> Uncompared:
+) -> NoInventoryPolicy:
     """Decides whether Kafka brokers are blocked or served when there are no inventories.
 
     A recovery from a log blocks them only if that log comes from a restore that blocked them.
     """
     backup = choice.chosen.backup
     if backup is not None and (backup.is_converted or new_cluster_id not in (None, backup.cluster_id)):
-        return Uncompared.NEW
+        return NoInventoryPolicy.NEW
     if accepts_loss:
-        return Uncompared.LOSS_ACCEPTED
+        return NoInventoryPolicy.LOSS_ACCEPTED
     if backup is None:
-        return Uncompared.HELD if holds_kafka_brokers(choice.image) else Uncompared.SERVED
+        return NoInventoryPolicy.HELD if holds_kafka_brokers(choice.image) else NoInventoryPolicy.SERVED
     brokers = backup.image.cluster.brokers.values()
     has_only_lightweight = len(brokers) > 0 and all(broker.is_lightweight for broker in brokers)
     if has_only_lightweight and not backup.image.awaited_brokers:
-        return Uncompared.SERVED
-    return Uncompared.HELD
+        return NoInventoryPolicy.SERVED
+    return NoInventoryPolicy.HELD
 
 
-def beginning_of(
+def plan_initial_metadata(
     choice: Choice,
-    disks: Disks | Running | Uncompared | None,
+    disks: Disks | Running | NoInventoryPolicy | None,
     now_ms: int,
     *,
     servers: Sequence[str] = (),
@@ -89,7 +89,7 @@ def beginning_of(
     voter_count = len(choice.info.voters) or len(choice.static_voters)
     initial_metadata = begin(
         choice.image,
-        choice.chosen.known_to,
+        choice.chosen.history_end,
         disks=disks or without_inventories(choice),
         former_voters=max([voter_count, *(attempt.former_voters for attempt in earlier)]),
         known_epochs=[choice.epoch - EPOCHS_SKIPPED],
@@ -101,7 +101,10 @@ def beginning_of(
         state is None or state.first_offset != initial_metadata.snapshot_id.offset
     ):  # it raises no counter, and awaits nobody
         return initial_metadata
-    remarks = [*dict.fromkeys(_remarks(choice, initial_metadata, servers)), *_unnamed_logs(choice, unnamed)]
+    remarks = [
+        *dict.fromkeys(_remarks(choice, initial_metadata, servers)),
+        *_newer_set_aside_logs(choice, unnamed),
+    ]
     addresses = {
         f"{node_id}@{address}"
         for node_id, address in voter_addresses(choice).items()
@@ -110,7 +113,7 @@ def beginning_of(
     addresses.update(
         *(attempt.former_addresses for attempt in earlier if attempt.former_voters > voter_count)
     )
-    risks = _risks(choice, initial_metadata, remarks, accepts_loss=disks is Uncompared.LOSS_ACCEPTED)
+    risks = _risks(choice, initial_metadata, remarks, accepts_loss=disks is NoInventoryPolicy.LOSS_ACCEPTED)
     state = attrs.evolve(state, former_addresses=tuple(sorted(addresses)), accepted_risks=risks)
     return attrs.evolve(
         initial_metadata,
@@ -138,8 +141,10 @@ def _earlier_attempts(
     chosen = choice.chosen
     counters, states = [HighestCounters.of(choice.image, chosen.end)], [choice.image.recovery_state]
     for source in (*choice.shown, *unnamed):
-        is_recent_attempt = source.is_recovered and source.end.epoch + EPOCHS_SKIPPED > chosen.known_to.epoch
-        if source is not chosen and (is_recent_attempt or is_later(source.end, chosen.known_to)):
+        is_recent_attempt = (
+            source.is_recovered and source.end.epoch + EPOCHS_SKIPPED > chosen.history_end.epoch
+        )
+        if source is not chosen and (is_recent_attempt or is_later(source.end, chosen.history_end)):
             image = source.readable_image()
             counters.append(HighestCounters.of(image, source.end))
             states.append(image.recovery_state)
@@ -160,17 +165,17 @@ def _remarks(
         if remark.kind is not Kind.COMPACTION or not keeps_configs
     )
     if initial_metadata.disks is None:
-        yield from _unseen_files(choice, servers)
+        yield from _inferred_config_changes(choice, servers)
         if initial_metadata.running is not None:
             yield from _changed_addresses(choice, servers)
     else:
         yield from incomplete_partitions(choice.image, initial_metadata.disks, is_current=is_current)
-        yield from file_remarks(initial_metadata.disks.inventories, servers)
+        yield from config_file_remarks(initial_metadata.disks.inventories, servers)
     for comparison in choice.comparisons:
         if comparison.problem is None and (
             comparison.lost_after is not None or _may_have_corrections(comparison.other, choice)
         ):
-            yield from _other_configs(initial_metadata.image, comparison.other)
+            yield from _config_differences(initial_metadata.image, comparison.other)
     if initial_metadata.has_kafka_brokers:
         yield from throttle_remarks(initial_metadata.image)
     for risk in _earlier_risks(choice):
@@ -190,7 +195,7 @@ def _is_current(choice: Choice, initial_metadata: InitialMetadata) -> bool:
     return all(inventory.metadata_end or inventory.broker_id in with_logs for inventory in disks.inventories)
 
 
-def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[RecoveryRisk]:
+def _inferred_config_changes(choice: Choice, servers: Sequence[str]) -> Iterator[RecoveryRisk]:
     """Infers the brokers' configuration changes from the old quorum, when there are no inventories."""
     brokers, old = kafka_brokers(choice.image), voter_addresses(choice)
     setting = f"controller.quorum.bootstrap.servers={','.join(servers) or 'NEW_CONTROLLERS'}"
@@ -229,10 +234,10 @@ def _may_have_corrections(other: Source, choice: Choice) -> bool:
     corrected.
     """
     has_run = other.attempt is not None and other.end.epoch > other.attempt.epoch
-    return has_run and other.known_to == choice.chosen.known_to
+    return has_run and other.history_end == choice.chosen.history_end
 
 
-def _other_configs(image: MetadataImage, newer: Source) -> Iterator[RecoveryRisk]:
+def _config_differences(image: MetadataImage, newer: Source) -> Iterator[RecoveryRisk]:
     other = newer.readable_image()
     resources = itertools.chain(image.configs.resources(), other.configs.resources())
     for kind, name in sorted({resource for resource, _ in resources}):
@@ -254,12 +259,10 @@ def _other_configs(image: MetadataImage, newer: Source) -> Iterator[RecoveryRisk
             yield RecoveryRisk(Kind.NEWER_CONFIG, subject, "; ".join(differences))
 
 
-def _unnamed_logs(choice: Choice, unnamed: Sequence[Source]) -> Iterator[RecoveryRisk]:
+def _newer_set_aside_logs(choice: Choice, unnamed: Sequence[Source]) -> Iterator[RecoveryRisk]:
     for source in unnamed:
-        if is_later(source.known_to, choice.chosen.known_to):
-            text = (
-                f"it was set aside, and ends at {source.known_to}. This copy ends at {choice.chosen.known_to}"
-            )
+        if is_later(source.history_end, choice.chosen.history_end):
+            text = f"it was set aside, and ends at {source.history_end}. This copy ends at {choice.chosen.history_end}"
             yield RecoveryRisk(Kind.NEWER_LOG, str(source.directory), text)
 
 
@@ -276,7 +279,7 @@ def _risks(
 ) -> tuple[str, ...]:
     risks = [*accepted_risks(remarks), *_earlier_risks(choice)]
     if choice.is_from_backup or any(comparison.lost_after is not None for comparison in choice.comparisons):
-        risks.append(f"Changes of configs, credentials and ACLs after {choice.chosen.known_to} are lost.")
+        risks.append(f"Changes of configs, credentials and ACLs after {choice.chosen.history_end} are lost.")
     is_uncompared = initial_metadata.disks is None and initial_metadata.running is None
     if (
         is_uncompared

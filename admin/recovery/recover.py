@@ -27,7 +27,7 @@ from quorate.admin.directories.salvage import (
 )
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.recovery.attempts import RESTORE, is_later, left_behind_at
+from quorate.admin.recovery.attempts import RESTORE, abandoned_at, is_later
 from quorate.admin.recovery.sources import Source, longest
 from quorate.ensemble.storage.new_ensemble import first_zxid
 from quorate.metadata.clock import wall_ms
@@ -137,7 +137,7 @@ def choose(sources: tuple[Source, ...], requested_dir: pathlib.Path | None, epoc
     Raises:
         WrongUsage: the requested one was not given. Refused: it is unusable.
     """
-    chosen = longest(sources) if requested_dir is None else _named(sources, requested_dir.absolute())
+    chosen = longest(sources) if requested_dir is None else _source_at(sources, requested_dir.absolute())
     if not chosen.may_be_chosen:
         raise Refused(
             "This directory cannot be chosen.",
@@ -147,7 +147,7 @@ def choose(sources: tuple[Source, ...], requested_dir: pathlib.Path | None, epoc
         )
     if chosen.salvage is None:
         return _choice_of(chosen, chosen.image(), sources, epoch_above)
-    salvaged = _with_contradictions(chosen.salvage, chosen.source)
+    salvaged = _with_verification_errors(chosen.salvage, chosen.source)
     chosen = attrs.evolve(chosen, salvage=salvaged)
     sources = tuple(chosen if source.directory == chosen.directory else source for source in sources)
     if requested_dir is None and not any(source.is_complete and source.may_be_chosen for source in sources):
@@ -194,7 +194,7 @@ def _check_has_metadata(directory: pathlib.Path, image: MetadataImage) -> None:
         )
 
 
-def _with_contradictions(salvaged: Salvage, directory: pathlib.Path) -> Salvage:
+def _with_verification_errors(salvaged: Salvage, directory: pathlib.Path) -> Salvage:
     """Adds what checksums cannot show, such as a snapshot that differs from the log before it."""
     if salvaged.damage or salvaged.cut_short:
         return salvaged
@@ -241,7 +241,7 @@ def _known_epochs(sources: Sequence[Source]) -> list[int]:
     return [source.known_epoch for source in sources]
 
 
-def _named(sources: Sequence[Source], requested_dir: pathlib.Path) -> Source:
+def _source_at(sources: Sequence[Source], requested_dir: pathlib.Path) -> Source:
     for source in sources:
         if source.directory == requested_dir:
             return source
@@ -260,8 +260,8 @@ def _compare(
     other_info: DirectoryInfo,
 ) -> Comparison:
     divergence = compare_logs(chosen.directory, info.log, other.directory, other_info.log)
-    is_newer = is_later(other.known_to, chosen.known_to)
-    lost_after = chosen.known_to if is_newer else left_behind_at(image, other.known_to)
+    is_newer = is_later(other.history_end, chosen.history_end)
+    lost_after = chosen.history_end if is_newer else abandoned_at(image, other.history_end)
     try:
         replaced = other.image()
     except StorageRefused as problem:

@@ -119,7 +119,7 @@ def checked_voter(
             remedy="name its configuration with --config. The command creates the metadata.log.dir of that file",
         )
     if not (voter.has_old_directory and voter.was_voter):
-        initial_metadata.check_is_no_broker(voter.node_id)
+        initial_metadata.check_not_broker_id(voter.node_id)
     if into is None and voter.has_old_directory:
         if voter.directory.resolve().is_mount():
             raise Refused(
@@ -153,7 +153,7 @@ def recover(
     Raises:
         StorageRefused, StorageFailed: see `new_quorum`; an old directory has its old or its new name.
     """
-    record = _record(choice, initial_metadata, random_uuid(rng))
+    record = _audit_record(choice, initial_metadata, random_uuid(rng))
     name = uuid_to_text(record.recovery_id)
     # Renaming a link would move the log to the link's file system.
     home = voter.directory.resolve() if voter.directory.is_symlink() else voter.directory
@@ -161,7 +161,7 @@ def recover(
     target = home.with_name(f"{home.name}.recovered-{name}") if replaces else (into or home).absolute()
     is_prepared_for_a_user = target.is_dir() and target.stat().st_uid != 0
     copies_access = voter.has_old_directory and not is_prepared_for_a_user
-    with _unchanged(choice.chosen):
+    with _lock_if_unchanged(choice.chosen):
         if copies_access:  # before the credentials are written there
             with failing_storage("Creating the directory", target):
                 RealFiles().make_directory(target)
@@ -187,7 +187,7 @@ def _locked(directory: pathlib.Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _unchanged(source: Source) -> Iterator[None]:
+def _lock_if_unchanged(source: Source) -> Iterator[None]:
     """Checks that the source log is unchanged, and locks it if it is a Quorate controller's.
 
     A log that grew while the operator read the report shows that the old quorum has run again.
@@ -245,7 +245,7 @@ def owner_warnings(voter: NewVoter, recovered: Recovered) -> list[str]:
     return [f"the new directory belongs to user {new_uid}. If the node runs as user {old_uid}, run: {chown}"]
 
 
-def _record(
+def _audit_record(
     choice: Choice, initial_metadata: InitialMetadata, recovery_id: uuid.UUID
 ) -> QuorumRecoveryRecord:
     info = choice.info
@@ -257,8 +257,8 @@ def _record(
         operator=f"{_user()}@{socket.gethostname()}",
         source=str(choice.chosen.directory),
         source_directory_id=info.meta.directory_id,
-        source_end_offset=choice.chosen.known_to.offset,
-        source_epoch=choice.chosen.known_to.epoch,
+        source_end_offset=choice.chosen.history_end.offset,
+        source_epoch=choice.chosen.history_end.epoch,
         epoch=initial_metadata.snapshot_id.epoch,
         digest=choice.digest,
         shown=tuple(source.text() for source in choice.shown),

@@ -16,7 +16,7 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
 
-_TOPICS_NAMED: Final = 20
+_MAX_TOPIC_NAMES: Final = 20
 _OLD_LOG_MS: Final = 3_600_000
 
 
@@ -74,7 +74,7 @@ def choice_lines(choice: Choice) -> list[str | Table]:
             )
         if source.attempt is not None:
             lines.append(
-                f"Note on {source.directory}: this attempt never served, so it ranks as its source: {source.known_to}"
+                f"Note on {source.directory}: this attempt never served, so it ranks as its source: {source.history_end}"
             )
     contents = (
         log_range_text(choice.info) if choice.chosen.backup is None else f"snapshot {choice.chosen.end}"
@@ -88,16 +88,16 @@ def choice_lines(choice: Choice) -> list[str | Table]:
 
 
 def _reason(choice: Choice) -> str:
-    chosen_end = choice.chosen.known_to
+    chosen_end = choice.chosen.history_end
     others = [source for source in choice.shown if source is not choice.chosen and source.may_be_chosen]
     if not others:
         return "it is the only usable source"
     best = longest(others)
-    if is_later(best.known_to, chosen_end):
+    if is_later(best.history_end, chosen_end):
         return f"--from names it, although {best.directory} is newer"
-    if best.known_to.epoch < chosen_end.epoch:
+    if best.history_end.epoch < chosen_end.epoch:
         return f"it has the highest last epoch, {chosen_end.epoch}"
-    if best.known_to.offset < chosen_end.offset:
+    if best.history_end.offset < chosen_end.offset:
         return f"it goes furthest in the last epoch, to offset {chosen_end.offset}"
     return f"no source is newer. It ends at {chosen_end}, like {best.directory}"
 
@@ -106,7 +106,7 @@ def _comparison_lines(compared: Comparison) -> list[str]:
     divergence, start = compared.divergence, f"Compared with {compared.other.directory}:"
     if compared.lost_after is not None and (divergence.compared_from is None or not divergence.right.count):
         lines = [
-            f"{start} its records from {compared.lost_after} to {compared.other.known_to} are LOST.",
+            f"{start} its records from {compared.lost_after} to {compared.other.history_end} are LOST.",
             "  Credentials and ACLs that they have REVOKED are valid again.",
         ]
     elif compared.other.attempt is not None:
@@ -130,10 +130,10 @@ def _comparison_lines(compared: Comparison) -> list[str]:
     if compared.problem is not None:
         lines.append(f"  its topics are unknown: {compared.problem.what}: {compared.problem.why}")
     if compared.topics.lost:
-        lines.append(f"  lost topics: {_named(compared.topics.lost.values())}")
+        lines.append(f"  lost topics: {_topic_list(compared.topics.lost.values())}")
     if compared.topics.back:
         lines.append(
-            f"  topics that are unknown or deleted in the other log: {_named(compared.topics.back.values())}"
+            f"  topics that are unknown or deleted in the other log: {_topic_list(compared.topics.back.values())}"
         )
     return lines
 
@@ -166,7 +166,7 @@ def _unknown_loss(choice: Choice) -> list[str]:
     voters, missing = choice.info.voters, _missing_voters(choice)
     if choice.chosen.attempt is not None:
         return [
-            f"The old quorum may have acknowledged records after {choice.chosen.known_to}. If so, these are lost."
+            f"The old quorum may have acknowledged records after {choice.chosen.history_end}. If so, these are lost."
         ]
     if len(voters) == 0:
         return [
@@ -194,7 +194,7 @@ def controller_report(choice: Choice, initial_metadata: InitialMetadata, now_ms:
     else:
         lines += _age_lines(initial_metadata.image.provenance.append_time_ms, now_ms)
     if strays := _strays(choice, initial_metadata):
-        lines.append(f"Topics whose data would be orphaned on the brokers: {_named(strays.values())}.")
+        lines.append(f"Topics whose data would be orphaned on the brokers: {_topic_list(strays.values())}.")
     return [*lines, *initial_metadata.lines(now_ms)]
 
 
@@ -225,10 +225,10 @@ def _strays(choice: Choice, initial_metadata: InitialMetadata) -> dict[str, str]
     return choice.stray if initial_metadata.disks is None else {}
 
 
-def _named(names: Iterable[str]) -> str:
+def _topic_list(names: Iterable[str]) -> str:
     ordered = sorted(names)
-    more = f" and {len(ordered) - _TOPICS_NAMED} more" if len(ordered) > _TOPICS_NAMED else ""
-    return ", ".join(ordered[:_TOPICS_NAMED]) + more
+    more = f" and {len(ordered) - _MAX_TOPIC_NAMES} more" if len(ordered) > _MAX_TOPIC_NAMES else ""
+    return ", ".join(ordered[:_MAX_TOPIC_NAMES]) + more
 
 
 def done_lines(choice: Choice, voter: NewVoter, recovered: Recovered) -> list[str]:

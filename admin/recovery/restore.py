@@ -86,7 +86,7 @@ def restore(
     if voters is None:
         raise Refused("The new quorum would have no voters.", where=str(directory))
     snapshot_id = initial_metadata.snapshot_id
-    record = _record(backup, plan.cluster_id, voters, initial_metadata)
+    record = _audit_record(backup, plan.cluster_id, voters, initial_metadata)
     meta = MetaProperties(
         cluster_id=plan.cluster_id,
         node_id=node_id,
@@ -110,7 +110,7 @@ def restore(
     )
 
 
-def _record(
+def _audit_record(
     backup: Backup, cluster_id: str, voters: VotersRecord, initial_metadata: InitialMetadata
 ) -> QuorumRecoveryRecord:
     """Builds the restore's audit record. It depends on neither time nor machine, so every voter gets the same one.

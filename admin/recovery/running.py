@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 import attrs
 
 from quorate.admin.errors import Refused
-from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, is_later, left_behind_at
+from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, abandoned_at, is_later
 from quorate.admin.recovery.missing_brokers import check_named_once
 from quorate.admin.recovery.remarks import Kind, RecoveryRisk
 from quorate.controller.handlers import absence, migration_guard, recovery
@@ -19,7 +19,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
 from quorate.metadata.records import NO_LEADER
 
-_WITH_A_STOP = "stop the brokers, and recover with an --inventory of each instead (docs/recovery.md)"
+_STOP_BROKERS_REMEDY = "stop the brokers, and recover with an --inventory of each instead (docs/recovery.md)"
 _WHILE_LEADERS_ARE_ALONE = {
     "acks=all": "producers get NOT_ENOUGH_REPLICAS and retry. With min.insync.replicas=1, one disk acknowledges",
     "duplicates": "a retry can store a message twice outside transactions, even with librdkafka's idempotence",
@@ -48,7 +48,7 @@ class Running:
         """
         check_named_once(copy, self.absent_brokers, self.lost_brokers)
         _check_may_be_served(copy)
-        running = sorted(_serving(copy) - self.absent_brokers - self.lost_brokers)
+        running = sorted(_serving_brokers(copy) - self.absent_brokers - self.lost_brokers)
         if missing := [broker for broker in running if broker not in self.log_ends]:
             raise Refused(
                 f"There is no readable metadata log of broker {listed(missing)}.",
@@ -73,13 +73,13 @@ class Running:
             raise Refused(
                 f"Broker {broker_id} is ahead of the chosen log.",
                 why=f"its metadata log ends at {broker_end}, and the chosen one at {end}",
-                remedy=f"recover from its log. To go back to older metadata, {_WITH_A_STOP}",
+                remedy=f"recover from its log. To go back to older metadata, {_STOP_BROKERS_REMEDY}",
             )
-        if left_behind_at(copy, broker_end) is not None or self._ends_in_gap(broker_end, end):
+        if abandoned_at(copy, broker_end) is not None or self._ends_in_gap(broker_end, end):
             raise Refused(
                 f"Broker {broker_id} has records that an earlier recovery has left behind.",
                 why="other brokers have followed that recovery, so no log has all that the brokers have acted on",
-                remedy=f"{_WITH_A_STOP}.\nTo keep those records, name its log with --from",
+                remedy=f"{_STOP_BROKERS_REMEDY}.\nTo keep those records, name its log with --from",
             )
         if copy.cluster.broker(broker_id) is None:
             raise Refused(
@@ -106,10 +106,10 @@ def _check_may_be_served(copy: MetadataImage) -> None:
         why = "it is in a migration from ZooKeeper, which has the partitions' epochs too"
     else:
         return
-    raise Refused("This log cannot be served to running brokers.", why=why, remedy=_WITH_A_STOP)
+    raise Refused("This log cannot be served to running brokers.", why=why, remedy=_STOP_BROKERS_REMEDY)
 
 
-def _serving(copy: MetadataImage) -> set[int]:
+def _serving_brokers(copy: MetadataImage) -> set[int]:
     """Returns the Kafka brokers that are unfenced, still lead a partition, or were absent in an earlier recovery."""
     registered = copy.cluster.brokers.values()
     serving = {*copy.absent_brokers, *(broker.id for broker in registered if not broker.fenced)}

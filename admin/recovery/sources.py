@@ -82,7 +82,7 @@ class Source:
         return LOG_START if self.info is None else self.info.log.end
 
     @property
-    def known_to(self) -> OffsetAndEpoch:
+    def history_end(self) -> OffsetAndEpoch:
         """The end of the cluster history that this source knows. An unserved attempt knows only its source's."""
         return self.end if self.attempt is None else source_end(self.attempt)
 
@@ -169,8 +169,8 @@ class Source:
         if self.info is None:
             return (-1,)
         return (
-            self.known_to.epoch,
-            self.known_to.offset,
+            self.history_end.epoch,
+            self.history_end.offset,
             self.attempt is None,
             self.backup is None,
             not self.is_kafka,
@@ -251,7 +251,9 @@ def read_sources(
     Raises:
         Refused: several clusters, or no usable log.
     """
-    sources = _with_logs_set_aside([_read(path) for path in dict.fromkeys(path.absolute() for path in paths)])
+    sources = _with_logs_set_aside(
+        [_read_source(path) for path in dict.fromkeys(path.absolute() for path in paths)]
+    )
     clusters = {
         source.info.meta.cluster_id for source in sources if source.info is not None and source.has_identity
     }
@@ -292,7 +294,7 @@ def read_sources(
         )
     if not clusters and not longest(sources).is_member:  # a recovered ensemble gets a new id anyway
         raise cluster_unknown(longest(sources).directory)
-    return tuple(_identified(source, min(clusters, default=UNKNOWN_CLUSTER)) for source in sources)
+    return tuple(_with_identity(source, min(clusters, default=UNKNOWN_CLUSTER)) for source in sources)
 
 
 def _with_logs_set_aside(named_sources: Sequence[Source]) -> tuple[Source, ...]:
@@ -307,7 +309,7 @@ def _with_logs_set_aside(named_sources: Sequence[Source]) -> tuple[Source, ...]:
 def _replacement_logs(named_source: Source) -> list[Source]:
     if named_source.attempt is not None:
         old_logs = logs_set_aside([named_source.directory])
-        return [source for source in old_logs if source.end == named_source.known_to]
+        return [source for source in old_logs if source.end == named_source.history_end]
     if named_source.may_be_chosen or named_source.is_member:
         return []
     old_logs = logs_set_aside([named_source.directory])
@@ -321,8 +323,10 @@ def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[Source]:
         home = directory.resolve()
         renamed = sorted(home.parent.glob(f"{glob.escape(home.name)}.before-{'?' * _ID_LENGTH}"))
         paths += renamed
-        paths += [folder for parent in (*renamed, directory) for folder in set_aside.kept_folders(parent)]
-    sources = (attrs.evolve(_read(path), is_set_aside=True) for path in dict.fromkeys(paths))
+        paths += [
+            folder for parent in (*renamed, directory) for folder in set_aside.set_aside_folders(parent)
+        ]
+    sources = (attrs.evolve(_read_source(path), is_set_aside=True) for path in dict.fromkeys(paths))
     return [source for source in sources if source.may_be_chosen and not source.is_member]
 
 
@@ -333,11 +337,11 @@ def holds_a_recovery(directory: pathlib.Path) -> bool:
         return False
 
 
-def _read(path: pathlib.Path) -> Source:
+def _read_source(path: pathlib.Path) -> Source:
     if path.is_file():
         return _read_backup(path)
     if path.is_dir():
-        set_aside.kept_log(path)  # it refuses a log that is only half moved
+        set_aside.current_or_set_aside_log(path)  # it refuses a log that is only half moved
     if is_unfinished(RealFiles(), path):
         problem = StorageRefused(
             "This directory is unfinished",
@@ -406,7 +410,7 @@ def _check_kafka_directory_has_log(directory: pathlib.Path) -> StorageRefused | 
     )
 
 
-def _identified(candidate: Source, cluster_id: str) -> Source:
+def _with_identity(candidate: Source, cluster_id: str) -> Source:
     """Completes the identity of a directory that has lost meta.properties."""
     salvaged = candidate.salvage
     if salvaged is None or salvaged.has_identity:

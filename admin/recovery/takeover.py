@@ -43,10 +43,10 @@ from quorate.metadata.zookeeper.lineage import are_related
 
 _TIMEOUT_MS: Final = 2_000
 _LEADER_TIMEOUT_MS: Final = 10_000
-_REPLACE: Final = (
+_REPLACE_REMEDY: Final = (
     "format it with --no-initial-controllers, start it, and run `quorate quorum replace-controller`"
 )
-_BESIDE_A_QUORUM: Final = (
+_TWO_QUORUMS_WARNING: Final = (
     "Stop it before you start this controller: otherwise there are two quorums. If it has a majority, replace the "
     "lost voter instead (docs/recovery.md): at a voter's address, this controller STOPS the other Quorate voters"
 )
@@ -91,12 +91,12 @@ class TakeoverCheck:
         if self.ignores_live_voters:
             return
         if affected:
-            raise _refusal(map(str, affected), _REPLACE)
+            raise _takeover_error(map(str, affected), _REPLACE_REMEDY)
         if (why := trio.run(self._why_not_first_start, restoration)) is not None:
             raise Refused(
                 "The quorum of this restore is already running. Nothing was changed.",
                 why=f"{why}.\nA voter that is restored twice forgets writes that it has acknowledged",
-                remedy=f"if this controller has lost its disk, start the other voters, then\n{_REPLACE}.\n"
+                remedy=f"if this controller has lost its disk, start the other voters, then\n{_REPLACE_REMEDY}.\n"
                 "If it has never run since the restore, add --ignore-live-voters",
             )
 
@@ -137,7 +137,7 @@ class TakeoverCheck:
             if not self._may_be_of_old_quorum(server, meta):
                 continue
             if server.quorum_name is None or is_quorum_of(server.quorum_name, meta.cluster_id):
-                self.warnings.append(f"{server}. {_BESIDE_A_QUORUM}")
+                self.warnings.append(f"{server}. {_TWO_QUORUMS_WARNING}")
             if server.voters:
                 is_taken_over = await _overlap(server.voters, new)
             else:
@@ -178,10 +178,10 @@ async def check_member_takeover(config: MemberConfig, cluster_id: str, answers: 
         if is_listed:
             reasons.append(f"member {peer} at {config.address(peer)} responds")
     if reasons:
-        raise _refusal(reasons, "start it with an empty dataDir")
+        raise _takeover_error(reasons, "start it with an empty dataDir")
 
 
-def _refusal(reasons: Iterable[str], how_to_replace: str) -> Refused:
+def _takeover_error(reasons: Iterable[str], how_to_replace: str) -> Refused:
     return Refused(
         "This restore would take over a voter's address while other voters are running. Nothing was changed.",
         why="\n".join(

@@ -37,7 +37,7 @@ def require_in_sync(view: View, moves: Iterable[Move]) -> None:
 
     Nor may a replica stay on a fenced broker, because such a reassignment would not end.
     """
-    lowered = _lowered(view, moves)
+    lowered = _shrinking_moves(view, moves)
     unsafe = [move.place for move in lowered if not stays_writable(view, move.place, move.after)]
     if unsafe:
         raise too_few_in_sync(unsafe)
@@ -52,7 +52,7 @@ def require_in_sync(view: View, moves: Iterable[Move]) -> None:
         )
 
 
-def _lowered(view: View, moves: Iterable[Move]) -> list[Move]:
+def _shrinking_moves(view: View, moves: Iterable[Move]) -> list[Move]:
     return [move for move in moves if len(move.after) < len(move.before) and move.place in view.assignments]
 
 
@@ -60,7 +60,7 @@ def lag_warnings(view: View, moves: Iterable[Move]) -> list[str]:
     """Warns about moves that keep a lagging replica. A replication factor drops only once those are in sync."""
     waiting = [
         move.place
-        for move in _lowered(view, moves)
+        for move in _shrinking_moves(view, moves)
         if {*move.after} - {*move.receivers, *view.in_sync(move.place)}
     ]
     if not waiting:

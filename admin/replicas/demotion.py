@@ -24,7 +24,7 @@ from quorate.admin.replicas.demotion_plan import (
 )
 from quorate.admin.replicas.reorder import REASSIGNING, predict_failures, reorder, wait_until_visible
 from quorate.admin.replicas.requests import read_reassignments
-from quorate.admin.replicas.rights import read_rights_warnings
+from quorate.admin.replicas.rights import read_permission_warnings
 from quorate.admin.replicas.state import locked
 from quorate.admin.replicas.view import Move
 from quorate.admin.text.partition_files import TopicPartition
@@ -70,7 +70,7 @@ class Demoter:
             expected[topic_partition] = attrs.evolve(expected[topic_partition], leader_id=leader)
         result = self._result(cluster, plan, failures, expected)
         self.session.reporter.warn(
-            await read_rights_warnings(self.session, result.changes, is_throttled=False)
+            await read_permission_warnings(self.session, result.changes, is_throttled=False)
         )
         return result
 

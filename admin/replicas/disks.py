@@ -34,7 +34,7 @@ class Disks:
     """The replicas in each working directory."""
     is_cordoned: bool | None = None
     """Whether all working log directories are cordoned, or None if the broker did not report it."""
-    gap: str | None = None
+    why_incomplete: str | None = None
     """Why `sizes` may lack replicas."""
 
 
@@ -72,9 +72,9 @@ async def cordon(session: Session, broker: int, address: Address, *, validate_on
 
 def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
     if isinstance(response, Failure):
-        return Disks(gap=response.text)
+        return Disks(why_incomplete=response.text)
     if response.error_code is not ErrorCode.none:
-        return Disks(gap=response.error_code.name.upper())
+        return Disks(why_incomplete=response.error_code.name.upper())
     working = [log_dir for log_dir in response.results if log_dir.error_code is ErrorCode.none]
     return Disks(
         sizes={
@@ -93,11 +93,11 @@ def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
             for directory in working
         },
         is_cordoned=bool(working) and all(directory.is_cordoned for directory in working),
-        gap=_gap(response.results),
+        why_incomplete=_why_incomplete(response.results),
     )
 
 
-def _gap(directories: Collection[DescribeLogDirsResult]) -> str | None:
+def _why_incomplete(directories: Collection[DescribeLogDirsResult]) -> str | None:
     if not directories:
         return "it lists no log directory"
     failed = [log_dir.log_dir for log_dir in directories if log_dir.error_code is not ErrorCode.none]

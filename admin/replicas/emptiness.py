@@ -13,13 +13,13 @@ from quorate.admin.replicas.disks import read_disks
 from quorate.admin.replicas.unlisted import read_unlisted
 from quorate.admin.text.partition_files import TopicPartition
 
-_LOOK_AGAIN_S: Final = 0.25
+_POLL_INTERVAL_S: Final = 0.25
 _DELETION_S: Final = 5.0
 """How long to wait for a deletion. Until it completes, a deleted topic's replica looks like a hidden one."""
 
 
 @attrs.frozen(kw_only=True)
-class Remains:
+class RemainingReplicas:
     """The replicas that drained brokers report on their disks."""
 
     held: Sequence[TopicPartition]
@@ -29,12 +29,14 @@ class Remains:
     """The brokers that may hold more, each with the reason."""
 
 
-async def read_remains(session: Session, drained: Collection[int]) -> Remains:
+async def read_remaining_replicas(session: Session, drained: Collection[int]) -> RemainingReplicas:
     """Asks the drained brokers for their replicas, and records why a broker's list may be incomplete."""
     brokers = await read_brokers(session)
     addresses = {id: address for id, address in brokers.running_with_data.items() if id in drained}
     disks = await read_disks(session, addresses, with_replicas=True)
-    unconfirmed = {id: log_dirs.gap for id, log_dirs in disks.items() if log_dirs.gap is not None}
+    unconfirmed = {
+        id: log_dirs.why_incomplete for id, log_dirs in disks.items() if log_dirs.why_incomplete is not None
+    }
     for id in {*drained} - addresses.keys():
         is_running = id in brokers.running
         unconfirmed[id] = "a lightweight broker stores no replicas" if is_running else "it is not running"
@@ -43,28 +45,28 @@ async def read_remains(session: Session, drained: Collection[int]) -> Remains:
             unconfirmed[id] = f"it is {status.value}"
     on_disk = sorted({partition for log_dirs in disks.values() for partition in log_dirs.sizes})
     visible = await read_partitions(session) if on_disk else {}
-    return Remains(
+    return RemainingReplicas(
         held=on_disk,
         hidden=[partition for partition in on_disk if partition not in visible],
         unconfirmed=unconfirmed,
     )
 
 
-async def read_hidden(session: Session, drained: Collection[int]) -> list[TopicPartition]:
+async def read_hidden_replicas(session: Session, drained: Collection[int]) -> list[TopicPartition]:
     """Returns the replicas that Metadata does not show, ignoring topics that were just created or deleted."""
-    hidden = set((await read_remains(session, drained)).hidden)
+    hidden = set((await read_remaining_replicas(session, drained)).hidden)
     if hidden:
         await trio.sleep(_DELETION_S)
-        hidden.intersection_update((await read_remains(session, drained)).hidden)
+        hidden.intersection_update((await read_remaining_replicas(session, drained)).hidden)
     return sorted(hidden)
 
 
-async def wait_until_empty(session: Session, drained: Collection[int]) -> Remains:
+async def wait_until_empty(session: Session, drained: Collection[int]) -> RemainingReplicas:
     """Waits for the brokers to delete the replicas that have moved, and returns any that remain at the timeout."""
     started_s = trio.current_time()
     while True:
-        remains = await read_remains(session, drained)
+        remains = await read_remaining_replicas(session, drained)
         timeout_s = _DELETION_S if remains.held == remains.hidden else session.timeout_ms / 1000
         if not remains.held or trio.current_time() >= started_s + timeout_s:
             return remains
-        await trio.sleep(_LOOK_AGAIN_S)
+        await trio.sleep(_POLL_INTERVAL_S)

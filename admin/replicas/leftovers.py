@@ -23,7 +23,7 @@ _SOURCES: Final = (ConfigSource.TOPIC, ConfigSource.DYNAMIC_BROKER, ConfigSource
 
 
 @attrs.frozen(kw_only=True, order=True)
-class Leftover:
+class LeftoverThrottle:
     """One throttle config that is still set on a topic or a broker."""
 
     kind: ResourceType
@@ -36,7 +36,7 @@ class Leftover:
         return f"{self.kind.name.lower()} {self.name}" if self.name else "all brokers"
 
 
-async def read_leftovers(session: Session, topics: Collection[str]) -> list[Leftover]:
+async def read_leftover_throttles(session: Session, topics: Collection[str]) -> list[LeftoverThrottle]:
     """Returns the throttles of these topics and of the running brokers. It warns of what it cannot read."""
     leftovers = _leftovers(session, await session.write(_request(ResourceType.TOPIC, topics)))
     running = (await read_brokers(session)).running
@@ -49,7 +49,9 @@ async def read_leftovers(session: Session, topics: Collection[str]) -> list[Left
     return sorted(leftovers)
 
 
-async def remove_leftovers(session: Session, leftovers: Sequence[Leftover]) -> list[Leftover]:
+async def remove_leftover_throttles(
+    session: Session, leftovers: Sequence[LeftoverThrottle]
+) -> list[LeftoverThrottle]:
     """Deletes throttle configs, and returns the deleted ones. Like Kafka's tool, it keeps the cluster-wide default."""
     running = (await read_brokers(session)).running
     removable = [leftover for leftover in leftovers if leftover.name]
@@ -75,8 +77,8 @@ def _request(kind: ResourceType, names: Collection[str]) -> DescribeConfigsReque
     )
 
 
-def _leftovers(session: Session, response: Any) -> set[Leftover]:
-    leftovers = set[Leftover]()
+def _leftovers(session: Session, response: Any) -> set[LeftoverThrottle]:
+    leftovers = set[LeftoverThrottle]()
     for result in response.results:
         kind = ResourceType(result.resource_type)
         if result.error_code not in (ErrorCode.none, ErrorCode.unknown_topic_or_partition):
@@ -88,6 +90,8 @@ def _leftovers(session: Session, response: Any) -> set[Leftover]:
             if config.config_source in _SOURCES:
                 is_default = config.config_source == ConfigSource.DYNAMIC_DEFAULT_BROKER
                 leftovers.add(
-                    Leftover(kind=kind, name="" if is_default else result.resource_name, key=config.name)
+                    LeftoverThrottle(
+                        kind=kind, name="" if is_default else result.resource_name, key=config.name
+                    )
                 )
     return leftovers

@@ -25,7 +25,7 @@ from quorate.metadata.protocol.offsets import (
     offsets_request,
 )
 
-_Answer = ListOffsetsPartitionResponse | Failure | None
+_OffsetResult = ListOffsetsPartitionResponse | Failure | None
 
 
 @attrs.frozen(kw_only=True)
@@ -106,7 +106,7 @@ async def compare_logs(
         if status := unlisted.get(broker):
             return ReplicaLog(broker=broker, problem=status.value, is_online=status.may_be_running)
         if broker not in addresses:
-            return _not_asked(brokers, broker)
+            return _unavailable_log(brokers, broker)
         return _replica_log(
             broker, ends.get((broker, partition)) or failures.get(broker), newest.get((broker, partition))
         )
@@ -145,13 +145,13 @@ async def _list_offsets(
     return offsets, failures
 
 
-def _not_asked(brokers: BrokerList, broker: int) -> ReplicaLog:
+def _unavailable_log(brokers: BrokerList, broker: int) -> ReplicaLog:
     if brokers.by_id[broker].is_fenced:
         return ReplicaLog(broker=broker, problem="fenced", is_online=False)
     return ReplicaLog(broker=broker, problem="a lightweight broker has no log")
 
 
-def _replica_log(broker: int, end: _Answer, newest: ListOffsetsPartitionResponse | None) -> ReplicaLog:
+def _replica_log(broker: int, end: _OffsetResult, newest: ListOffsetsPartitionResponse | None) -> ReplicaLog:
     if isinstance(end, Failure):
         return ReplicaLog(broker=broker, problem=" ".join(end.text.split()))
     if end is not None and end.error_code is not ErrorCode.none:

@@ -48,7 +48,7 @@ class LongestLogElection:
                 for topic_partition, reason in failures.items()
                 if reason == REASSIGNING
             }
-        refusals = await self._refusals(failures)
+        refusals = await self._failed_outcomes(failures)
         leaders = {
             topic_partition: self._order(topic_partition)[0]
             for topic_partition in self.comparisons
@@ -69,7 +69,7 @@ class LongestLogElection:
         ]
         try:
             failures = await reorder(self.session, orders)
-            outcomes = await self._refusals(failures)
+            outcomes = await self._failed_outcomes(failures)
             electable = [
                 topic_partition for topic_partition in self.comparisons if topic_partition not in outcomes
             ]
@@ -122,10 +122,10 @@ class LongestLogElection:
         return {
             topic_partition: self._order(topic_partition)
             for topic_partition in self.comparisons
-            if not self._objection(topic_partition)
+            if not self._why_not_electable(topic_partition)
         }
 
-    def _objection(self, topic_partition: TopicPartition) -> str | None:
+    def _why_not_electable(self, topic_partition: TopicPartition) -> str | None:
         comparison = self.comparisons[topic_partition]
         if comparison.longest is None:
             return "no replica has reported its log"
@@ -133,11 +133,11 @@ class LongestLogElection:
             return f"{'; '.join(comparison.doubts)}. --allow-uncertain elects broker {comparison.longest.broker} anyway"
         return None
 
-    async def _refusals(self, reorder_failures: Mapping[TopicPartition, str]) -> elections.Outcomes:
+    async def _failed_outcomes(self, reorder_failures: Mapping[TopicPartition, str]) -> elections.Outcomes:
         blocked = reorder_failures.keys() - await self._won_without_reordering(reorder_failures)
         refusals: elections.Outcomes = {}
         for topic_partition in self.comparisons:
-            if objection := self._objection(topic_partition):
+            if objection := self._why_not_electable(topic_partition):
                 refusals[topic_partition] = (ErrorCode.eligible_leaders_not_available, objection)
             elif topic_partition in blocked:
                 message = (

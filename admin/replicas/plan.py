@@ -81,7 +81,7 @@ def plan_factor(
         if len(layout.replicas[partition]) <= factor:
             choosing.grow(layout, partition, factor)
         else:
-            _lower(view, topic_partition, layout, partition, factor, unwanted)
+            _lower_factor(view, topic_partition, layout, partition, factor, unwanted)
     balance(layout, topics_first=True)
     _restore_order(layout)
     moves = _moves(partitions, layout)
@@ -136,7 +136,7 @@ def plan_onto(
     """
     listed = set(brokers)
     partitions = _topic_partitions(view, topics)
-    _require_usable_list(view, partitions, listed)
+    _require_usable_broker_list(view, partitions, listed)
     topics_view = View(
         brokers=view.brokers
         if rack_aware
@@ -153,7 +153,7 @@ def plan_onto(
     return _moves(partitions, layout)
 
 
-def _lower(
+def _lower_factor(
     view: View,
     topic_partition: TopicPartition,
     layout: Layout,
@@ -321,7 +321,7 @@ def _require_lowerable(view: View, partitions: Sequence[TopicPartition], factor:
         raise checks.too_few_in_sync(unsafe)
 
 
-def _require_usable_list(view: View, partitions: Iterable[TopicPartition], listed: set[int]) -> None:
+def _require_usable_broker_list(view: View, partitions: Iterable[TopicPartition], listed: set[int]) -> None:
     if unknown := listed - view.brokers.keys():
         raise Refused(
             "No assignment was generated.", why=f"these brokers are not registered: {broker_names(unknown)}"

@@ -31,7 +31,7 @@ from quorate.metadata.records import NO_LEADER
 
 _TARGET_WAIT_S: Final = 600.0
 _TARGET_POLL_S: Final = 5.0
-_WAIT: Final = "wait for `quorate partitions reassign list` to be empty"
+_WAIT_REMEDY: Final = "wait for `quorate partitions reassign list` to be empty"
 
 
 @attrs.frozen(kw_only=True)
@@ -80,13 +80,13 @@ class Planner:
         offline = {partition for partition in view.assignments if view.leader(partition) == NO_LEADER}
         candidates = self._candidates(view, limits)
         if candidates:
-            self._require_information(reading, state, candidates)
+            self._require_broker_details(reading, state, candidates)
         moves = self._moves(view, state, offline | others) if candidates or limits is None else []
         if moves and others and not self.allows_other_reassignments:
             raise Refused(
                 f"{plural(len(others), 'other partition is', 'other partitions are')} being reassigned.",
                 where=partition_names(sorted(others)),
-                remedy=f"{_WAIT}, or add --additional",
+                remedy=f"{_WAIT_REMEDY}, or add --additional",
             )
         checks.require_acceptable(view, moves)
         await self.check_receivers({broker for move in moves for broker in move.receivers})
@@ -163,7 +163,7 @@ class Planner:
             if self.goal.may_move(partition[0], replicas)
         ]
 
-    def _require_information(
+    def _require_broker_details(
         self, reading: Reading, state: MoveState, candidates: Sequence[TopicPartition]
     ) -> None:
         view = reading.view
@@ -180,7 +180,7 @@ class Planner:
             racks.require_racks(view, involved.difference(state.brokers))
 
     def _moves(self, view: View, state: MoveState, immovable: Collection[TopicPartition]) -> list[Move]:
-        movable = self._for_goal(view, immovable, is_rack_aware=state.is_rack_aware)
+        movable = self._planning_view(view, immovable, is_rack_aware=state.is_rack_aware)
         limits = state.limits
         if limits is None:
             return self.goal.plan(movable, state.receivers)
@@ -218,7 +218,9 @@ class Planner:
             self._warn_once(racks.unused_rack_warnings(view, moves) + racks.overload_warnings(view, moves))
         self._warn_once(self.goal.warnings(view, moves, state.receivers))
 
-    def _for_goal(self, view: View, immovable: Collection[TopicPartition], *, is_rack_aware: bool) -> View:
+    def _planning_view(
+        self, view: View, immovable: Collection[TopicPartition], *, is_rack_aware: bool
+    ) -> View:
         """Returns the view to plan on.
 
         An immovable partition still counts, but is shown without a leader, so that a rebalance skips it.
@@ -245,7 +247,7 @@ class Planner:
             raise Refused(
                 "Partitions that have to move are already being reassigned.",
                 where=partition_names(overlapping),
-                remedy=f"{_WAIT}. If an interrupted {self.goal.noun} began that, name its --state-file",
+                remedy=f"{_WAIT_REMEDY}. If an interrupted {self.goal.noun} began that, name its --state-file",
             )
 
     def _warn_once(self, warnings: Sequence[str]) -> None:

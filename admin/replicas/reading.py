@@ -99,12 +99,12 @@ async def read_cluster(
     replicas = await read_replicas(session, topics, may_miss_moves=may_miss_moves)
     partitions = replicas.partitions
     doubts = [
-        f"broker {id} could not be asked whether it is cordoned: {log_dirs.gap}"
+        f"broker {id} could not be asked whether it is cordoned: {log_dirs.why_incomplete}"
         for id, log_dirs in disks.items()
         if log_dirs.is_cordoned is None
     ]
     cordoned = {id for id, log_dirs in disks.items() if log_dirs.is_cordoned}
-    for id in await _lightweight_beside_kafka(session, listed):
+    for id in await _lightweight_brokers_in_mixed_cluster(session, listed):
         cordoned.add(id)
         doubts.append(f"broker {id} counts as cordoned: it is lightweight, and other brokers store messages")
     brokers = {
@@ -132,7 +132,7 @@ def _is_in_sync(broker: int, partitions: Iterable[MetadataResponsePartition]) ->
     return any(broker in partition.isr_nodes and has_leader(partition) for partition in partitions)
 
 
-async def _lightweight_beside_kafka(session: Session, brokers: BrokerList) -> list[int]:
+async def _lightweight_brokers_in_mixed_cluster(session: Session, brokers: BrokerList) -> list[int]:
     """Returns the lightweight brokers if Kafka brokers exist too. The controller then rejects them in assignments."""
     lightweight = [id for id, broker in brokers.by_id.items() if broker.kind == "lightweight"]
     has_kafka = any(broker.kind == "kafka" for broker in brokers.by_id.values())
@@ -212,13 +212,13 @@ def shrinking_topics(moves: Iterable[Move]) -> set[str]:
 async def read_sizes(session: Session, moves: Iterable[Move]) -> dict[TopicPartition, int]:
     """Returns the size of the largest replica of each partition to be copied, where a broker tells it."""
     copied = [move for move in moves if move.receivers]
-    return _source_sizes(copied, await _read_logs(session, {id for move in copied for id in move.before}))
+    return _source_sizes(copied, await _read_log_dirs(session, {id for move in copied for id in move.before}))
 
 
 async def read_lag(session: Session, moves: Iterable[Move]) -> int | None:
     """Returns the bytes that the new replicas of these moves still lack, or None if a size is unknown."""
     copied = [move for move in moves if move.receivers]
-    disks = await _read_logs(session, {id for move in copied for id in (*move.before, *move.after)})
+    disks = await _read_log_dirs(session, {id for move in copied for id in (*move.before, *move.after)})
     sizes = _source_sizes(copied, disks)
     lag = 0
     for move in copied:
@@ -229,7 +229,7 @@ async def read_lag(session: Session, moves: Iterable[Move]) -> int | None:
     return lag if copied else None
 
 
-async def _read_logs(session: Session, brokers: set[int]) -> dict[int, Disks]:
+async def _read_log_dirs(session: Session, brokers: set[int]) -> dict[int, Disks]:
     running = (await read_brokers(session)).running_with_data
     return await read_disks(session, {id: running[id] for id in brokers & running.keys()}, with_replicas=True)
 

@@ -15,7 +15,9 @@ from quorate.metadata.protocol.cluster import (
 )
 
 
-async def read_rights_warnings(session: Session, moves: Sequence[Move], *, is_throttled: bool) -> list[str]:
+async def read_permission_warnings(
+    session: Session, moves: Sequence[Move], *, is_throttled: bool
+) -> list[str]:
     """Returns a dry run's warning about missing permissions.
 
     This is not an error, because another principal may run the plan.

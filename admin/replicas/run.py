@@ -85,11 +85,11 @@ class Mover:
         except Refused:
             if not await self._ongoing_moves(state):
                 try:
-                    await self._release(file, throttle)
+                    await self._remove_throttle(file, throttle)
                 except Refused as leftover:  # it must not hide why the move has stopped
                     self.session.reporter.warn([str(leftover)])
             raise
-        await self._release(file, throttle)
+        await self._remove_throttle(file, throttle)
         return Plan(moves=completed, leaderless=plan.leaderless)
 
     async def cancel(self, file: StateFile) -> list[Move]:
@@ -100,7 +100,7 @@ class Mover:
         check_items("cancelled", [error for error in errors.values() if error.code not in ended], len(moves))
         cancelled = [move for move in moves if move.place not in errors]
         try:
-            await self._release(file, Throttle(self.session, file))
+            await self._remove_throttle(file, Throttle(self.session, file))
         except Refused:
             self.report(f"Cancelled {plural(len(cancelled), 'reassignment')}.")
             raise
@@ -113,7 +113,7 @@ class Mover:
         for _ in range(_MAX_PLANS):
             if not plan.moves:
                 return plan
-            is_complete = await self._follow(file, throttle, plan, completed)
+            is_complete = await self._execute_plan(file, throttle, plan, completed)
             if is_complete and not self.goal.follows_new_partitions:
                 return plan
             plan = await self.planner.plan(file.state)
@@ -126,7 +126,9 @@ class Mover:
             f"topics or brokers change faster than the replicas move: {_MAX_PLANS} plans were outdated"
         )
 
-    async def _follow(self, file: StateFile, throttle: Throttle, plan: Plan, completed: list[Move]) -> bool:
+    async def _execute_plan(
+        self, file: StateFile, throttle: Throttle, plan: Plan, completed: list[Move]
+    ) -> bool:
         """Runs the valid moves of a plan, and adds them to `completed`. Returns whether all were valid."""
         total = len(completed) + len(plan.moves)
         progress = Progress(plan.moves, await read_sizes(self.session, plan.moves), trio.current_time())
@@ -181,7 +183,7 @@ class Mover:
         if started is None:
             started = await self._ongoing_moves(file.state)
         await self._wait_while_ongoing(file.state, throttle, progress)
-        completed = await self._wait_until_shown(started)
+        completed = await self._wait_until_visible(started)
         if file.state.limits is not None:
             file.state.limits.record_completed(completed)
         if self.goal.elects_leaders:
@@ -229,7 +231,7 @@ class Mover:
                 [f"the move is not converging: the new replicas are not catching up. {advice}"]
             )
 
-    async def _wait_until_shown(self, ended: Sequence[Move]) -> list[Move]:
+    async def _wait_until_visible(self, ended: Sequence[Move]) -> list[Move]:
         """Waits until Metadata shows the new replicas, and returns the moves whose topics still exist.
 
         Raises:
@@ -253,7 +255,7 @@ class Mover:
                 )
             await trio.sleep(_FIRST_PAUSE_S)
 
-    async def _release(self, file: StateFile, throttle: Throttle) -> None:
+    async def _remove_throttle(self, file: StateFile, throttle: Throttle) -> None:
         """Removes the whole throttle. None of its moves may be in progress."""
         await throttle.release_replicas()
         file.state.batch, file.state.limits, file.state.has_ended = [], None, True

@@ -48,8 +48,8 @@ FOLLOWER_REPLICAS: Final = "follower.replication.throttled.replicas"
 RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 
 _ALL_REPLICAS: Final = "*"
-_LOOK_AGAIN_S: Final = 0.05
-_TIMEOUTS_PER_TURN: Final = 5
+_POLL_INTERVAL_S: Final = 0.05
+_LOCK_WAIT_TIMEOUTS: Final = 5
 """How many request timeouts to wait for the directory lock, whose holder sends several requests."""
 _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
 
@@ -64,7 +64,7 @@ class Throttle:
         self._session = session
         self._file = file
         self._state = file.state
-        self._lock_timeout_s = _TIMEOUTS_PER_TURN * session.timeout_ms / 1000
+        self._lock_timeout_s = _LOCK_WAIT_TIMEOUTS * session.timeout_ms / 1000
         self.addresses: Mapping[int, Address] = {}
         """The brokers that are running. The caller keeps it up to date."""
         self._limited: set[int] = set()
@@ -76,13 +76,13 @@ class Throttle:
         """Throttles these moves. It may be repeated, also with another rate."""
         await self._limit_rates(moves, bytes_per_s)
         async with self._file.lock_directory(self._lock_timeout_s):
-            await self._list_replicas(moves)
+            await self._add_throttled_replicas(moves)
         self._has_listed = True
 
     async def repair(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Restores what others have deleted. The lists come first, because a broker may not respond."""
         async with self._file.lock_directory(self._lock_timeout_s):
-            await self._list_replicas(moves)
+            await self._add_throttled_replicas(moves)
         await self._limit_rates(moves, bytes_per_s)
 
     async def _limit_rates(self, moves: Sequence[Move], bytes_per_s: int) -> None:
@@ -99,9 +99,11 @@ class Throttle:
         had_listed, self._has_listed = self._has_listed, False
         if own_entries:
             async with self._file.lock_directory(self._lock_timeout_s):
-                await self._unlist_replicas(own_entries, had_listed=had_listed)
+                await self._remove_throttled_replicas(own_entries, had_listed=had_listed)
 
-    async def _unlist_replicas(self, own_entries: Sequence[OwnReplicas], *, had_listed: bool) -> None:
+    async def _remove_throttled_replicas(
+        self, own_entries: Sequence[OwnReplicas], *, had_listed: bool
+    ) -> None:
         lists = await self._read_lists(entry.topic for entry in own_entries)
         if had_listed:
             self._warn_of_deletion(
@@ -128,7 +130,7 @@ class Throttle:
                 for added in own_entries
             )
 
-        await self._until(are_gone, "the throttled replicas")
+        await self._wait_until_visible(are_gone, "the throttled replicas")
         self._state.replicas = []
         self._file.save()
 
@@ -161,7 +163,7 @@ class Throttle:
         for key in RATES:
             config = configs.get(key)
             own_rates = claims([self._state], broker, key)
-            holder = claim_of(_own_value(config), [*own_rates, *claims(peers, broker, key)])
+            holder = claim_of(_per_broker_value(config), [*own_rates, *claims(peers, broker, key)])
             must_join = holder is not None and not sharing(holder, [self._state])
             if broker in self._limited and not must_join:
                 if not _is_missing(config, bytes_per_s, is_own=bool(own_rates)):
@@ -220,7 +222,7 @@ class Throttle:
                 broker=broker,
                 key=key,
                 values=(target_rate,),
-                previous=_own_value(config),
+                previous=_per_broker_value(config),
                 ceiling=int(config.value),
             )
         if config.value != target_rate:
@@ -253,9 +255,9 @@ class Throttle:
         if broker in self.addresses:
             await self._set_rates(broker, values)
             return True
-        return await self._try_to_restore_blindly(broker, values)
+        return await self._try_to_restore_stopped_broker(broker, values)
 
-    async def _try_to_restore_blindly(self, broker: int, values: Mapping[str, str | None]) -> bool:
+    async def _try_to_restore_stopped_broker(self, broker: int, values: Mapping[str, str | None]) -> bool:
         """Sets the rates of a stopped broker through the controller, without reading them. Returns whether that
         worked.
         """
@@ -274,12 +276,12 @@ class Throttle:
         unchanged: list[OwnRate] = []
         originals: dict[str, str | None] = {}
         for rate in own_rates:
-            value = _own_value(configs.get(rate.key))
+            value = _per_broker_value(configs.get(rate.key))
             if claim_of(value, [rate, *sharing(rate, peers)]):
                 unchanged.append(rate)
             elif value != rate.previous:
                 originals[rate.key] = rate.previous
-        self._advise(
+        self._suggest_command(
             broker,
             originals,
             "was changed by somebody else, and stays. To restore the earlier rate after all moves have ended",
@@ -294,11 +296,11 @@ class Throttle:
         borrowed = {key: value for key, value in originals.items() if is_shared and value is not None}
         # On a shared broker the foreign move started first, so it gets its own rates back.
         if originals and not is_shared and await self._has_foreign_move(broker):
-            self._advise(
+            self._suggest_command(
                 broker, originals, "stays, because another reassignment uses it. After all moves have ended"
             )
             return {}
-        self._advise(
+        self._suggest_command(
             broker,
             dict.fromkeys(borrowed),
             "returns to a value that an overlapping move may have set. If that move printed a command, "
@@ -306,7 +308,7 @@ class Throttle:
         )
         return originals
 
-    def _advise(self, broker: int, values: Mapping[str, str | None], situation: str) -> None:
+    def _suggest_command(self, broker: int, values: Mapping[str, str | None], situation: str) -> None:
         if values:
             address = f" --bootstrap {self.addresses[broker]}" if broker in self.addresses else ""
             self._session.reporter.warn(
@@ -342,18 +344,18 @@ class Throttle:
 
         async def are_set() -> bool:
             rates = await self._read_rates(broker)
-            return all(_own_value(rates.get(key)) == value for key, value in values.items())
+            return all(_per_broker_value(rates.get(key)) == value for key, value in values.items())
 
-        await self._until(are_set, f"the rates of broker {broker}")
+        await self._wait_until_visible(are_set, f"the rates of broker {broker}")
 
     # ---- replicas ------------------------------------------------------------------------------------
 
-    async def _list_replicas(self, moves: Sequence[Move]) -> None:
+    async def _add_throttled_replicas(self, moves: Sequence[Move]) -> None:
         """Adds the replicas of these moves to their topics' throttled replica lists, and records the added entries."""
         lists = await self._read_lists(move.topic for move in moves)
         missing = [
             OwnReplicas(topic=topic, key=key, entries=tuple(sorted(entries - lists.get((topic, key), set()))))
-            for (topic, key), entries in _wanted_lists(moves).items()
+            for (topic, key), entries in _required_lists(moves).items()
             if _ALL_REPLICAS not in lists.get((topic, key), ())
         ]
         missing = [added for added in missing if added.entries]
@@ -372,7 +374,7 @@ class Throttle:
             current = await self._read_lists(changes)
             return all(added.topic in deleted_topics or not _lacks(current, added) for added in missing)
 
-        await self._until(are_listed, "the throttled replicas")
+        await self._wait_until_visible(are_listed, "the throttled replicas")
 
     def _warn_of_deletion(self, topics: Collection[str], consequence: str) -> None:
         if topics:
@@ -427,15 +429,15 @@ class Throttle:
                 check_response(what, result.error_code, result.error_message)
         return deleted_topics
 
-    async def _until(self, is_visible: Callable[[], Awaitable[bool]], what: str) -> None:
+    async def _wait_until_visible(self, is_visible: Callable[[], Awaitable[bool]], what: str) -> None:
         deadline_s = trio.current_time() + self._session.timeout_ms / 1000
         while not await is_visible():
             if trio.current_time() >= deadline_s:
                 raise TimedOut(f"The change of {what} was accepted, but does not show.")
-            await trio.sleep(_LOOK_AGAIN_S)
+            await trio.sleep(_POLL_INTERVAL_S)
 
 
-def _wanted_lists(moves: Iterable[Move]) -> _Lists:
+def _required_lists(moves: Iterable[Move]) -> _Lists:
     lists = defaultdict[tuple[str, str], set[str]](set)
     for move in moves:
         lists[move.topic, LEADER_REPLICAS].update(f"{move.partition}:{broker}" for broker in move.before)
@@ -460,7 +462,7 @@ def _merged(additions: Iterable[OwnReplicas]) -> list[OwnReplicas]:
     ]
 
 
-def _own_value(config: DescribeConfigsResourceResult | None) -> str | None:
+def _per_broker_value(config: DescribeConfigsResourceResult | None) -> str | None:
     """Returns the value that is set for this very broker, and not for all."""
     if config is None or config.config_source != ConfigSource.DYNAMIC_BROKER:
         return None
@@ -471,7 +473,7 @@ def _is_missing(config: DescribeConfigsResourceResult | None, bytes_per_s: int, 
     """Tells whether the rate that limited a broker is gone. An operator may raise the command's own rate."""
     if config is None:
         return True
-    if is_own and _own_value(config) is not None:
+    if is_own and _per_broker_value(config) is not None:
         return False
     return config.value is not None and int(config.value) > bytes_per_s
 

@@ -99,7 +99,7 @@ class Quorum:
         while True:
             await trio.sleep(1)
             for node in [self.nodes[id] for id in self._started]:
-                if node.ended_by_itself:
+                if node.exited_unexpectedly:
                     output = "\n".join(node.lines()[-20:])
                     raise LoadFailed(f"{node.name} has exited with code {await node.wait()}:\n{output}")
 

@@ -13,7 +13,7 @@ import trio
 from benchmarks.controllers.quorums import VOTERS, Quorum, Side
 from benchmarks.load import LoadFailed, find_writer
 from quorate.admin.clusters.kafka_distribution import java
-from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_end, java_command
+from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_last_lines, java_command
 from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, node_settings
 from quorate.admin.directories.kafka_broker_files import write_meta
 from quorate.admin.ports import LOOPBACK, HeldPorts
@@ -153,8 +153,8 @@ class Cluster:
         deadline = trio.current_time() + WITHIN_S
         while not await condition():
             for broker in self.brokers:
-                if broker.ended_by_itself:
-                    raise LoadFailed(f"{broker.name} has exited:\n{errors_or_end(broker.lines())}")
+                if broker.exited_unexpectedly:
+                    raise LoadFailed(f"{broker.name} has exited:\n{errors_or_last_lines(broker.lines())}")
             if trio.current_time() > deadline:
                 raise LoadFailed(f"timed out while waiting until {description}")
             await trio.sleep(0.5)

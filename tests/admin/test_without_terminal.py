@@ -13,7 +13,7 @@ from quorate.admin.client.session import open_session
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.log_source import ClusterSource, DirectorySource
 from quorate.admin.recovery import recover, recovered_controller, sources
-from quorate.admin.recovery.plan import beginning_of
+from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.library.reporting import CollectedWarnings
 from quorate.metadata.network.addresses import parse_servers
@@ -64,7 +64,7 @@ async def test_a_recovery_runs_through_plain_calls(tmp_path, capfd):
     given = sources.read_sources([disk.path], "our-cluster", reporter.warn)
     sources.check_all_stopped(given)
     choice = recover.choose(given, None, epoch_above=0)
-    beginning = beginning_of(choice, None, now_ms=0)
+    beginning = plan_initial_metadata(choice, None, now_ms=0)
     into = tmp_path / "new"
     voter = recovered_controller.checked_voter(recovered_controller.new_voter(choice, None), beginning, into)
     done = recovered_controller.recover(choice, beginning, voter, into, random.Random(1))

@@ -11,7 +11,7 @@ from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_export import export_dynamic, export_static
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.recovery import recover, restore
-from quorate.admin.recovery.plan import beginning_of
+from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
@@ -106,7 +106,7 @@ def backup_and_restore(scratch, image):
     backup = write_backup(scratch / "backup", CLUSTER, image, None)
     restore.restore(
         backup,
-        beginning_of(recover.choice_of_backup(scratch / "backup", backup), None, now_ms=0),
+        plan_initial_metadata(recover.choice_of_backup(scratch / "backup", backup), None, now_ms=0),
         directory=scratch / "restored",
         node_id=NODE,
         endpoint=ENDPOINT,

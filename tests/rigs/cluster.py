@@ -380,7 +380,7 @@ class Cluster:
     def check_alive(self) -> None:
         for node in self.all_nodes:
             if not self.may_exit(node):
-                assert not node.ended_by_itself, f"{node} has exited:\n{node.last_output()}"
+                assert not node.exited_unexpectedly, f"{node} has exited:\n{node.last_output()}"
 
     def trouble(self) -> str:
         return "\n".join(f"--- {node.files.log}\n{node.last_output()}" for node in self.nodes.values())

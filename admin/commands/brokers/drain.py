@@ -16,7 +16,7 @@ from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas import disks
 from quorate.admin.replicas.checks import partition_names
-from quorate.admin.replicas.emptiness import read_hidden, wait_until_empty
+from quorate.admin.replicas.emptiness import read_hidden_replicas, wait_until_empty
 from quorate.admin.replicas.goals import Drain
 from quorate.admin.replicas.planning import Plan
 from quorate.admin.replicas.reading import require_known_brokers
@@ -86,7 +86,7 @@ async def drain(
     if dry_run:
         await offer()
         await command.show_plan()
-        _refuse_hidden(await read_hidden(session, drained))
+        _refuse_hidden(await read_hidden_replicas(session, drained))
     else:
         if not command.path.exists():  # a resumed drain has a batch to finish and a throttle to remove
             await _require_visible_replicas(command, drained)
@@ -95,7 +95,7 @@ async def drain(
 
 
 async def _require_visible_replicas(command: MoveCommand, drained: Sequence[int]) -> None:
-    hidden = await read_hidden(command.session, drained)
+    hidden = await read_hidden_replicas(command.session, drained)
     if hidden:
         state = MoveState(
             cluster_id=None, goal=command.goal.title, brokers=[*drained], throttle=command.options.throttle

@@ -27,7 +27,11 @@ from quorate.admin.commands.partitions.recover import recover
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.replicas import requests
 from quorate.admin.replicas.checks import grouped_reasons, lag_warnings, partition_names
-from quorate.admin.replicas.leftovers import Leftover, read_leftovers, remove_leftovers
+from quorate.admin.replicas.leftovers import (
+    LeftoverThrottle,
+    read_leftover_throttles,
+    remove_leftover_throttles,
+)
 from quorate.admin.replicas.log_dirs import check_directories
 from quorate.admin.replicas.plan import plan_onto
 from quorate.admin.replicas.racks import require_racks
@@ -40,7 +44,7 @@ from quorate.admin.replicas.reading import (
     shrinking_topics,
     with_min_isr,
 )
-from quorate.admin.replicas.rights import read_rights_warnings
+from quorate.admin.replicas.rights import read_permission_warnings
 from quorate.admin.replicas.unlisted import BrokerStatus
 from quorate.admin.replicas.view import Move
 from quorate.admin.text import parsing
@@ -226,7 +230,7 @@ async def _start(
         check_items("accepted", _failed(rejections), len(requested), "correct the plan. Nothing was changed")
     moves = _moves(reading, requested)
     warnings = await _move_warnings(session, reading, requested)
-    warnings += await read_rights_warnings(session, moves, is_throttled=False)
+    warnings += await read_permission_warnings(session, moves, is_throttled=False)
     if dry_run:
         targets = [
             f"move {move.topic}-{move.partition} from {_ids(move.before)} to {_ids(move.after)}"
@@ -366,7 +370,7 @@ async def verify(
         })  # fmt: skip
         rows.append((f"{topic}-{partition}", state, None if actual is None else _ids(actual)))
     throttles = await _throttles(session, topics)
-    removed = await remove_leftovers(session, throttles) if remove_throttles and not ongoing else []
+    removed = await remove_leftover_throttles(session, throttles) if remove_throttles and not ongoing else []
     session.printer.show(
         {
             "partitions": documents,
@@ -384,18 +388,18 @@ async def verify(
         raise Unhealthy(f"{incomplete} of {len(requested)} partitions are not reassigned yet.")
 
 
-async def _throttles(session: CommandSession, topics: Collection[str]) -> list[Leftover]:
+async def _throttles(session: CommandSession, topics: Collection[str]) -> list[LeftoverThrottle]:
     """Returns the remaining throttles. If the principal may not read them, it only warns, so the command still
     works.
     """
     try:
-        return await read_leftovers(session, topics)
+        return await read_leftover_throttles(session, topics)
     except (Refused, RequestRejected, NoResponse) as error:
         session.printer.warn([f"could not read the throttles: {error}"])
         return []
 
 
-def _throttle_document(throttle: Leftover, removed: Collection[Leftover]) -> dict[str, Any]:
+def _throttle_document(throttle: LeftoverThrottle, removed: Collection[LeftoverThrottle]) -> dict[str, Any]:
     return {
         "type": throttle.kind.name.lower(),
         "name": throttle.name,
@@ -404,7 +408,7 @@ def _throttle_document(throttle: Leftover, removed: Collection[Leftover]) -> dic
     }
 
 
-def _throttle_warnings(remaining: Sequence[Leftover]) -> list[str]:
+def _throttle_warnings(remaining: Sequence[LeftoverThrottle]) -> list[str]:
     owners = [*dict.fromkeys(throttle.owner for throttle in remaining if throttle.name)]
     warnings = [
         f"all brokers keep a default rate: `quorate configs alter --broker-defaults --delete-config {throttle.key}`"

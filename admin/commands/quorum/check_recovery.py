@@ -18,7 +18,7 @@ from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.running_brokers import with_broker_findings
 from quorate.admin.commands.quorum.status import check_reachable, headline
 from quorate.admin.errors import TimedOut, Unhealthy
-from quorate.admin.recovery.completion_check import Verdict, judge_recovery
+from quorate.admin.recovery.completion_check import Verdict, evaluate_recovery
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.inventories import read_inventories
 from quorate.library.cluster.node_client import PROBE_MS
@@ -85,7 +85,7 @@ async def check_recovery(
         view = await with_broker_findings(session, await quorum_view(session))
         check_reachable(view)
         disks = read_disks(view.cluster_id)
-        return view, await judge_recovery(
+        return view, await evaluate_recovery(
             session,
             view,
             voters=voter_count,

@@ -9,7 +9,7 @@ import typer
 from quorate.admin.cli.output import Printer
 from quorate.admin.errors import WrongUsage
 from quorate.admin.recovery.disks import Disks
-from quorate.admin.recovery.inventories import INSPECT, check_still_true, read_inventories
+from quorate.admin.recovery.inventories import INSPECT, check_local_inventories_current, read_inventories
 from quorate.admin.recovery.recover import Choice
 from quorate.admin.recovery.running import Running
 from quorate.metadata.ids import is_uuid_text
@@ -67,7 +67,7 @@ def read_disks(
         return None
     chosen_ids = _chosen_ids(topic_ids or ())
     inventories = read_inventories(paths, cluster_id)
-    check_still_true(inventories, printer.progress)
+    check_local_inventories_current(inventories, printer.progress)
     return Disks(
         inventories=inventories,
         lost_brokers=frozenset(lost_brokers or ()),

@@ -19,11 +19,11 @@ from quorate.admin.directories.earlier_releases import (
 )
 from quorate.admin.directories.offline_log import (
     LogFiles,
+    describe_any_directory,
     described,
-    described_either,
     refuse_kafka_directory,
 )
-from quorate.admin.directories.unwrapping import Wrapped, find_wrapped, unwrap_log
+from quorate.admin.directories.unwrapping import WrappedBatches, find_wrapped, unwrap_log
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import OffsetAndEpoch
@@ -67,7 +67,7 @@ def downgrade_storage(
     if release is not None and release not in RELEASES:
         raise WrongUsage(f"Unknown release {release!r}.", remedy=f"name one of {', '.join(RELEASES)}")
     if is_backup(path):
-        described_either(path)  # refuses it
+        describe_any_directory(path)  # refuses it
     directory = path if path.is_dir() else load_either(path).metadata_log_dir
     refuse_kafka_directory(directory)
     files = RealFiles()
@@ -78,13 +78,13 @@ def downgrade_storage(
         if info.log.end.offset:
             _tolerable_obstacles(directory, release)
         text = f"Release {RELEASES[release].title} reads {directory} as it is. Nothing was changed."
-        printer.show(_document(directory, (), Wrapped(), ()), text)
+        printer.show(_document(directory, (), WrappedBatches(), ()), text)
         return
     lock = DirectoryLock.take(files, directory)
     try:
         info = described(directory)
         is_empty = not info.log.end.offset
-        wrapped = Wrapped() if is_empty else find_wrapped(directory, info.log)
+        wrapped = WrappedBatches() if is_empty else find_wrapped(directory, info.log)
         blockers = [] if is_empty else _tolerable_obstacles(directory, release)
         warnings = _mixed_warnings(directory, info.voters) if wrapped.log_batches else []
         converted = _convert(files, directory, info.log.snapshots, wrapped)
@@ -105,7 +105,7 @@ def downgrade_storage(
 def _document(
     directory: pathlib.Path,
     converted: Sequence[OffsetAndEpoch],
-    wrapped: Wrapped,
+    wrapped: WrappedBatches,
     blockers: Sequence[Obstacle],
 ) -> dict[str, Any]:
     return {
@@ -135,7 +135,7 @@ def _tolerable_obstacles(directory: pathlib.Path, release: str | None) -> list[O
 
 
 def _convert(
-    files: Files, directory: pathlib.Path, snapshots: Iterable[OffsetAndEpoch], wrapped: Wrapped
+    files: Files, directory: pathlib.Path, snapshots: Iterable[OffsetAndEpoch], wrapped: WrappedBatches
 ) -> list[OffsetAndEpoch]:
     """Rewrites the snapshots and the log. Returns the snapshots that it has changed."""
     reader = SnapshotReader(files, directory)
@@ -154,7 +154,7 @@ def _convert(
     return converted
 
 
-def _log_lines(wrapped: Wrapped) -> list[str]:
+def _log_lines(wrapped: WrappedBatches) -> list[str]:
     if not wrapped.log_batches:
         return []
     return [

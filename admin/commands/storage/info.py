@@ -10,7 +10,7 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories.backup_file import is_backup
-from quorate.admin.directories.offline_log import described_either, is_kafka_log
+from quorate.admin.directories.offline_log import describe_any_directory, is_kafka_log
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import DirectoryInfo
@@ -28,7 +28,7 @@ def storage_info(
     """Shows a directory's identity and contents. Also works while the node is running."""
     is_data = path.is_dir() or is_backup(path)
     directory = path if is_data else _kafka_directory(path) or load_either(path).metadata_log_dir
-    info = described_either(directory)
+    info = describe_any_directory(directory)
     printer.show(_info_document(directory, info), *_info_lines(directory, info))
 
 

@@ -13,7 +13,7 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_controller, load_either
 from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer
-from quorate.admin.directories.set_aside import kept_folders, set_aside, set_aside_for_kafka_broker
+from quorate.admin.directories.set_aside import set_aside, set_aside_folders, set_aside_for_kafka_broker
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.kafka_disks.log_dirs import read_settings
 from quorate.admin.recovery.joining import find_recovered_quorum, join
@@ -158,7 +158,7 @@ def _read_node(config: pathlib.Path) -> _Node:
     directory = pathlib.Path(named).absolute()
     roles = {role.strip() for role in settings.get("process.roles", "").split(",")}
     if named and roles == {"controller"}:
-        identities = (directory, directory / SETTING_ASIDE, *kept_folders(directory)[-1:])
+        identities = (directory, directory / SETTING_ASIDE, *set_aside_folders(directory)[-1:])
         if next(
             (is_kafka for path in identities if (is_kafka := is_kafka_directory(path)) is not None), False
         ):

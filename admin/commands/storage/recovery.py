@@ -37,7 +37,7 @@ from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks.checked_files import has_file_header
 from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.recovery import old_voters, plan, recover, recovered_controller, restore, sources
-from quorate.admin.recovery.beginning import InitialMetadata, Uncompared
+from quorate.admin.recovery.beginning import InitialMetadata, NoInventoryPolicy
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.member_backup import (
     check_peers,
@@ -253,13 +253,16 @@ def _approve(
 
 
 def _recover_controller(
-    printer: Printer, choice: recover.Choice, disks: Disks | Running | Uncompared, order: _RecoveryOptions
+    printer: Printer,
+    choice: recover.Choice,
+    disks: Disks | Running | NoInventoryPolicy,
+    order: _RecoveryOptions,
 ) -> None:
     """Plans a controller's recovery, carries it out after confirmation, and prints the remaining steps."""
     voter = recovered_controller.new_voter(choice, order.node)
     servers = order.servers(voter.endpoints[0] if voter is not None and voter.endpoints else None)
     directories = [source.directory for source in (*choice.shown, voter) if source is not None]
-    beginning = plan.beginning_of(
+    beginning = plan.plan_initial_metadata(
         choice, disks, wall_ms(), servers=servers, set_aside=sources.logs_set_aside(directories)
     )
     report = controller_report(choice, beginning, wall_ms())
@@ -343,7 +346,7 @@ def restore_storage(
     disks = read_disks(
         printer, cluster_id or replayed.cluster_id, inventory, lost_broker, topic_id, absent_broker
     )
-    beginning = plan.beginning_of(
+    beginning = plan.plan_initial_metadata(
         choice,
         disks
         or plan.without_inventories(choice, accepts_loss=accept_message_loss, new_cluster_id=cluster_id),
@@ -377,7 +380,7 @@ def _restore_controller(
     node = takeover.node
     report = restore.report(backup, beginning, wall_ms())
     if beginning.disks is not None and not order.dry_run:
-        beginning.check_is_no_broker(node.node_id)
+        beginning.check_not_broker_id(node.node_id)
         if not order.yes:
             confirm(report, f"Restore this into {node.metadata_log_dir}?")
             report = []

@@ -22,7 +22,7 @@ class Racks:
         self.members: dict[str, set[int]] = {}
         for broker, rack in sorted(self.of.items()):
             self.members.setdefault(rack, set()).add(broker)
-        self._fuller = lru_cache(4096)(self._find_fuller)
+        self._brokers_in_fuller_racks = lru_cache(4096)(self._find_brokers_in_fuller_racks)
 
     def used_by(self, replicas: Iterable[int]) -> tuple[str, ...]:
         rack_of = self.of
@@ -35,7 +35,7 @@ class Racks:
         """The brokers on which the replica of `broker` would share its rack with more replicas than now."""
         used = self.used_by(replicas)
         own_rack = self.of[broker]
-        return self._fuller(used, used.count(own_rack) - 1, own_rack)
+        return self._brokers_in_fuller_racks(used, used.count(own_rack) - 1, own_rack)
 
     def emptiest(self, candidates: Iterable[int], replicas: Collection[int]) -> set[int]:
         """Returns the candidates that have no replica yet and whose rack has the fewest of `replicas`."""
@@ -43,11 +43,13 @@ class Racks:
         free = set(candidates)
         free.difference_update(replicas)
         for count in range(len(used)):
-            if brokers := free - self._fuller(used, count, None):
+            if brokers := free - self._brokers_in_fuller_racks(used, count, None):
                 return brokers
         return free
 
-    def _find_fuller(self, used: tuple[str, ...], count: int, ignored: str | None) -> frozenset[int]:
+    def _find_brokers_in_fuller_racks(
+        self, used: tuple[str, ...], count: int, ignored: str | None
+    ) -> frozenset[int]:
         fuller = {rack for rack in used if rack != ignored and used.count(rack) > count}
         return frozenset(broker for rack in fuller for broker in self.members[rack])
 

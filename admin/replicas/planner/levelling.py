@@ -33,15 +33,15 @@ class Leveller:
         """
         self._layout = layout
         self._counts = dict.fromkeys(layout.brokers, 0) | {**counts}
-        self._turn = 0
-        self._held: defaultdict[int, MutableSequence[int]] = defaultdict(partial(array, "i"))
+        self._sample_cursor = 0
+        self._movable: defaultdict[int, MutableSequence[int]] = defaultdict(partial(array, "i"))
         """The partitions that each broker can give away, in ascending order."""
         staying = layout.before if only_new else layout.pinned
         for partition in partitions:
             allowed, pinned = layout.allowed[partition], staying[partition]
             for broker in layout.replicas[partition]:
                 if broker in allowed and broker not in pinned:
-                    self._held[broker].append(partition)
+                    self._movable[broker].append(partition)
 
     def level(self, zones: Iterable[set[int]], slack: int | None = None) -> bool:
         """Evens out the brokers within each zone, and tells whether a replica has moved.
@@ -52,7 +52,7 @@ class Leveller:
         moved = False
         for zone in zones:
             for path in self._paths(zone, slack):
-                self._follow(path)
+                self._apply_path(path)
                 moved = True
         return moved
 
@@ -64,7 +64,7 @@ class Leveller:
             while givers:
                 giver = self._fullest(givers)
                 if path := self._single_step(giver, self._takers(giver, zone), slack, 8 * _FIRST_SAMPLE):
-                    self._follow(path)
+                    self._apply_path(path)
                     moved = True
                 else:
                     givers.remove(giver)
@@ -121,13 +121,13 @@ class Leveller:
             if path := self._shortest_path(giver, takers, unseen, slack, sample):
                 return path, set()
             reached = zone - unseen
-            if all(len(self._held[broker]) <= sample for broker in reached):
+            if all(len(self._movable[broker]) <= sample for broker in reached):
                 return (), reached
             sample *= 8
 
     def _single_step(self, giver: int, takers: set[int], slack: int | None, sample: int) -> _Path:
         allowed = self._layout.allowed
-        for partition in self._sample(self._held[giver], sample):
+        for partition in self._sample(self._movable[giver], sample):
             if takers.isdisjoint(allowed[partition]):
                 continue
             if candidates := self._next_brokers(partition, giver, (), takers, slack):
@@ -142,7 +142,7 @@ class Leveller:
         queue: deque[tuple[int, _Path]] = deque([(start, ())])
         while queue:
             giver, path = queue.popleft()
-            for partition in self._sample(self._held[giver], sample):
+            for partition in self._sample(self._movable[giver], sample):
                 if unseen.isdisjoint(layout.allowed[partition]):
                     continue
                 candidates = self._next_brokers(partition, giver, path, unseen, slack)
@@ -170,13 +170,13 @@ class Leveller:
 
     def _sample(self, partitions: Sequence[int], size: int) -> Iterator[int]:
         for _ in range(min(size, len(partitions))):
-            self._turn += _STRIDE
-            yield partitions[self._turn % len(partitions)]
+            self._sample_cursor += _STRIDE
+            yield partitions[self._sample_cursor % len(partitions)]
 
-    def _follow(self, path: _Path) -> None:
+    def _apply_path(self, path: _Path) -> None:
         for partition, giver, taker in path:
             self._layout.shift(partition, giver, taker)
-            del self._held[giver][bisect_left(self._held[giver], partition)]
-            insort(self._held[taker], partition)
+            del self._movable[giver][bisect_left(self._movable[giver], partition)]
+            insort(self._movable[taker], partition)
             self._counts[giver] -= 1
             self._counts[taker] += 1

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from quorate.admin.clusters.rehearsal_changes import Changes, sort_changes
+from quorate.admin.clusters.rehearsal_changes import Changes, classify_changes
 
 TOPIC = "/brokers/topics/orders"
 STATE = f"{TOPIC}/partitions/0/state"
@@ -26,7 +26,7 @@ ENDED = {TOPIC: topic({0: [2, 4], 1: [2, 5]}, {1: [5]}), STATE: state(2, 4)}
 
 
 def changes(before, after):
-    return sort_changes(before, after, lambda path: False)
+    return classify_changes(before, after, lambda path: False)
 
 
 def test_one_reassignment_ends_while_another_waits_for_its_broker():

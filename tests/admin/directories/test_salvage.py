@@ -8,7 +8,7 @@ import pytest
 
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.member_log import read_state, salvaged_tree
-from quorate.admin.directories.offline_log import LogFiles, described_either
+from quorate.admin.directories.offline_log import LogFiles, describe_any_directory
 from quorate.admin.directories.salvage import salvage
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.entry import main
@@ -90,7 +90,7 @@ def damage_all_that_is_not_needed(node):
 
 
 def test_an_intact_directory_is_read_as_its_node_reads_it(node):
-    found, strict = salvage(node), described_either(node)
+    found, strict = salvage(node), describe_any_directory(node)
 
     assert (found.damage, found.cut_short, found.info.log.torn) == ((), None, None)
     assert (found.info.meta, found.info.election) == (strict.meta, strict.election)
@@ -282,7 +282,7 @@ def test_recover_needs_from_if_every_log_is_cut_short(tmp_path):
 
 def test_recover_reports_a_snapshot_that_differs_from_the_log(tmp_path):
     disk = Disk(tmp_path / "node")
-    voters = described_either(disk.path).voters.record()
+    voters = describe_any_directory(disk.path).voters.record()
     with disk.opened() as log:
         disk.snapshot(log, 4, BATCHES[0])
         disk.append(log, [KRaftVersionRecord(k_raft_version=1), voters], control=True)

@@ -32,7 +32,7 @@ from quorate.admin.offline_migration.way_back import (
 )
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.recovery.new_quorum import with_recovery
-from quorate.admin.recovery.plan import beginning_of
+from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.admin.recovery.recover import choice_of_backup
 from quorate.admin.recovery.restore import restore
 from quorate.metadata.findings import Severity
@@ -122,7 +122,7 @@ class Site:
             shutil.rmtree(self.root / "controller", ignore_errors=True)
             done = restore(
                 attempt.backup,
-                beginning_of(choice_of_backup(self.root, attempt.backup), None, now_ms=0),
+                plan_initial_metadata(choice_of_backup(self.root, attempt.backup), None, now_ms=0),
                 directory=self.root / "controller",
                 node_id=NodeId(100),
                 endpoint=Endpoint("CONTROLLER", "c.example", 9093),

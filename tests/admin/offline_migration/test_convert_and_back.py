@@ -18,7 +18,7 @@ from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.inventory import Replica
 from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, Target, read_manifest
 from quorate.admin.recovery.new_quorum import with_recovery
-from quorate.admin.recovery.plan import beginning_of
+from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.admin.recovery.recover import choice_of_backup
 from quorate.admin.recovery.restore import restore
 from quorate.metadata.findings import Severity
@@ -87,7 +87,7 @@ def test_the_backup_is_restored_and_exported_for_kafkas_controllers(tmp_path: pa
 
     restore(
         backup,
-        beginning_of(choice_of_backup(tmp_path, backup), None, now_ms=0),
+        plan_initial_metadata(choice_of_backup(tmp_path, backup), None, now_ms=0),
         directory=tmp_path / "ours",
         node_id=id,
         endpoint=own,
@@ -393,7 +393,7 @@ def test_revert_refuses_the_backup_of_another_attempt(tmp_path: pathlib.Path, is
     manifest, backup = converting(server, tmp_path), saved(tmp_path)
     record = restore(
         attrs.evolve(backup, sha256=manifest.backup_sha256 if is_own else "earlier"),
-        beginning_of(choice_of_backup(tmp_path, backup), None, now_ms=0),
+        plan_initial_metadata(choice_of_backup(tmp_path, backup), None, now_ms=0),
         directory=tmp_path / "controller",
         node_id=NodeId(100),
         endpoint=Endpoint("CONTROLLER", "c.example", 9093),

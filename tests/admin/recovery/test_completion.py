@@ -128,7 +128,7 @@ async def test_a_denied_topic_is_requested_at_the_next_listener(monkeypatch, all
     monkeypatch.setattr(completion_check, "call_node", list_offsets)
     broker = SimpleNamespace(listeners=[SimpleNamespace(host="broker", port=port) for port in (1, 2)])
 
-    assert await completion_check._ask_any_listener(broker, [("t", 0)], EARLIEST, None) == {
+    assert await completion_check._list_offsets_at_any_listener(broker, [("t", 0)], EARLIEST, None) == {
         ("t", 0): expected
     }
 

@@ -19,7 +19,7 @@ from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery import old_voters, recover, recovered_controller, restore, sources
 from quorate.admin.recovery.attempts import OFFSETS_SKIPPED
 from quorate.admin.recovery.new_quorum import SourceChanged
-from quorate.admin.recovery.plan import beginning_of
+from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import Address
@@ -198,7 +198,7 @@ def _recover(disk, *others, into=None):
 
 
 def _create(choice, into=None, seed=2):
-    beginning = beginning_of(choice, None, now_ms=0)
+    beginning = plan_initial_metadata(choice, None, now_ms=0)
     voter = recovered_controller.checked_voter(recovered_controller.new_voter(choice, None), beginning, into)
     return recovered_controller.recover(choice, beginning, voter, into, random.Random(seed))
 
@@ -326,7 +326,7 @@ def _restore(found, directory, node_id=1, epoch_above=0, **wanted):
     }
     return restore.restore(
         found,
-        beginning_of(recover.choice_of_backup(directory, found, epoch_above), None, now_ms=0),
+        plan_initial_metadata(recover.choice_of_backup(directory, found, epoch_above), None, now_ms=0),
         directory=directory,
         node_id=NodeId(node_id),
         **(given | wanted),

@@ -8,7 +8,12 @@ import pytest
 
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.directories.kraft_log import read_election
-from quorate.admin.directories.set_aside import kept_folders, kept_log, set_aside, set_aside_for_kafka_broker
+from quorate.admin.directories.set_aside import (
+    current_or_set_aside_log,
+    set_aside,
+    set_aside_folders,
+    set_aside_for_kafka_broker,
+)
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.joining import join
 from quorate.metadata.ids import quorum_name
@@ -63,9 +68,9 @@ def test_kafkas_broker_keeps_its_messages_and_gets_the_new_epoch(site):
     first, again = site.run(*words, "--epoch", 9999), site.run(*words, "--epoch", 1003)
 
     check_documented("storage set-aside", first)
-    assert (first["moved_to"], again["moved_to"]) == ([str(kept_log(log.parent))], [])
-    assert contents(kept_log(log.parent) / LOG) == before
-    assert contents(kept_log(log.parent)) == contents(log.parent)
+    assert (first["moved_to"], again["moved_to"]) == ([str(current_or_set_aside_log(log.parent))], [])
+    assert contents(current_or_set_aside_log(log.parent) / LOG) == before
+    assert contents(current_or_set_aside_log(log.parent)) == contents(log.parent)
     assert (list(contents(log)), read_election(log)[0].epoch) == (["quorum-state"], 1003)
     assert (replica / FIRST).exists()
 
@@ -73,11 +78,11 @@ def test_kafkas_broker_keeps_its_messages_and_gets_the_new_epoch(site):
 def test_a_second_log_gets_a_folder_of_its_own(site):
     for _ in range(2):
         directory = metadata_log(site).parent
-        assert kept_log(directory) == directory
+        assert current_or_set_aside_log(directory) == directory
         set_aside_for_kafka_broker(RealFiles(), directory, 1003)
 
-    assert [one.name for one in kept_folders(directory)] == [".set-aside-1", ".set-aside-2"]
-    assert kept_log(directory).name == ".set-aside-2"
+    assert [one.name for one in set_aside_folders(directory)] == [".set-aside-1", ".set-aside-2"]
+    assert current_or_set_aside_log(directory).name == ".set-aside-2"
 
 
 def test_an_interrupted_run_leaves_kafkas_broker_whole_or_unable_to_start(site):
@@ -90,7 +95,7 @@ def test_an_interrupted_run_leaves_kafkas_broker_whole_or_unable_to_start(site):
         except Killed:
             assert contents(log).items() >= before.items() or read_election(log)[0] is None
         set_aside_for_kafka_broker(RealFiles(), log.parent, 1003)
-        assert [contents(one / LOG) for one in kept_folders(log.parent)] == [before]
+        assert [contents(one / LOG) for one in set_aside_folders(log.parent)] == [before]
         assert read_election(log)[0].epoch == 1003
     assert renames > len(before)
 
@@ -106,9 +111,9 @@ def test_an_interrupted_run_blocks_the_controller_until_it_is_repeated(site):
             refused = site.run("storage", "format", config, "-t", CLUSTER, "--standalone", code=1)
         assert "half set aside" in refused["what"]
         with pytest.raises(HalfSetAside):
-            kept_log(site.directory)
+            current_or_set_aside_log(site.directory)
         site.run("storage", "set-aside", config)
-        assert (contents(site.directory), contents(kept_log(site.directory))) == ({}, before)
+        assert (contents(site.directory), contents(current_or_set_aside_log(site.directory))) == ({}, before)
     assert renames > len(before)
 
 
@@ -150,7 +155,7 @@ def test_kafkas_controller_is_left_unformatted(site):
         site.run("storage", "set-aside", site.broker_config(1))
 
     assert list(directory.glob("[!.]*")) == []
-    assert (kept_log(directory) / LOG / FIRST).exists()
+    assert (current_or_set_aside_log(directory) / LOG / FIRST).exists()
 
 
 def test_an_interrupted_join_can_be_repeated(site):
@@ -165,7 +170,7 @@ def test_an_interrupted_join_can_be_repeated(site):
             join(RealFiles(), config, quorum, random.Random(1))
         assert read_meta(RealFiles(), site.directory).recovery_id == RECOVERY
         assert (site.directory / "joins").exists()
-        assert contents(kept_log(site.directory)) == before
+        assert contents(current_or_set_aside_log(site.directory)) == before
     assert renames > len(before)
 
 
@@ -176,4 +181,4 @@ def test_join_keeps_the_log_of_another_cluster_or_a_later_recovery(site, cluster
     with pytest.raises(Refused):
         join(RealFiles(), config, Generation(quorum_name(cluster, RECOVERY), epoch), random.Random(1))
 
-    assert kept_folders(site.directory) == []
+    assert set_aside_folders(site.directory) == []

@@ -135,7 +135,7 @@ class Servers(Cluster):
     @property
     def running_ids(self) -> list[int]:
         """The brokers that were started and not stopped."""
-        return [broker.id for broker in self.brokers if broker.running or broker.ended_by_itself]
+        return [broker.id for broker in self.brokers if broker.running or broker.exited_unexpectedly]
 
     async def format_cluster(self) -> None:
         release = self.layout.version.rpartition(".")[0]
@@ -192,7 +192,7 @@ class Servers(Cluster):
         return node.id in self.superseded or node.id in self.lost
 
     def crashes(self) -> list[str]:
-        ended = [node for node in self.all_nodes if node.ended_by_itself and not self.may_exit(node)]
+        ended = [node for node in self.all_nodes if node.exited_unexpectedly and not self.may_exit(node)]
         exited = [f"{node} has exited:\n{node.last_output()}" for node in ended]
         return exited + [
             f"{node} has logged {text!r}"

@@ -144,7 +144,7 @@ class Nemesis:
         while True:
             await trio.sleep(0.5)
             for node in self.cluster.nodes.values():
-                if node.ended_by_itself and node not in self._may_end:
+                if node.exited_unexpectedly and node not in self._may_end:
                     code = await node.wait()
                     self.problems.append(
                         f"{node.name} ended by itself (exit code {code}): {node.last_output()}"

@@ -171,7 +171,7 @@ class _Run:
         self._say(self._recoveries.add(kind, time.monotonic() - since))
 
     async def _inflict(self, fault: Fault, victim: Node) -> None:
-        assert not victim.ended_by_itself, f"{victim} has exited:\n{self._cluster.trouble()}"
+        assert not victim.exited_unexpectedly, f"{victim} has exited:\n{self._cluster.trouble()}"
         network = self._cluster.network
         others = [party(voter) for voter in self._cluster.voters if voter is not victim]
         match fault.kind:
@@ -190,7 +190,7 @@ class _Run:
             case "cut one link":
                 network.separate([party(victim)], [others[fault.follower_index]], Rule(swallows=True))
         await trio.sleep(fault.duration_s)
-        assert not victim.ended_by_itself, f"{victim} has exited:\n{self._cluster.trouble()}"
+        assert not victim.exited_unexpectedly, f"{victim} has exited:\n{self._cluster.trouble()}"
         network.heal()
         victim.resume()
         await victim.start()

@@ -86,7 +86,7 @@ class Judge:
                     lambda node=node, counter=counter: node.has_logged(counter), counter
                 )
         for node in self._cluster.all_nodes:
-            assert not node.ended_by_itself, f"{node} has exited:\n{self._cluster.trouble()}"
+            assert not node.exited_unexpectedly, f"{node} has exited:\n{self._cluster.trouble()}"
             faults = faults_in(node.lines())
             assert not faults, f"{node.files.log}: {faults[:3]}"
 
