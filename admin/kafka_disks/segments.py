@@ -268,7 +268,7 @@ def _scan_summarized(file: BinaryIO, path: str, position: int, end: int) -> Iter
 def _summarize_batches(data: bytes, position: int, end: int) -> Batch | None:
     """Sums up the intact, ascending batches of format v2 with which the data begins. Returns None if there is none.
 
-    It takes one read and one object for a megabyte, where `scan_batches` takes three reads and an object for each batch.
+    It takes one read and one object for a megabyte, where `scan_batches` takes three reads and an object per batch.
     """
     view, at, highest_epoch, highest_producer = memoryview(data), 0, -1, -1
     while at + _V2_HEADER <= len(data):

@@ -83,7 +83,10 @@ def choose(
                 "state-outdated", message, f"Check that ZooKeeper has its newest data. {_DECIDE}"
             )
         if other.end > chosen.end and not (has_state and chosen.is_clean):
-            message = f"Either may have acknowledged messages: {_describe_log_end(best, chosen)}, and {_describe_log_end(id, other)}"
+            message = (
+                f"Either may have acknowledged messages: {_describe_log_end(best, chosen)}, "
+                f"and {_describe_log_end(id, other)}"
+            )
             raise NoSafeLeader("replicas-disagree", message, _DECIDE)
     equal = (
         () if only_one else (id for id in members if id != best and copies[id].position == chosen.position)

@@ -65,7 +65,10 @@ def check_absent(reading: Reading, lost: Collection[int], issues: FindingCollect
         path = f"{paths.BROKER_IDS}/{id}"
         if needed[id]:
             message = f"Broker {id} does not run, and no running broker is in sync for {needed[id]:,} of its partitions"
-            remedy = f"Start it, or make sure before the stop that `inspect` can read its disks. {lost_broker_advice(id)}"
+            remedy = (
+                f"Start it, or make sure before the stop that `inspect` can read its disks. "
+                f"{lost_broker_advice(id)}"
+            )
             issues.block(Category.BROKERS, path, "missing-broker", message, remedy)
         else:
             message = f"Broker {id} has replicas and does not run: `convert` needs its inventory too"

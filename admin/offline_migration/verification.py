@@ -309,7 +309,8 @@ def _strays(manifest: Manifest, strays: Strays) -> CheckSummary:
         "strays",
         sum(len(strays.get((id, log_dir.path), ())) for id, log_dir in plans),
         tuple(
-            f"{broker_location(id, f'{log_dir.path}/{name}')} was not announced; keep it, it may have the only copy of messages"
+            f"{broker_location(id, f'{log_dir.path}/{name}')} was not announced; "
+            "keep it, it may have the only copy of messages"
             for id, log_dir in plans
             for name in _unannounced(log_dir, strays.get((id, log_dir.path), ()))
         ),

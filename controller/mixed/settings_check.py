@@ -210,7 +210,10 @@ def _what(who: str, difference: Difference) -> str:
     if key == keys.PLAIN_USERS:
         return f"The users in {name}, or their passwords, differ between {who} and {_PREDECESSORS}."
     if key == keys.AUTHORITIES and new and old:
-        return f"The authorities in {name} differ.{_only_trusted(_PREDECESSORS, old, new)}{_only_trusted(who, new, old)}"
+        return (
+            f"The authorities in {name} differ."
+            f"{_only_trusted(_PREDECESSORS, old, new)}{_only_trusted(who, new, old)}"
+        )
     if key in keys.SECRETS and new and old:
         return f"{name} differs between {who} and {_PREDECESSORS}."
     return f"{name} is {shown(key, new)} on {who}, and {shown(key, old)} on {_PREDECESSORS}."
@@ -317,7 +320,8 @@ def _listeners(
             finding = Incompatibility(
                 "security-protocol",
                 VoterSeverity.REFUSED if is_mixed and name == old_first else VoterSeverity.NO_VOTE,
-                f"The listener {one_line(name)} uses {own.protocol} on {who}, and {previous.protocol} on {_PREDECESSORS}.",
+                f"The listener {one_line(name)} uses {own.protocol} on {who}, "
+                f"and {previous.protocol} on {_PREDECESSORS}.",
                 why="a node connects to all controllers with one protocol",
                 remedy=f"give it the same protocol in {_PROTOCOLS}",
             )

@@ -9,8 +9,8 @@ from quorate.admin.offline_migration.config_checks import RunningConfigs
 from quorate.admin.offline_migration.formats import Acl, Quota
 from quorate.admin.offline_migration.observation import Controllers, Placement, Settings
 from quorate.admin.offline_migration.verification import (
+    brokers_with_hold,
     findings,
-    holding,
     is_serving,
     risks_messages,
     suggests_early_start,
@@ -220,7 +220,7 @@ def test_only_a_difference_in_retention_calls_for_undelete() -> None:
 
 
 def test_brokers_that_still_hold_are_named() -> None:
-    assert holding(MANIFEST, first_runs_with({"log.cleaner.backoff.ms": "unset"})) == [2]
+    assert brokers_with_hold(MANIFEST, first_runs_with({"log.cleaner.backoff.ms": "unset"})) == [2]
 
 
 @pytest.mark.parametrize(

@@ -60,7 +60,10 @@ from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
-_COMPLETE_FILES: Final = f"the controller configurations end in {INCOMPLETE_SUFFIX}: follow the remedies above, and run `convert` again"
+_COMPLETE_FILES: Final = (
+    f"the controller configurations end in {INCOMPLETE_SUFFIX}: "
+    "follow the remedies above, and run `convert` again"
+)
 _FilesOption = Annotated[
     list[pathlib.Path] | None,
     typer.Option(

@@ -41,7 +41,8 @@ _MAX_IN_TEXT: Final = 10
 _MAX_IN_JSON: Final = 1000
 _POLL_S: Final = 0.5
 _UNSEEN: Final = (
-    f"{UNREAD_CONFIG_SOURCES}; passwords, secrets, keys of plugins and values from config providers; keys given with --set or "
+    f"{UNREAD_CONFIG_SOURCES}; passwords, secrets, keys of plugins and values from config providers; "
+    "keys given with --set or "
     "--accept; further super users"
 )
 _GENERAL_REMEDY: Final = (
