@@ -18,7 +18,7 @@ REFRESH_WAIT_MS: Final = 100
 MAX_NAMES: Final = 1024
 
 Name = TypeVar("Name")
-ResolvedAddress = TypeVar("Found")
+ResolvedAddress = TypeVar("ResolvedAddress")
 
 
 @attrs.frozen(kw_only=True)

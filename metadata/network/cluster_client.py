@@ -372,7 +372,7 @@ class ClusterClient:
         return False
 
     async def _try_in_own_cluster(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
-        """Tries a request at one node. After `pin_to_cluster`, it first checks the cluster id of each new connection."""
+        """Tries a request at one node. A pinned client first checks the cluster id of each new connection."""
         connection = self._identified.get(address)
         needs_check = self._own_cluster is not None and (connection is None or not connection.is_open)
         if needs_check and await self._describe_at(address, attempts) is None:

@@ -21,7 +21,7 @@ MAX_RUNNING: Final = 12
 _NO_SUCH_NAME: Final = (socket.EAI_NONAME, socket.EAI_NODATA)
 
 Name = TypeVar("Name")
-ResolvedAddress = TypeVar("Found")
+ResolvedAddress = TypeVar("ResolvedAddress")
 
 
 async def addresses_of(address: Address, patience_ms: int) -> Answer[Address]:

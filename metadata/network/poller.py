@@ -85,7 +85,7 @@ class Poller:
             if waiting is not None:  # otherwise it was cancelled by the handler of another socket
                 self._read(descriptor, waiting)
 
-    def _read(self, descriptor: int, waiting: "_Waiting") -> None:
+    def _read(self, descriptor: int, waiting: "_SocketWaiter") -> None:
         try:
             data = os.read(descriptor, READ_BYTES)
         except BlockingIOError:
@@ -100,7 +100,7 @@ class Poller:
             self._unregister(descriptor)
             trio.lowlevel.reschedule(waiting.task)
 
-    def _deliver(self, data: bytes, waiting: "_Waiting") -> bool:
+    def _deliver(self, data: bytes, waiting: "_SocketWaiter") -> bool:
         try:
             if waiting.task.context.run(waiting.take, data):
                 return True

@@ -43,7 +43,7 @@ class LegacyEncoding:
     last: int
     field: str
     read: Callable[..., Any]
-    """Converts the old value. In `LEGACY_ENCODINGS` it takes the field's element class first; a plan binds that argument."""
+    """Converts the old value. In `LEGACY_ENCODINGS` its first argument is the element class, which a plan binds."""
     write: Callable[[Any], Any]
 
 

@@ -74,7 +74,8 @@ class SaslServer:
             return SaslHandshakeResponse(error_code=ErrorCode.illegal_sasl_state, mechanisms=names)
         if self._previous_session is not None and request.mechanism != self._previous_session.mechanism:
             self._fail(
-                f"the client may not change the mechanism from {self._previous_session.mechanism} to {request.mechanism[:100]!r}"
+                f"the client may not change the mechanism from {self._previous_session.mechanism} "
+                f"to {request.mechanism[:100]!r}"
             )
             return SaslHandshakeResponse(error_code=ErrorCode.unsupported_sasl_mechanism, mechanisms=names)
         begin = self._mechanisms.get(request.mechanism)

@@ -219,7 +219,7 @@ class TlsContexts:
         return stores.keystore != in_use.keystore and stores.truststore != in_use.truststore
 
     def _adopt(self, stores: Stores, now_s: float) -> None:
-        """Checks new stores and starts using them. Raises TlsConfigError or _Refused, and then changes nothing."""
+        """Checks new stores and uses them. On TlsConfigError or _RenewalRejectedError, nothing changes."""
         from quorate.metadata.network.security.tls_checks import (
             Inspection,
             confirm_faults_with_peers,

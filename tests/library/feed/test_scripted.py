@@ -362,7 +362,7 @@ def estrange(node):
 
 @pytest.mark.parametrize("is_resumed", [False, True])
 async def test_a_feed_stays_with_its_cluster_while_another_has_one_address(is_resumed, monkeypatch):
-    monkeypatch.setattr(own_cluster, "SILENT_WAIT_S", 0)
+    monkeypatch.setattr(own_cluster, "UNRESPONSIVE_WAIT_S", 0)
     async with three_voters() as voters:
         first, successor, third = voters
         bootstrap = ",".join(voter.address for voter in voters)
@@ -380,7 +380,7 @@ async def test_a_feed_stays_with_its_cluster_while_another_has_one_address(is_re
 
 
 async def test_a_feed_returns_to_a_cluster_that_was_only_silent(monkeypatch):
-    monkeypatch.setattr(own_cluster, "SILENT_WAIT_S", 0)
+    monkeypatch.setattr(own_cluster, "UNRESPONSIVE_WAIT_S", 0)
     own, other = ScriptedKafka(), ScriptedKafka()
     estrange(other)
     async with running(own, other), quorate.Feed(f"{own.address},{other.address}", timeout=WITHIN_S) as feed:
@@ -389,7 +389,7 @@ async def test_a_feed_returns_to_a_cluster_that_was_only_silent(monkeypatch):
         monkeypatch.setattr(cluster_client, "CONNECT_MS", 300)
         own.is_hung = True
         away = await read(feed)
-        monkeypatch.setattr(own_cluster, "SILENT_WAIT_S", math.inf)
+        monkeypatch.setattr(own_cluster, "UNRESPONSIVE_WAIT_S", math.inf)
         own.resume()
         back = await read(feed)
 

@@ -42,7 +42,7 @@ async def test_objects_are_frozen_only_after_many_records_that_change_topics(
             MetadataImage.EMPTY, provenance=attrs.evolve(EMPTY_PROVENANCE, offset=offset), topics=shown
         )
 
-    monkeypatch.setattr(old_objects, "_FREEZES", 3)
+    monkeypatch.setattr(old_objects, "_FREEZES_PER_FULL_COLLECTION", 3)
     for name in ("collect", "freeze", "unfreeze"):
         monkeypatch.setattr(
             gc, name, lambda *args, name=name: calls[-1].append(" ".join([name, *map(str, args)]))
