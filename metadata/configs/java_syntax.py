@@ -219,9 +219,8 @@ class _SyntaxChecker:
             return
         if not _UNICODE_PROPERTY.fullmatch(name):
             raise ValueError(f"Java has no class \\p{{{name}}}")
-        self.unchecked_construct = (
-            f"the name in \\p{{{name}}}"  # scripts and blocks come with releases of Java
-        )
+        # Scripts and blocks come with releases of Java.
+        self.unchecked_construct = f"the name in \\p{{{name}}}"
 
 
 def _check_depth(depth: int) -> None:

@@ -65,7 +65,7 @@ _SASL_HANDSHAKE: Final = 17
 _SASL_API_KEYS: Final = (_SASL_HANDSHAKE, 36)
 _CORRELATION_ID_BYTES: Final = 4
 """The size of a correlation id."""
-_REAUTHENTICATION_TIMEOUT_MS: Final = 10_000
+_REAUTH_TIMEOUT_MS: Final = 10_000
 """The timeout of one step of a reauthentication."""
 
 
@@ -262,9 +262,8 @@ class Connection:
         """Set when the connection is closed or retired."""
         self._security = security
         self._renew_after_ms = secured.renew_after_ms
-        self._deferred: list[tuple[_Request, bytes]] | None = (
-            None  # requests that wait for a reauthentication
-        )
+        # Requests that wait for a reauthentication.
+        self._deferred: list[tuple[_Request, bytes]] | None = None
         offers_sasl = any(api.api_key == _SASL_HANDSHAKE for api in peer.api_keys)
         self._sasl_hint = (
             ". The listener may require SASL authentication (security.protocol, sasl.mechanism)"
@@ -453,9 +452,8 @@ class Connection:
         async def call(request: Any) -> Any:
             # Responses come in order, so a step also waits for the requests before it.
             ahead_s = max((entry.timeout_s for entry in self._in_flight.values() if entry.written), default=0)
-            return await self.call(
-                request, _REAUTHENTICATION_TIMEOUT_MS + int(ahead_s * 1000), longest_ms=MAX_TRANSFER_MS
-            )
+            timeout_ms = _REAUTH_TIMEOUT_MS + int(ahead_s * 1000)
+            return await self.call(request, timeout_ms, longest_ms=MAX_TRANSFER_MS)
 
         while self._renew_after_ms:
             await trio.sleep(self._renew_after_ms / 1000)
@@ -560,9 +558,8 @@ class Connection:
             response = codec.read(entry.version, frame)
         del self._in_flight[correlation_id]
         if entry.api_key != API_VERSIONS:
-            self._sasl_hint = (
-                ""  # the peer responds, so a later disconnect is not caused by missing authentication
-            )
+            # The peer responds, so a later disconnect is not caused by missing authentication.
+            self._sasl_hint = ""
         entry.on_response(response)
         self._close_if_drained()
 

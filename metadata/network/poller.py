@@ -66,9 +66,8 @@ class Poller:
                 try:
                     raise waiting.error
                 finally:
-                    waiting.error = (
-                        None  # its traceback refers to `waiting`, which would be a reference cycle
-                    )
+                    # Its traceback refers to `waiting`, which would be a reference cycle.
+                    waiting.error = None
         return waiting.more
 
     async def _run(self) -> None:

@@ -101,9 +101,8 @@ class TlsStream(trio.abc.Stream):
         try:
             written_bytes = os.write(descriptor, encrypted)
         except OSError:
-            written_bytes = (
-                0  # the buffer is full, or the connection broke: the next flush gets the same error
-            )
+            # The buffer is full, or the connection broke: the next flush gets the same error.
+            written_bytes = 0
         if written_bytes < len(encrypted):
             self._unsent = encrypted[written_bytes:]
             trio.lowlevel.spawn_system_task(self._drain)
