@@ -4,7 +4,7 @@
     handshake   ticket i64 · session i64 · password · timeout i32 · last zxid i64
     writes      session i64 · attachment i64 · identities · first number i64 · frames
     touch       session i64 · attachment i64
-    Taken       zxid i64 · refused sessions
+    Accepted    zxid i64 · refused sessions
 
 Each list begins with its length (i32). Texts and buffers are in Jute, as in ZooKeeper's own messages.
 """

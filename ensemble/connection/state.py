@@ -57,7 +57,7 @@ class Link(Protocol):
         ...
 
     def run_in_thread(self, work: Callable[[], None]) -> None:
-        """Runs work that may wait for a disk. Unless it is done now, `Member.on_thread_work_done` or `on_gone` follows."""
+        """Runs work that may block. Unless it is done now, `Member.on_thread_work_done` or `on_gone` follows."""
         ...
 
     def close(self) -> None:

@@ -135,7 +135,8 @@ def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
             where=directory,
             why=f"it has {PRE_CONVERSION_DIR}/, and no {META_PROPERTIES}",
             remedy=f"to join an ensemble as an empty member, move {PRE_CONVERSION_DIR}/ away;\n"
-            f"to go back to the tree from before the conversion, name {directory / PRE_CONVERSION_DIR} as the directory",
+            "to go back to the tree from before the conversion, "
+            f"name {directory / PRE_CONVERSION_DIR} as the directory",
         )
     elif old_names:
         source = _convert(config, partial(read_old_directory, files, directory), files)

@@ -256,7 +256,7 @@ async def test_a_login_that_waits_for_the_replay_cache_stops_no_other_session(re
 
 
 async def test_a_ticket_that_is_not_checked_in_time_costs_only_its_connection(realm, tmp_path, monkeypatch):
-    monkeypatch.setattr("quorate.ensemble.clients._ASIDE_S", 0.05)
+    monkeypatch.setattr("quorate.ensemble.clients._TICKET_CHECK_TIMEOUT_S", 0.05)
     async with members(tmp_path) as m:
         await m.start_all({JAAS_FILE: realm.jaas_file("Server", SERVER)}, 1)
         other = await m.client(1)

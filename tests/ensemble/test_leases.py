@@ -72,7 +72,7 @@ class Rig:
         """When each Forward was sent, with the ages in it."""
         return [(at_ms, [one.age_ms for one in touches]) for at_ms, touches, _ in self.sent]
 
-    def close_deadline_ms(self, connection=None) -> int:
+    def closes_ms(self, connection=None) -> int:
         self.until(10**6)
         return self.closed[connection or self.one]
 
@@ -95,7 +95,7 @@ def test_connection_is_closed_on_time_while_the_touch_of_another_waits() -> None
     rig.until(START + SILENCE - 100)
     rig.hear(rig.now_ms, rig.connect())
 
-    assert rig.close_deadline_ms() == START + SILENCE
+    assert rig.closes_ms() == START + SILENCE
 
 
 def test_idle_connection_is_due_only_at_its_end() -> None:
@@ -106,7 +106,7 @@ def test_idle_connection_is_due_only_at_its_end() -> None:
 
 
 def test_session_that_is_shorter_than_the_wait_for_its_handshake_ends_on_time() -> None:
-    assert Rig(timeout_ms=480).close_deadline_ms() == START + 480 + 30
+    assert Rig(timeout_ms=480).closes_ms() == START + 480 + 30
 
 
 def test_connection_that_stays_behind_is_closed_on_time_without_a_further_message() -> None:
@@ -114,7 +114,7 @@ def test_connection_that_stays_behind_is_closed_on_time_without_a_further_messag
     rig.hear(2000)
     rig.answer(2400, Accepted(7))
 
-    assert rig.close_deadline_ms() == 2400 + 2 * PATIENCE
+    assert rig.closes_ms() == 2400 + 2 * PATIENCE
 
 
 def test_second_message_does_not_hasten_the_touch_of_the_first() -> None:
@@ -158,7 +158,7 @@ def test_quiet_client_gets_output_until_its_connection_is_closed_before_the_expi
     rig = Rig()
 
     assert sends_until(rig.one, START + SILENCE)
-    assert (rig.close_deadline_ms(), rig.sent) == (START + SILENCE, [])
+    assert (rig.closes_ms(), rig.sent) == (START + SILENCE, [])
 
 
 def test_client_whose_message_waits_in_the_socket_is_not_quiet() -> None:
@@ -182,7 +182,7 @@ def test_client_that_sends_once_in_each_timeout_keeps_its_connection() -> None:
         rig.hear(START + number * T)
         rig.answer(START + number * T + 749)
 
-    assert rig.close_deadline_ms() == START + 3 * T + SILENCE
+    assert rig.closes_ms() == START + 3 * T + SILENCE
 
 
 # ---- touches
@@ -250,7 +250,7 @@ def test_repeated_touch_extends_the_session_no_further(failure) -> None:
     rig.answer(2500)
 
     assert rig.touches() == [(2375, [375]), (2410, [410])]
-    assert rig.close_deadline_ms() == 2000 + SILENCE
+    assert rig.closes_ms() == 2000 + SILENCE
 
 
 def test_touch_goes_to_the_next_leader_and_the_answer_of_the_former_is_ignored() -> None:
@@ -279,12 +279,10 @@ def test_session_that_the_leader_refuses_gets_no_lease() -> None:
 
 @pytest.mark.parametrize("closes_ms", [2000, 2400], ids=["before the touch", "after the touch"])
 @pytest.mark.parametrize("is_refused", [False, True])
-def test_last_message_of_a_closed_connection_is_reported_and_renews_no_lease(
-    close_deadline_ms, is_refused
-) -> None:
+def test_last_message_of_a_closed_connection_is_reported_and_renews_no_lease(closes_ms, is_refused) -> None:
     rig = Rig()
     rig.hear(2000)
-    rig.until(close_deadline_ms)
+    rig.until(closes_ms)
     rig._close(rig.one)
     if is_refused:
         rig.answer(2500, NotAccepted.REFUSED)
@@ -293,7 +291,7 @@ def test_last_message_of_a_closed_connection_is_reported_and_renews_no_lease(
 
     assert [at_ms - age_ms for at_ms, (age_ms,) in rig.touches()] == [2000] * (1 + is_refused)
     assert (rig.renewed, rig.leases.due_ms) == ([], None)
-    assert (rig.leases._by_ticket, rig.closed) == ({}, {rig.one: close_deadline_ms})
+    assert (rig.leases._by_ticket, rig.closed) == ({}, {rig.one: closes_ms})
 
 
 def test_last_message_is_reported_to_a_leader_that_comes_after_every_timer() -> None:
@@ -314,7 +312,7 @@ def test_last_message_is_reported_to_a_leader_that_comes_after_every_timer() -> 
 def test_handshake_waits_a_third_of_its_timeout_and_1_s_at_least(timeout_ms: int, patience_ms: int) -> None:
     rig = Rig()
 
-    assert rig.close_deadline_ms(rig.arrive(timeout_ms)) == START + patience_ms
+    assert rig.closes_ms(rig.arrive(timeout_ms)) == START + patience_ms
 
 
 @pytest.mark.parametrize(
@@ -329,7 +327,7 @@ def test_timeout_begins_with_a_late_response_to_the_handshake(took_ms: int, hear
     for _, _, on_result in rig.sent:
         on_result(Accepted())
 
-    assert rig.close_deadline_ms(late) == heard_ms + SILENCE
+    assert rig.closes_ms(late) == heard_ms + SILENCE
 
 
 @pytest.mark.parametrize(
@@ -341,7 +339,7 @@ def test_connection_is_closed_when_the_leader_does_not_answer(heard_ms: int, clo
     rig.hear(heard_ms)
     rig.hear(heard_ms + 500)
 
-    assert rig.close_deadline_ms() == closed_ms
+    assert rig.closes_ms() == closed_ms
 
 
 def test_wait_of_a_client_that_was_heard_behind_the_touches_of_others_begins_with_their_answer() -> None:
@@ -351,7 +349,7 @@ def test_wait_of_a_client_that_was_heard_behind_the_touches_of_others_begins_wit
     rig.hear(3000)
     rig.answer(4000)
 
-    assert rig.close_deadline_ms() == 4000 + PATIENCE
+    assert rig.closes_ms() == 4000 + PATIENCE
 
 
 def test_wait_begins_again_with_each_answer() -> None:
@@ -360,7 +358,7 @@ def test_wait_begins_again_with_each_answer() -> None:
     rig.hear(2500)
     rig.answer(5000)
 
-    assert rig.close_deadline_ms() == 5000 + PATIENCE
+    assert rig.closes_ms() == 5000 + PATIENCE
 
 
 def test_client_that_has_gone_is_not_touched_and_its_writes_have_a_limited_time() -> None:
@@ -372,7 +370,7 @@ def test_client_that_has_gone_is_not_touched_and_its_writes_have_a_limited_time(
     rig.answer(2500)
     rig.hear(3000)
 
-    assert (rig.close_deadline_ms(), len(rig.sent)) == (2000 + LEASE, 1)
+    assert (rig.closes_ms(), len(rig.sent)) == (2000 + LEASE, 1)
 
 
 # ---- committed records
@@ -392,7 +390,7 @@ def test_lease_begins_before_the_committed_records_are_applied_and_reads_wait_fo
 
     rig.leases.on_applied(9)
     assert (reads_until(rig.one, 2000 + LEASE), rig.renewed) == (True, [rig.one] * 2)
-    assert (rig.close_deadline_ms(), len(rig.sent)) == (2000 + SILENCE, 1)
+    assert (rig.closes_ms(), len(rig.sent)) == (2000 + SILENCE, 1)
 
 
 def test_reads_do_not_wait_on_a_member_that_is_current() -> None:
@@ -411,7 +409,7 @@ def test_member_that_stays_behind_closes_the_connection_and_extends_no_session()
     rig.hear(6000)
     rig.answer(6400, Accepted(2))
 
-    assert (rig.close_deadline_ms(), len(rig.sent)) == (2400 + 2 * PATIENCE, 2)
+    assert (rig.closes_ms(), len(rig.sent)) == (2400 + 2 * PATIENCE, 2)
     rig.leases.on_applied(2)
     assert len(rig.renewed) == 2
 
@@ -478,7 +476,7 @@ def test_full_connection_of_a_dead_client_is_closed_in_time() -> None:
     rig.one.link.is_congested = True
     rig.fill()
 
-    assert (rig.close_deadline_ms(), rig.sent) == (START + SILENCE, [])
+    assert (rig.closes_ms(), rig.sent) == (START + SILENCE, [])
 
 
 def test_connection_that_is_read_again_is_heard_only_by_its_messages() -> None:

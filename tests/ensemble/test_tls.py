@@ -106,7 +106,7 @@ async def test_a_unified_port_takes_tls_and_plain_connections(tmp_path):
 
 
 async def test_a_unified_port_closes_a_silent_connection(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorate.ensemble.clients._CONNECT_S", 0.05)
+    monkeypatch.setattr("quorate.ensemble.clients._CONNECT_TIMEOUT_S", 0.05)
     async with members(tmp_path) as m:
         await m.start_all({"client.portUnification": "true", **stores(tmp_path, "ssl.", "zk")}, 1)
 

@@ -74,9 +74,9 @@ def member_answers_without_lease():
     with (
         patch.object(connections, "may_send", lambda connection, now_ms: True),
         patch.object(serving, "may_send", lambda connection, now_ms: True),
-        patch.object(leases, "closes_ms", lambda connection: 10**12),
+        patch.object(leases, "close_deadline_ms", lambda connection: 10**12),
         patch.object(
-            invariants, "closes_ms", lambda connection: 10**12
+            invariants, "close_deadline_ms", lambda connection: 10**12
         ),  # so that the harm to a client is found
     ):
         yield
@@ -211,7 +211,7 @@ def read_sees_later_write():
         yield from honest_answer(self, entry, results)
 
     with (
-        patch.object(Connections, "owed_reads", lambda self, entry: None),
+        patch.object(Connections, "connection_with_overtaken_reads", lambda self, entry: None),
         patch.object(Connections, "on_applied", on_applied),
     ):
         yield
@@ -243,8 +243,8 @@ def sync_answered_locally():
 
     without = messages.REPLICATED_KINDS - {Kind.SYNC}
     with (
-        patch.object(serving, "THROUGH_LOG", without),
-        patch("quorate.lab.sim.ensemble.clients.THROUGH_LOG", without),
+        patch.object(serving, "REPLICATED_KINDS", without),
+        patch("quorate.lab.sim.ensemble.clients.REPLICATED_KINDS", without),
         patch.object(Reads, "answer", answer),
     ):
         yield
@@ -270,7 +270,7 @@ def fuzzy_snapshot():
 def container_deleted_under_new_child():
     with patch.object(
         Leader,
-        "_is_settled",
+        "_has_no_pending_change",
         lambda self, path: path not in self.overlay.nodes or self.overlay.nodes[path].exists,
     ):
         yield

@@ -76,7 +76,7 @@ def queued_bytes_ignore_the_lease():
 
 @planted("long reads keep a member from applying records", within=120, worlds=overload_without_faults)
 def reads_starve_applying():
-    with patch.object(ClientTimeShare, "is_used", lambda self: False):
+    with patch.object(ClientTimeShare, "is_exhausted", lambda self: False):
         yield
 
 
@@ -115,5 +115,5 @@ def clients_take_no_turns():
         queue.pop(connection, None)
         return connection
 
-    with patch.object(forwarder, "Turns", type("Turns", (TurnQueue,), {"pop": pop})):
+    with patch.object(forwarder, "TurnQueue", type("TurnQueue", (TurnQueue,), {"pop": pop})):
         yield

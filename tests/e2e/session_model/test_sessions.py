@@ -51,7 +51,7 @@ def passed_reads_are_answered_after_their_write(monkeypatch):
             yield from answer_reads(self.serving, connection)
         yield from answer_write(self, connection, *outcome)
 
-    monkeypatch.setattr(Connections, "owed_reads", lambda *_: None)
+    monkeypatch.setattr(Connections, "connection_with_overtaken_reads", lambda *_: None)
     monkeypatch.setattr(Connections, "_answer_write", answer_both)
 
 
