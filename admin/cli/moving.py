@@ -60,8 +60,10 @@ class MoveCommand:
         state = read_state(self.path, await self.session.cluster_id(), self.goal)
         self._apply_options(state)
         plan = await self._mover().planner.plan(state, may_wait=False)
-        unplanned = {move.place for move in state.batch} - {move.place for move in plan.moves}
-        started_moves = [move for move in state.batch if move.place in unplanned]
+        unplanned = {move.topic_partition for move in state.batch} - {
+            move.topic_partition for move in plan.moves
+        }
+        started_moves = [move for move in state.batch if move.topic_partition in unplanned]
         plan = attrs.evolve(plan, moves=[*started_moves, *plan.moves])
         await self._check_permissions(state, plan)
         if plan.moves or not plan.leaderless:

@@ -30,7 +30,7 @@ _MAX_CONCURRENT_COMMANDS: Final = 4
 class Plan:
     """The `quorate` command for a submitted form, and what to show before it runs."""
 
-    words: Sequence[str]
+    args: Sequence[str]
     effect: str = ""
     """A description of the command's effect. If it is empty, the preview runs --validate-only instead."""
     confirmation: str = ""
@@ -156,7 +156,7 @@ class Actions:
         planned = plan(values, image)
         pipe = f"echo {shlex.quote(planned.stdin)} | " if planned.stdin else ""
         return {
-            "command": pipe + shlex.join(["quorate", *planned.words, *self.cluster_options]),
+            "command": pipe + shlex.join(["quorate", *planned.args, *self.cluster_options]),
             "output": planned.effect or await self._run(planned, "--validate-only"),
             "warning": planned.warning,
             "validated": not planned.effect,
@@ -172,7 +172,7 @@ class Actions:
     async def _run(self, planned: Plan, *more: str) -> str:
         async with self._limiter:
             process = await trio.run_process(
-                [sys.executable, "-P", "-m", "quorate.admin", *planned.words, *self.cluster_options, *more],
+                [sys.executable, "-P", "-m", "quorate.admin", *planned.args, *self.cluster_options, *more],
                 stdin=planned.stdin.encode(),
                 capture_stdout=True,
                 stderr=subprocess.STDOUT,

@@ -55,7 +55,7 @@ class Source:
     """The Kafka metadata log that was chosen for import, with its image and the other candidates."""
 
     chosen: KraftDirectory
-    shown: tuple[KraftDirectory, ...]
+    candidates: tuple[KraftDirectory, ...]
     image: MetadataImage
     transaction_open: bool
     append_time_ms: int
@@ -67,7 +67,7 @@ class Source:
 
     def warnings(self) -> list[str]:
         warnings = []
-        if len(self.shown) == 1:
+        if len(self.candidates) == 1:
             warnings.append(
                 "only one directory was given: if another controller's log is longer, its additional records are lost"
             )
@@ -116,7 +116,7 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
         ) from error
     check_levels(chosen.path, image)
     return Source(
-        chosen=chosen, shown=candidates, image=image, transaction_open=is_open, append_time_ms=time_ms
+        chosen=chosen, candidates=candidates, image=image, transaction_open=is_open, append_time_ms=time_ms
     )
 
 
@@ -220,7 +220,7 @@ def import_kraft(
         raise Refused("The new quorum would have no voters.", where=str(directory))
     _check_ids(source, voters)
     meta = MetaProperties(cluster_id=plan.cluster_id, node_id=node_id, directory_id=directory_id)
-    epoch = first_epoch(candidate.known_epoch for candidate in source.shown)
+    epoch = first_epoch(candidate.known_epoch for candidate in source.candidates)
     opening = opening_batches(
         source.chosen.end,
         epoch,
@@ -372,7 +372,7 @@ def lines(imported: Imported) -> list[str]:
         *(
             f"Log           {candidate.path} ends at {candidate.end}"
             + (" (chosen)" if candidate is source.chosen else "")
-            for candidate in source.shown
+            for candidate in source.candidates
         ),
         f"Topics        {topics.topic_count:,}, with {plural(topics.partition_count, 'partition')}",
         f"Image digest  {source.digest} (read back and compared)",

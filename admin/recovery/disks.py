@@ -53,7 +53,7 @@ class StoredReplica:
         return partition is not None and self.replica.leader_epoch > partition.leader_epoch
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         return f"{self.log_dir}/{self.replica.name} on broker {self.broker_id}"
 
 

@@ -197,7 +197,7 @@ class _Comparison:
                 self._note(
                     Kind.SET_ASIDE,
                     holder.replica.name,
-                    f"{holder.place} has the id {holder.replica.topic_id}",
+                    f"{holder.location} has the id {holder.replica.topic_id}",
                 )
         return dict(holders)
 
@@ -360,7 +360,7 @@ class _Comparison:
             kept_to = leader.end_of_epoch(follower.replica.leader_epoch)
             if end > kept_to:
                 text = (
-                    f"{follower.place} ends at offset {end}, "
+                    f"{follower.location} ends at offset {end}, "
                     f"and broker {leader.broker_id} will truncate it at {kept_to}"
                 )
                 self._note(Kind.TRUNCATED, follower.replica.name, text)

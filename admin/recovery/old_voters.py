@@ -30,7 +30,7 @@ def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
     Raises:
         Refused: a voter of this cluster responds: there may be a quorum.
     """
-    sources = choice.shown
+    sources = choice.sources
     cluster_id = choice.info.meta.cluster_id
     addresses = voter_addresses(choice)
     request_options = RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS, security=security)
@@ -99,7 +99,7 @@ def check_no_unidentified_process(
 
 
 def voter_addresses(choice: Choice) -> dict[NodeId, Address]:
-    voters = voters_of(choice.shown)
+    voters = voters_of(choice.sources)
     return choice.static_voters | {
         node_id: Address(endpoint.host, endpoint.port)
         for node_id in voters.ids

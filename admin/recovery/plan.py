@@ -77,14 +77,14 @@ def plan_initial_metadata(
     Raises:
         Refused: an inventory is outdated; and as `beginning.begin`.
     """
-    source_paths = {source.directory.resolve() for source in choice.shown}
+    source_paths = {source.directory.resolve() for source in choice.sources}
     unnamed = [
         source
         for source in set_aside
         if source.directory.resolve() not in source_paths and _is_of_cluster(source, choice)
     ]
     if isinstance(disks, Disks):
-        outdated.check_inventories(disks.inventories, [*choice.shown, *unnamed])
+        outdated.check_inventories(disks.inventories, [*choice.sources, *unnamed])
     counters, earlier = _earlier_attempts(choice, () if is_one_of_several else unnamed)
     voter_count = len(choice.info.voters) or len(choice.static_voters)
     initial_metadata = begin(
@@ -140,7 +140,7 @@ def _earlier_attempts(
     """Returns the counters of all recent histories, and the states of their recoveries. Kafka's logs lack those."""
     chosen = choice.chosen
     counters, states = [HighestCounters.of(choice.image, chosen.end)], [choice.image.recovery_state]
-    for source in (*choice.shown, *unnamed):
+    for source in (*choice.sources, *unnamed):
         is_recent_attempt = (
             source.is_recovered and source.end.epoch + EPOCHS_SKIPPED > chosen.history_end.epoch
         )
@@ -190,7 +190,7 @@ def _is_current(choice: Choice, initial_metadata: InitialMetadata) -> bool:
     if disks.lost_brokers or any(comparison.lost_after is not None for comparison in choice.comparisons):
         return False
     with_logs = {
-        source.info.meta.node_id for source in choice.shown if source.info is not None and source.is_kafka
+        source.info.meta.node_id for source in choice.sources if source.info is not None and source.is_kafka
     }
     return all(inventory.metadata_end or inventory.broker_id in with_logs for inventory in disks.inventories)
 

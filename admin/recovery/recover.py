@@ -88,7 +88,7 @@ class Choice:
 
     chosen: Source
     info: DirectoryInfo
-    shown: tuple[Source, ...]
+    sources: tuple[Source, ...]
     comparisons: tuple[Comparison, ...]
     digest: bytes
     epoch: Epoch
@@ -173,7 +173,7 @@ def _choice_of(chosen: Source, image: MetadataImage, sources: tuple[Source, ...]
     return Choice(
         chosen=chosen,
         info=info,
-        shown=sources,
+        sources=sources,
         comparisons=tuple(
             _compare(chosen, info, image, source, source.info)
             for source in sources
@@ -227,7 +227,7 @@ def _choose_member(
     return Choice(
         chosen=chosen,
         info=info,
-        shown=sources,
+        sources=sources,
         comparisons=tuple(
             Comparison(other=source, divergence=at, topics=no_topics) for source, at in divergences
         ),

@@ -70,7 +70,7 @@ def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | Non
     """
     controllers = [
         source
-        for source in choice.shown
+        for source in choice.sources
         if source.is_controller and not source.is_kafka and not source.is_set_aside
     ]
     if config is not None:
@@ -261,7 +261,7 @@ def _audit_record(
         source_epoch=choice.chosen.history_end.epoch,
         epoch=initial_metadata.snapshot_id.epoch,
         digest=choice.digest,
-        shown=tuple(source.text() for source in choice.shown),
+        shown=tuple(source.text() for source in choice.sources),
     )
 
 
@@ -269,7 +269,7 @@ def _previous_recovery_id(choice: Choice) -> uuid.UUID:
     """Returns the id of the latest earlier recovery, even an abandoned one. A Kafka broker's log records none."""
     records = [
         *choice.image.recoveries,
-        *(source.attempt for source in choice.shown if source.attempt is not None),
+        *(source.attempt for source in choice.sources if source.attempt is not None),
     ]
     if not records:
         return choice.info.meta.recovery_id or ZERO_UUID

@@ -26,7 +26,7 @@ def choice_document(choice: Choice, *, dry_run: bool, done: Recovered | None) ->
         "cluster_id": choice.info.meta.cluster_id,
         "chosen": str(choice.chosen.directory),
         "reason": _reason(choice),
-        "shown": [source.document() for source in choice.shown],
+        "shown": [source.document() for source in choice.sources],
         "comparisons": [compared.document() for compared in choice.comparisons],
         "would_be_stray": choice.stray,
         "kafka_brokers": [
@@ -58,13 +58,13 @@ def choice_lines(choice: Choice) -> list[str | Table]:
             None if source.info is None or source.is_kafka else source.info.log.flushed_to,
             str(source.directory),
         )
-        for source in choice.shown
+        for source in choice.sources
     ]
     lines: list[str | Table] = [
         f"Cluster {choice.info.meta.cluster_id or 'unknown'}: {plural(len(rows), 'source')} read.",
         Table(("", "NODE", "ROLE", "LAST EPOCH", "LOG END", "FLUSHED TO", "SOURCE"), rows),
     ]
-    for source in choice.shown:
+    for source in choice.sources:
         if source.problem is not None:
             lines.append(f"UNREADABLE: {source.directory}: {source.problem.what}. {source.problem.why}")
         lines += [f"Note on {source.directory}: {text}" for text in source.findings()]
@@ -74,7 +74,9 @@ def choice_lines(choice: Choice) -> list[str | Table]:
             )
         if source.attempt is not None:
             lines.append(
-                f"Note on {source.directory}: this attempt never served, so it ranks as its source: {source.history_end}"
+                f"Note on {source.directory}: this attempt never served, so it ranks as its source: "
+                ""
+                f"{source.history_end}"
             )
     contents = (
         log_range_text(choice.info) if choice.chosen.backup is None else f"snapshot {choice.chosen.end}"
@@ -89,7 +91,7 @@ def choice_lines(choice: Choice) -> list[str | Table]:
 
 def _reason(choice: Choice) -> str:
     chosen_end = choice.chosen.history_end
-    others = [source for source in choice.shown if source is not choice.chosen and source.may_be_chosen]
+    others = [source for source in choice.sources if source is not choice.chosen and source.may_be_chosen]
     if not others:
         return "it is the only usable source"
     best = longest(others)
@@ -153,7 +155,7 @@ def _missing_voters(choice: Choice) -> list[NodeId]:
     voters = choice.info.voters
     seen = {
         source.info.meta.node_id
-        for source in choice.shown
+        for source in choice.sources
         if source.info is not None
         and source.is_complete
         and voters.contains(ReplicaKey(source.info.meta.node_id, source.info.meta.directory_id))

@@ -18,7 +18,9 @@ def require_acceptable(view: View, moves: Sequence[Move]) -> None:
     if unregistered:
         raise Refused(
             "A reassignment can only name registered brokers.",
-            where=partition_names([move.place for move in moves if unregistered.intersection(move.after)]),
+            where=partition_names(
+                [move.topic_partition for move in moves if unregistered.intersection(move.after)]
+            ),
             why=f"these brokers are not registered: {broker_names(unregistered)}",
             remedy="start them, or move their replicas too: add them to --id of `quorate brokers drain`",
         )
@@ -26,7 +28,9 @@ def require_acceptable(view: View, moves: Sequence[Move]) -> None:
     if cordoned:
         raise Refused(
             "A reassignment cannot name a cordoned broker, even for a replica that it has.",
-            where=partition_names([move.place for move in moves if cordoned.intersection(move.after)]),
+            where=partition_names(
+                [move.topic_partition for move in moves if cordoned.intersection(move.after)]
+            ),
             why=f"these brokers are cordoned: {broker_names(cordoned)}",
             remedy="remove their `cordoned.log.dirs`, or add them to --id of `quorate brokers drain`",
         )
@@ -38,12 +42,14 @@ def require_in_sync(view: View, moves: Iterable[Move]) -> None:
     Nor may a replica stay on a fenced broker, because such a reassignment would not end.
     """
     lowered = _shrinking_moves(view, moves)
-    unsafe = [move.place for move in lowered if not stays_writable(view, move.place, move.after)]
+    unsafe = [
+        move.topic_partition for move in lowered if not stays_writable(view, move.topic_partition, move.after)
+    ]
     if unsafe:
         raise too_few_in_sync(unsafe)
     fenced = view.fenced.intersection(broker for move in lowered for broker in move.after)
     if fenced:
-        stuck = [move.place for move in lowered if fenced.intersection(move.after)]
+        stuck = [move.topic_partition for move in lowered if fenced.intersection(move.after)]
         raise Refused(
             f"The replication factor of {plural(len(stuck), 'partition')} cannot be lowered now.",
             where=partition_names(stuck),
@@ -53,15 +59,19 @@ def require_in_sync(view: View, moves: Iterable[Move]) -> None:
 
 
 def _shrinking_moves(view: View, moves: Iterable[Move]) -> list[Move]:
-    return [move for move in moves if len(move.after) < len(move.before) and move.place in view.assignments]
+    return [
+        move
+        for move in moves
+        if len(move.after) < len(move.before) and move.topic_partition in view.assignments
+    ]
 
 
 def lag_warnings(view: View, moves: Iterable[Move]) -> list[str]:
     """Warns about moves that keep a lagging replica. A replication factor drops only once those are in sync."""
     waiting = [
-        move.place
+        move.topic_partition
         for move in _shrinking_moves(view, moves)
-        if {*move.after} - {*move.receivers, *view.in_sync(move.place)}
+        if {*move.after} - {*move.receivers, *view.in_sync(move.topic_partition)}
     ]
     if not waiting:
         return []
@@ -94,7 +104,7 @@ def rack_warnings(moves: Iterable[Move], racks: Mapping[int, str | None]) -> lis
     Nor does a lower factor, if each replica that stays has a rack of its own.
     """
     narrowed = [
-        move.place
+        move.topic_partition
         for move in moves
         if rack_count(move.after, racks) < min(rack_count(move.before, racks), len(move.after))
     ]

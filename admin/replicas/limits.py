@@ -40,8 +40,8 @@ class PlanLimits:
         racks = view.racks
         limits = cls(
             targets=sorted({broker for move in moves for broker in move.receivers}),
-            pending={move.place: rack_count(move.after, racks) for move in moves},
-            moves={move.place: move for move in moves},
+            pending={move.topic_partition: rack_count(move.after, racks) for move in moves},
+            moves={move.topic_partition: move for move in moves},
         )
         limits._sample(view, limits.targets)
         return limits
@@ -50,15 +50,15 @@ class PlanLimits:
         for move in moves:
             for broker in (self.samples.keys() & move.before) - {*move.after}:
                 self.samples[broker] = [
-                    partition for partition in self.samples[broker] if partition != move.place
+                    partition for partition in self.samples[broker] if partition != move.topic_partition
                 ]
             for broker in self.samples.keys() & move.after:
-                self._add_sample(broker, move.place)
+                self._add_sample(broker, move.topic_partition)
 
     def record_completed(self, moves: Iterable[Move]) -> None:
         for move in moves:
-            self.pending.pop(move.place, None)
-            self.moves.pop(move.place, None)
+            self.pending.pop(move.topic_partition, None)
+            self.moves.pop(move.topic_partition, None)
 
     def forget_finished(self, view: View) -> None:
         """Drops the moves of deleted topics, and those that ended while the command was interrupted."""
@@ -108,11 +108,13 @@ class PlanLimits:
         racks = view.racks
 
         def required_racks(move: Move) -> int:
-            if move.place in self.pending:
-                return min(self.pending[move.place], len(move.after))
+            if move.topic_partition in self.pending:
+                return min(self.pending[move.topic_partition], len(move.after))
             return expected_racks(move, racks)
 
-        narrowed = [move.place for move in moves if rack_count(move.after, racks) < required_racks(move)]
+        narrowed = [
+            move.topic_partition for move in moves if rack_count(move.after, racks) < required_racks(move)
+        ]
         if narrowed:
             raise outside_plan(
                 "these partitions would end up in too few racks", where=partition_names(narrowed)

@@ -75,7 +75,7 @@ class Planner:
         self._warn_once(reading.doubts)
         view = await with_min_isr(self.session, reading, self.goal.shrinking_topics(reading.view))
         ongoing = reading.replicas.ongoing
-        others = ongoing.keys() - {move.place for move in state.batch if is_ongoing(move, ongoing)}
+        others = ongoing.keys() - {move.topic_partition for move in state.batch if is_ongoing(move, ongoing)}
         self._refuse_overlap(others, reading.replicas)
         offline = {partition for partition in view.assignments if view.leader(partition) == NO_LEADER}
         candidates = self._candidates(view, limits)
@@ -112,7 +112,12 @@ class Planner:
         targets = {broker for move in planned for broker in move.receivers}
         topics = {move.topic for move in planned} | limits.sampled_topics(targets)
         reading = await read_cluster(self.session, topics)
-        needed = {id for move in planned if move.place in reading.view.assignments for id in move.receivers}
+        needed = {
+            id
+            for move in planned
+            if move.topic_partition in reading.view.assignments
+            for id in move.receivers
+        }
         if not needed <= reading.view.receivers:
             await self._wait_for_targets(needed, _TARGET_WAIT_S)
             reading = await read_cluster(self.session, topics)
@@ -121,7 +126,7 @@ class Planner:
             limits.resample(reading.view, needed)
         view = await with_min_isr(self.session, reading, shrinking_topics(planned))
         possible = _valid_moves(
-            view, [move for move in planned if move.place not in reading.replicas.ongoing]
+            view, [move for move in planned if move.topic_partition not in reading.replicas.ongoing]
         )
         if is_rack_aware:
             # A broker can restart in another rack. One that is unlisted now was checked when the move was planned.
@@ -196,7 +201,7 @@ class Planner:
             why = f"the cluster has changed, and only confirmed targets may get replicas. {refusal.what}"
             raise outside_plan(f"{why} Cause: {refusal.why}", where=refusal.where) from refusal
         if state.is_rack_aware:
-            dropped = limits.pending.keys() - {move.place for move in moves} - {*immovable}
+            dropped = limits.pending.keys() - {move.topic_partition for move in moves} - {*immovable}
             staying = [
                 Move(topic=topic, partition=index, before=replicas, after=replicas)
                 for (topic, index), replicas in view.assignments.items()
@@ -204,7 +209,7 @@ class Planner:
             ]
             limits.require_rack_diversity(view, [*moves, *staying])
         postponed = [move for partition, move in limits.moves.items() if partition in immovable]
-        limits.moves = {move.place: move for move in (*moves, *postponed)}
+        limits.moves = {move.topic_partition: move for move in (*moves, *postponed)}
         return moves
 
     def _warn_of_plan(
@@ -260,8 +265,8 @@ def _valid_moves(view: View, planned: Sequence[Move]) -> list[Move]:
     possible = [
         move
         for move in planned
-        if view.assignments.get(move.place) == move.before
-        and view.leader(move.place) != NO_LEADER
+        if view.assignments.get(move.topic_partition) == move.before
+        and view.leader(move.topic_partition) != NO_LEADER
         and view.receivers.issuperset(move.receivers)
     ]
     try:

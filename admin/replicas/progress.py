@@ -65,16 +65,16 @@ class Progress:
 def bytes_to_copy(moves: Iterable[Move], sizes: Mapping[TopicPartition, int]) -> int | None:
     """Returns the bytes that these moves copy, or None if a partition's size is unknown."""
     copied = [move for move in moves if move.receivers]
-    if any(move.place not in sizes for move in copied):
+    if any(move.topic_partition not in sizes for move in copied):
         return None
-    return sum(sizes[move.place] * len(move.receivers) for move in copied)
+    return sum(sizes[move.topic_partition] * len(move.receivers) for move in copied)
 
 
 def throttled_seconds(moves: Iterable[Move], sizes: Mapping[TopicPartition, int], bytes_per_s: int) -> float:
     """Returns the time that the busiest target needs at this rate, which is a lower bound for the plan."""
     received = Counter[int]()
     for move in moves:
-        received.update(dict.fromkeys(move.receivers, sizes.get(move.place, 0)))
+        received.update(dict.fromkeys(move.receivers, sizes.get(move.topic_partition, 0)))
     return max(received.values(), default=0) / bytes_per_s
 
 

@@ -41,7 +41,9 @@ def unused_rack_warnings(view: View, moves: Iterable[Move]) -> list[str]:
     """Warns if a higher replication factor leaves out a rack, for example because its brokers are down."""
     racks = view.racks
     grown = [move for move in moves if len(move.after) > len(move.before)]
-    narrow = [move.place for move in grown if rack_count(move.after, racks) < expected_racks(move, racks)]
+    narrow = [
+        move.topic_partition for move in grown if rack_count(move.after, racks) < expected_racks(move, racks)
+    ]
     if not narrow:
         return []
     return [
@@ -55,7 +57,7 @@ def overload_warnings(view: View, moves: Sequence[Move]) -> list[str]:
     rack_sizes = Counter(racks[id] for id in view.receivers)
     if len(rack_sizes) < 2:
         return []
-    final = {**view.assignments, **{move.place: move.after for move in moves}}
+    final = {**view.assignments, **{move.topic_partition: move.after for move in moves}}
     totals = Counter(chain.from_iterable(final.values()))
     average = sum(totals[id] for id in view.receivers) / rack_sizes.total()
     limit = max(_OVERLOAD_RATIO * average, average + _MIN_OVERLOAD)

@@ -195,7 +195,7 @@ async def read_outage_warnings(session: Session, reading: Reading, moves: Iterab
             min_isr |= (await with_min_isr(session, reading, part)).min_isr
     except (Refused, NoResponse) as error:
         return [f"{_MIN_ISR} was not checked: {' '.join(str(error).split())}"]
-    blocked = [move.place for move in small if len(move.before) < min_isr[move.topic]]
+    blocked = [move.topic_partition for move in small if len(move.before) < min_isr[move.topic]]
     if not blocked:
         return []
     warning = (
@@ -223,9 +223,9 @@ async def read_lag(session: Session, moves: Iterable[Move]) -> int | None:
     lag = 0
     for move in copied:
         for id in move.receivers:
-            if move.place not in sizes or id not in disks or not disks[id].contents:
+            if move.topic_partition not in sizes or id not in disks or not disks[id].contents:
                 return None
-            lag += max(0, sizes[move.place] - disks[id].sizes.get(move.place, 0))
+            lag += max(0, sizes[move.topic_partition] - disks[id].sizes.get(move.topic_partition, 0))
     return lag if copied else None
 
 
@@ -238,10 +238,12 @@ def _source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[To
     sizes: dict[TopicPartition, int] = {}
     for move in copied:
         reported = [
-            disks[id].sizes[move.place] for id in move.before if id in disks and move.place in disks[id].sizes
+            disks[id].sizes[move.topic_partition]
+            for id in move.before
+            if id in disks and move.topic_partition in disks[id].sizes
         ]
         if reported:
-            sizes[move.place] = max(reported)
+            sizes[move.topic_partition] = max(reported)
     return sizes
 
 

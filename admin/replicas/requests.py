@@ -35,7 +35,7 @@ async def read_reassignments(session: Session) -> dict[TopicPartition, OngoingPa
 
 def is_ongoing(move: Move, ongoing: Mapping[TopicPartition, OngoingPartitionReassignment]) -> bool:
     """Tells whether this very move is in progress, and not a reassignment that has replaced it."""
-    current = ongoing.get(move.place)
+    current = ongoing.get(move.topic_partition)
     return current is not None and {*current.replicas} - {*current.removing_replicas} == {*move.after}
 
 

@@ -95,10 +95,10 @@ class Mover:
     async def cancel(self, file: StateFile) -> list[Move]:
         """Cancels the moves that are in progress, and returns them. Partitions that have moved stay where they are."""
         moves = await self._ongoing_moves(file.state)
-        errors = await reassign(self.session, {move.place: None for move in moves}) if moves else {}
+        errors = await reassign(self.session, {move.topic_partition: None for move in moves}) if moves else {}
         ended = (ErrorCode.no_reassignment_in_progress, ErrorCode.unknown_topic_or_partition)
         check_items("cancelled", [error for error in errors.values() if error.code not in ended], len(moves))
-        cancelled = [move for move in moves if move.place not in errors]
+        cancelled = [move for move in moves if move.topic_partition not in errors]
         try:
             await self._remove_throttle(file, Throttle(self.session, file))
         except Refused:
@@ -152,8 +152,8 @@ class Mover:
         file.state.batch = batch
         file.save()
         await self._throttle_batch(file, throttle)
-        errors = await reassign(self.session, {move.place: move.after for move in batch})
-        started = [move for move in batch if move.place not in errors]
+        errors = await reassign(self.session, {move.topic_partition: move.after for move in batch})
+        started = [move for move in batch if move.topic_partition not in errors]
         limits.record_started(started)
         file.save()
         completed = await self._finish_batch(file, throttle, progress, started)
@@ -167,7 +167,7 @@ class Mover:
 
     async def _elect_leaders(self, batch: Sequence[Move]) -> None:
         """Elects the new preferred leaders. A reassignment keeps the old leader as long as it remains a replica."""
-        partitions = [move.place for move in batch if move.after[0] != move.before[0]]
+        partitions = [move.topic_partition for move in batch if move.after[0] != move.before[0]]
         failed = partition_names([*await elections.elect_preferred(self.session, partitions)])
         if failed:
             self.session.reporter.warn(
@@ -240,9 +240,11 @@ class Mover:
         deadline_s = trio.current_time() + self.session.timeout_ms / 1000
         while True:
             partitions = await read_partitions(self.session, (move.topic for move in ended))
-            existing = [move for move in ended if move.place in partitions]
+            existing = [move for move in ended if move.topic_partition in partitions]
             different = [
-                move.place for move in existing if partitions[move.place].replica_nodes != move.after
+                move.topic_partition
+                for move in existing
+                if partitions[move.topic_partition].replica_nodes != move.after
             ]
             if not different:
                 return existing
@@ -274,7 +276,7 @@ def _check_rejections(errors: Sequence[ItemError], total: int) -> None:
 
 
 def _waiting_text(moves: Sequence[Move], running: Collection[int]) -> str:
-    text = f"Still copying {partition_names([move.place for move in moves])}."
+    text = f"Still copying {partition_names([move.topic_partition for move in moves])}."
     down = sorted({broker for move in moves for broker in move.after if broker not in running})
     if down:
         text += (

@@ -315,7 +315,7 @@ def _parse_limits(document: Any) -> PlanLimits:
         raise ValueError("one of its moves adds a replica to a broker that is not a target")
     return PlanLimits(
         targets=targets,
-        moves={move.place: move for move in moves},
+        moves={move.topic_partition: move for move in moves},
         pending=dict(member("pending", tuple[_PendingRow, ...])),
         samples={
             id: [*_member(member("samples", dict), str(id), tuple[_PartitionRow, ...])] for id in targets

@@ -194,7 +194,7 @@ class Throttle:
         states = [self._state, *self._file.read_peers().values()]
         ongoing = await read_reassignments(self._session)
         states += self._file.read_peers().values()
-        managed_partitions = {move.place for state in states for move in state.batch}
+        managed_partitions = {move.topic_partition for state in states for move in state.batch}
         foreign = [
             partition
             for partition in ongoing.keys() - managed_partitions

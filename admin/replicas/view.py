@@ -72,7 +72,7 @@ class Move:
     after: tuple[int, ...]
 
     @property
-    def place(self) -> TopicPartition:
+    def topic_partition(self) -> TopicPartition:
         return (self.topic, self.partition)
 
     @property

@@ -137,7 +137,7 @@ async def generate(
     proposed = {
         topic_partition: reading.replicas.target(topic_partition) for topic_partition in topic_partitions
     }
-    proposed |= {move.place: move.after for move in moves}
+    proposed |= {move.topic_partition: move.after for move in moves}
     current_document, proposed_document = assignments_document(current), assignments_document(proposed)
     session.printer.show(
         {"current": current_document, "proposed": proposed_document},
@@ -309,7 +309,7 @@ async def _move_warnings(session: CommandSession, reading: Reading, moving: Assi
     warnings: list[str] = []
     moves = _moves(reading, moving)
     warnings.extend(offline_replica_warnings(moving, reading.replicas.partitions))
-    warnings.extend(dropped_replica_warnings(moving, {move.place: move.before for move in moves}))
+    warnings.extend(dropped_replica_warnings(moving, {move.topic_partition: move.before for move in moves}))
     receivers = {id for move in moves for id in move.receivers}
     warnings.extend(lag_warnings(reading.view, moves))
     warnings.extend(await read_outage_warnings(session, reading, moves))
@@ -323,7 +323,9 @@ async def _move_warnings(session: CommandSession, reading: Reading, moving: Assi
     except (Refused, NoResponse) as error:
         warnings.append(f"min.insync.replicas was not checked: {error}")
         return warnings
-    below_min_isr = [move.place for move in moves if len(move.after) < view.min_isr.get(move.topic, 1)]
+    below_min_isr = [
+        move.topic_partition for move in moves if len(move.after) < view.min_isr.get(move.topic, 1)
+    ]
     if below_min_isr:
         warnings.append(f"{partition_names(below_min_isr)} will have fewer replicas than min.insync.replicas")
     return warnings

@@ -92,7 +92,7 @@ def read_running(
         )
     logs = [
         candidate.info
-        for candidate in choice.shown
+        for candidate in choice.sources
         if candidate.info is not None and candidate.may_be_chosen and candidate.is_complete
     ]
     logs.sort(key=lambda info: (info.log.end.epoch, info.log.end.offset))

@@ -243,7 +243,7 @@ def _approve(
     choice: recover.Choice, order: _RecoveryOptions, report: Sequence[str | Table]
 ) -> Sequence[str | Table]:
     """Checks that the old nodes are stopped, and asks for confirmation. Returns the report unless it was shown."""
-    sources.check_all_stopped(choice.shown)
+    sources.check_all_stopped(choice.sources)
     if order.asks_voters:
         old_voters.check_no_voter_responds(choice, credentials_from(order.command_config))
     if order.yes:
@@ -261,7 +261,7 @@ def _recover_controller(
     """Plans a controller's recovery, carries it out after confirmation, and prints the remaining steps."""
     voter = recovered_controller.new_voter(choice, order.node)
     servers = order.servers(voter.endpoints[0] if voter is not None and voter.endpoints else None)
-    directories = [source.directory for source in (*choice.shown, voter) if source is not None]
+    directories = [source.directory for source in (*choice.sources, voter) if source is not None]
     beginning = plan.plan_initial_metadata(
         choice, disks, wall_ms(), servers=servers, set_aside=sources.logs_set_aside(directories)
     )

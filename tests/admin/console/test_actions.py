@@ -28,10 +28,9 @@ def test_an_invalid_or_unsafe_form_is_rejected(form):
 
 def test_the_config_form_brackets_a_list_and_deletes_an_empty_value():
     form = {"action": "config", "key": "log.cleanup.policy"}
-    assert plan(form).words[2:] == ["--broker-defaults", "--delete-config=log.cleanup.policy"]
+    assert plan(form).args[2:] == ["--broker-defaults", "--delete-config=log.cleanup.policy"]
     assert (
-        plan(form | {"value": "compact,delete"}).words[3]
-        == "--add-config=log.cleanup.policy=[compact,delete]"
+        plan(form | {"value": "compact,delete"}).args[3] == "--add-config=log.cleanup.policy=[compact,delete]"
     )
 
 

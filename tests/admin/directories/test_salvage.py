@@ -289,7 +289,7 @@ def test_recover_reports_a_snapshot_that_differs_from_the_log(tmp_path):
 
     choice = recover.choose(sources.read_sources([disk.path]), None, 0)
 
-    assert "differs from the log" in choice.shown[0].findings()[0]
+    assert "differs from the log" in choice.sources[0].findings()[0]
 
 
 @pytest.mark.parametrize("harm", ["removed", "emptied", "overwritten"])

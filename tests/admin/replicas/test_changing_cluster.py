@@ -153,8 +153,8 @@ class Scenario:
 
     def confirm(self, plan):
         assert self.confirmed is None, "a resumed command must keep its plan"
-        self.confirmed = {move.place: move.after for move in plan.moves}
-        self.confirmed_racks = {move.place: self.rack_count(move.after) for move in plan.moves}
+        self.confirmed = {move.topic_partition: move.after for move in plan.moves}
+        self.confirmed_racks = {move.topic_partition: self.rack_count(move.after) for move in plan.moves}
         self.confirmed_at = self.cluster.requests
         self.targets = {id for move in plan.moves for id in move.receivers}
         if plan.moves:

@@ -93,7 +93,7 @@ async def test_a_drain_empties_the_broker_and_leaves_the_configs_as_they_were(
 ) -> None:
     before = cluster.configs()
     moves = await cluster.drain(1, throttle=RATE)
-    assert [(move.place, move.after) for move in moves] == [
+    assert [(move.topic_partition, move.after) for move in moves] == [
         (("a", 0), (3, 2)),
         (("a", 2), (3, 2)),
         (("b", 0), (2, 3)),
@@ -167,7 +167,7 @@ async def test_a_drain_follows_topics_that_come_and_go(
 
     when_reassigned(cluster, change_topics)
     moves = await cluster.drain(1, throttle=RATE)
-    assert [move.place for move in moves] == [("b", 0), ("late", 0)]
+    assert [move.topic_partition for move in moves] == [("b", 0), ("late", 0)]
     assert holders(cluster) == [2, 3]
 
 

@@ -285,7 +285,7 @@ async def test_cancel_reports_its_result_although_a_stopped_broker_keeps_its_rat
         """A Kafka broker rejects changes to another broker's configs."""
         return False
 
-    monkeypatch.setattr(Throttle, "_try_to_restore_blindly", reject)
+    monkeypatch.setattr(Throttle, "_try_to_restore_stopped_broker", reject)
     cluster = make("--", [1], [1], polls_per_copy=1000)
     after_first_batch_starts(cluster, kill)
     with pytest.raises(Killed):

@@ -32,9 +32,11 @@ def random_view(seed, *, racks=None, sizes=None, factors=None):
 
 def applied(view, moves):
     for move in moves:
-        assert view.assignments[move.place] == move.before != move.after
+        assert view.assignments[move.topic_partition] == move.before != move.after
         assert len(set(move.after)) == len(move.after)
-    return attrs.evolve(view, assignments=view.assignments | {move.place: move.after for move in moves})
+    return attrs.evolve(
+        view, assignments=view.assignments | {move.topic_partition: move.after for move in moves}
+    )
 
 
 def topics_of(view):
