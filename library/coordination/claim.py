@@ -91,7 +91,7 @@ class Claim:
         return self.proof
 
     async def next_proof(self, entry: QueuePosition) -> float:
-        """Waits until the next check is due, and then until one succeeds. Raises: PlaceGone: the lock is lost."""
+        """Waits until the next check is due, and then until one succeeds. Raises: QueueEntryGone: the lock is lost."""
         await self._proofs.until_due(self.proof)
         self.proof = await self._proofs.renew(entry, self.proof)
         return self.proof

@@ -84,7 +84,7 @@ class Proofs:
         An urgent check is first tried as a write: a member keeps a probe waiting, so that many travel together.
 
         Raises:
-            PlaceGone: the lock is lost.
+            QueueEntryGone: the lock is lost.
         """
         while self.newest.session != entry.session or self.newest.sent <= time:
             if self._checked is not None:
@@ -111,7 +111,7 @@ class Proofs:
         return self._zookeeper.silence_ended_s < sent - _REPORT_SHARE * self.session.timeout_s
 
     async def _check(self, entry: QueuePosition, *, is_urgent: bool) -> bool:
-        """Returns whether there is a new proof. Raises: ZooKeeperError: the ensemble refused. PlaceGone."""
+        """Returns whether there is a new proof. Raises: ZooKeeperError: the ensemble refused. QueueEntryGone."""
         clock = self.session.clock
         usual_silence_s = SILENCE_SHARE * self.session.timeout_s
         sent = clock()

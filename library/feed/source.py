@@ -70,7 +70,7 @@ class Source:
         """Returns the next piece, or None at the high watermark.
 
         Raises:
-            OtherHistory: only `restart` may follow.
+            LogReplaced: only `restart` may follow.
         """
         if self._round_began_at is None:
             self._round_began_at = elapsed_s()

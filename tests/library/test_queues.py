@@ -146,7 +146,7 @@ def test_a_container_that_never_had_a_contender_is_deleted(log_in, client, path,
 
 
 def test_an_election_waits_through_passing_refusals_and_warns_once(log_in, path, monkeypatch, caplog):
-    monkeypatch.setattr(claim, "_FULL_PAUSE_S", 0)
+    monkeypatch.setattr(claim, "_QUOTA_RETRY_S", 0)
     refuse_joins(monkeypatch, *[ErrorCode.QUOTA_EXCEEDED, ErrorCode.THROTTLED, ErrorCode.SESSION_MOVED] * 2)
     assert next(iter(log_in().election(path))).token
     assert caplog.text.count("has no room") == 1

@@ -5,9 +5,10 @@ exists outside the tests. They are the bugs that other systems had (in the story
 to the real code about one thing, so that they stay planted when that code moves.
 
 To plant another one, write a generator with the decorator `planted` that patches one function around a `yield`. Say in
-one sentence what is wrong, within how many seeds it must be caught, and in which worlds to look (`options.generate_plain`,
-or options made for its kind). `python -m tests.sim.classes --bug NAME` runs it. If it belongs to a class, name it in
-`classes.py` and run `python -m tests.sim.classes --rewrite`. A bug that is not caught shows a gap in the laws.
+one sentence what is wrong, within how many seeds it must be caught, and in which worlds to look
+(`options.generate_plain`, or options made for its kind). `python -m tests.sim.classes --bug NAME` runs it. If it
+belongs to a class, name it in `classes.py` and run `python -m tests.sim.classes --rewrite`. A bug that is not caught
+shows a gap in the laws.
 """
 
 from collections.abc import Callable, Iterator

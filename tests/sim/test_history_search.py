@@ -250,7 +250,7 @@ MUTANTS: Final[Mapping[str, tuple[Any, str, Callable[..., Any]]]] = {
     ),
     "only the first way on is tried": (
         _SEARCH,
-        "_next",
+        "_successors",
         lambda self, *arguments: _successors(self, *arguments)[:1],
     ),
     "no answer may be old": (_SEARCH, "_stale_observations", lambda self, state: 0),
