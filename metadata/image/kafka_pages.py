@@ -253,7 +253,7 @@ class PageReader:
             patterns.append(pattern)
         return patterns
 
-    def _read_entry(self, value: bytes, delta: bytes, content: "_Found") -> None:
+    def _read_entry(self, value: bytes, delta: bytes, content: "_StretchBuilder") -> None:
         topic = _TOPIC.fullmatch(value)
         if topic is not None and ord(topic[1]) == len(topic[2]) + 1:
             self._work += _TOPIC_WORK

@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 
-_Item = TypeVar("_One")
+_Item = TypeVar("_Item")
 
 
 def only(items: Sequence[_Item]) -> _Item:

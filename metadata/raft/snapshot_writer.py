@@ -157,7 +157,7 @@ class SnapshotWrite:
         """Writes one batch in each step. A step that is not None is a flush, for a worker thread.
 
         Raises:
-            NoRoom, StorageFailed: `close` leaves nothing of the snapshot.
+            InsufficientDiskSpace, StorageFailed: `close` leaves nothing of the snapshot.
         """
         writer = self._writer = self._log.new_snapshot(self.snapshot_id)
         unflushed = 0

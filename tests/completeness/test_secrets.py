@@ -79,11 +79,13 @@ def test_the_planted_secrets_are_the_declared_ones():
 
 def test_a_secret_that_could_not_be_hidden_cannot_be_declared():
     with pytest.raises(TypeError, match="STRING, BYTES"):
-        declare.ours(declare.INT32, "A pin.", secret=declare.SECRET)
+        declare.quorate_only(declare.INT32, "A pin.", secret=declare.SECRET)
     with pytest.raises(TypeError, match="write secret=SECRET"):
-        declare.ours(declare.STRING, "A password.", secret=True)
+        declare.quorate_only(declare.STRING, "A password.", secret=True)
     with pytest.raises(TypeError, match="make it a field of the record"):
-        declare.struct_of(dict, password=declare.ours(declare.STRING, "A password.", secret=declare.SECRET))
+        declare.struct_of(
+            dict, password=declare.quorate_only(declare.STRING, "A password.", secret=declare.SECRET)
+        )
 
 
 def test_repr_shows_no_secret():

@@ -87,7 +87,7 @@ def test_a_round_trip_through_kafkas_form_drops_only_quorates_own_fields(record:
 def _as_kafka_knows_it(record: AnyRecord) -> AnyRecord:
     if isinstance(record, DataRecord) and not record.in_kafka:
         return NoOpRecord()
-    ours = {f.name: f.default for f in type(record).fields() if f.declared.ours}
+    ours = {f.name: f.default for f in type(record).fields() if f.declared.quorate_only}
     return attrs.evolve(record, **ours)
 
 

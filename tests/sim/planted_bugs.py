@@ -412,7 +412,7 @@ def pre_votes_counted_as_votes() -> Iterator[None]:
             core.role.granted |= before.granted
             elections._maybe_become_leader(core, core.role, now_ms)
 
-    with patch.object(elections, "_stand", stand):
+    with patch.object(elections, "_become_candidate", stand):
         yield
 
 
@@ -471,7 +471,7 @@ def match_regresses_on_reordered_fetches() -> Iterator[None]:
                 core.high_watermark = core.effects.committed = min(core.high_watermark, request.offset)
         real(core, role, progress, request, now_ms)
 
-    with patch.object(replication, "_valid_fetch", valid_fetch):
+    with patch.object(replication, "_record_valid_fetch", valid_fetch):
         yield
 
 
@@ -576,7 +576,7 @@ def stale_fetch_response_accepted() -> Iterator[None]:
     with (
         patch.object(RaftCore, "_on_response", on_response),
         patch.object(RaftCore, "send", send),
-        patch.object(fetching, "_continue", lambda core, batches: True),  # it would catch most of them
+        patch.object(fetching, "_continues_log", lambda core, batches: True),  # it would catch most of them
     ):
         yield
 
@@ -620,7 +620,7 @@ def no_snapshot_for_an_older_history() -> Iterator[None]:
 )
 def observer_served_uncommitted() -> Iterator[None]:
     with (
-        patch.object(replication, "_limit", lambda core, is_voter: core.log.end.offset),
+        patch.object(replication, "_readable_end", lambda core, is_voter: core.log.end.offset),
         patch.object(set_back, "committed_end", lambda core: core.high_watermark or 0),  # or a broker stops
     ):
         yield

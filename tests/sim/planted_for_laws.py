@@ -475,7 +475,7 @@ def elected_by_half_of_the_voters() -> Iterator[None]:
         with half_is_enough():
             real(core, role, now_ms)
 
-    with patch.object(elections, "_maybe_lead", lead):
+    with patch.object(elections, "_maybe_become_leader", lead):
         yield
 
 
@@ -578,8 +578,8 @@ def observer_elected() -> Iterator[None]:
         patch.object(
             RaftCore, "is_voter", property(lambda core: core.config.durable and len(core.voters) > 0)
         ),
-        patch.object(elections, "_maybe_stand", stand),
-        patch.object(elections, "_maybe_lead", lead),
+        patch.object(elections, "_maybe_become_candidate", stand),
+        patch.object(elections, "_maybe_become_leader", lead),
     ):
         yield
 

@@ -75,5 +75,5 @@ def observers_believe_anybody() -> Iterator[None]:
     worlds=cloned_voters,
 )
 def clones_take_part() -> Iterator[None]:
-    with patch.object(duplicates, "look", lambda core, now_ms: None):
+    with patch.object(duplicates, "start_search", lambda core, now_ms: None):
         yield

@@ -50,5 +50,5 @@ def truncated_tail_comes_back() -> Iterator[None]:
         del segment._offsets[keep:]
         del segment._positions[keep:]
 
-    with patch.object(Segment, "cut", cut):
+    with patch.object(Segment, "truncate", cut):
         yield

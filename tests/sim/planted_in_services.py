@@ -270,7 +270,7 @@ def delayed_fetch_confirms_a_read() -> Iterator[None]:
             current.agreed.add(progress.key.id)
             read_index._complete_or_retry(core, role, current, now_ms)
 
-    with patch.object(replication, "_seen", seen):
+    with patch.object(replication, "_update_check_quorum", seen):
         yield
 
 
@@ -525,5 +525,5 @@ def damaged_snapshot_believed() -> Iterator[None]:
 )
 def counts_keep_deleted_rows() -> Iterator[None]:
     real = TableEdit._queue_for_counting
-    with patch.object(TableEdit, "_count", lambda *given: given[-1] > 0 and real(*given)):
+    with patch.object(TableEdit, "_queue_for_counting", lambda *given: given[-1] > 0 and real(*given)):
         yield

@@ -64,7 +64,7 @@ def test_the_strict_broker_detects_a_decreasing_high_watermark(monkeypatch: pyte
 
 
 def test_the_strict_broker_detects_uncommitted_records(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(replication, "_limit", lambda core, is_voter: core.log.end.offset)
+    monkeypatch.setattr(replication, "_readable_end", lambda core, is_voter: core.log.end.offset)
     assert is_noticed("is committed")
 
 

@@ -1,6 +1,6 @@
 """Leader election: Vote, BeginQuorumEpoch, EndQuorumEpoch, resignation (KIP-595, KIP-996; Raft paper 5.2, 5.4).
 
-A voter without a leader goes through `_ask_for_pre_votes`, `_become_candidate` and `_maybe_become_leader`. The others decide in
+A leaderless voter runs `_ask_for_pre_votes`, `_become_candidate` and `_maybe_become_leader`. Peers decide in
 `_grants_pre_vote` and `_grants_vote`. The winner announces itself with BeginQuorumEpoch, because followers must know
 whom to fetch from. The safety rules are in `start`, `_grants_vote` and `observe`; timers only decide how soon a leader
 is found. Three additions to KRaft make that faster:

@@ -69,7 +69,7 @@ class FreeSpace:
         waits for it, or if the node is already below the floor, because only a snapshot lets it delete its log.
 
         Raises:
-            NoRoom: it may not.
+            InsufficientDiskSpace: it may not.
         """
         reserved = self.reserve.clears_at_bytes if self.is_low or is_urgent else self.floor.min_bytes
         free = self._measure()

@@ -50,7 +50,9 @@ BUGS = {
     "the counts keep a trait that a row has lost": Bug(
         table.TableEdit.change, "+= sign", "+= max(sign, 0)", 1
     ),
-    "the counts miss a reassigned row": Bug(table.TableEdit.replace, "self._count(new, [0], 1)", "pass", 0),
+    "the counts miss a reassigned row": Bug(
+        table.TableEdit.replace, "self._queue_for_counting(new, [0], 1)", "pass", 0
+    ),
     "the search for a broker skips the next row's first replica": Bug(
         table.Page.replicas_on, "starts[slot + 1]", "(starts[slot + 1] + 1)", 0
     ),

@@ -115,7 +115,7 @@ def check_agreement(batches):
 @pytest.mark.parametrize("version", [0, 1, 2])
 @pytest.mark.parametrize("seed", range(4))
 def test_a_drawn_cluster_is_read_by_the_shortcut_alone(seed, version, monkeypatch):
-    monkeypatch.setattr(kafka_pages, "read_plainly", None)
+    monkeypatch.setattr(kafka_pages, "read_one_by_one", None)
     batches = in_batches(drawn_cluster(random.Random(seed), version), size=(37, 1_000)[seed % 2])
 
     check_agreement([*map(RecordBatch.wrap, batches)] if seed < 2 else batches)
@@ -150,7 +150,7 @@ def test_a_topic_has_no_more_partitions_than_replay_allows(monkeypatch):
 
 @pytest.mark.parametrize("mask", [0x01, 0x80])
 def test_any_changed_byte_under_a_valid_crc_has_the_plain_result(mask, monkeypatch):
-    monkeypatch.setattr(kafka_pages, "_OFTEN", 1)
+    monkeypatch.setattr(kafka_pages, "_ROWS_BEFORE_A_LAYOUT", 1)
     (batch,) = in_batches([TOPIC, *partitions(3), OTHER, CONFIG])
 
     for place in range(len(batch.payload)):

@@ -369,7 +369,7 @@ def scattered():
 @pytest.mark.parametrize(
     ("record", "visit"),
     [
-        (RemoveTopicRecord(topic_id=UUID(int=1_000)), (TableEdit, "_count")),
+        (RemoveTopicRecord(topic_id=UUID(int=1_000)), (TableEdit, "_queue_for_counting")),
         (ClearElrRecord(topic_name="t000000"), (Page, "slots_with")),
         (ClearElrRecord(topic_name="t000000"), (TableEdit, "_with_own_states")),
     ],

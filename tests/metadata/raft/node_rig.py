@@ -367,7 +367,7 @@ async def running(
     )
     rig = NodeRig(clock, node, core, log, elections, peers, machine)
     prepare(rig)
-    with patch.object(disk_calls, "PATIENCE_S", LONGEST_S):  # a busy machine must not suspend the node
+    with patch.object(disk_calls, "INLINE_WAIT_S", LONGEST_S):  # a busy machine must not suspend the node
         async with trio.open_nursery() as nursery:
             await nursery.start(rig._run)
             await trio.testing.wait_all_tasks_blocked()

@@ -19,7 +19,7 @@ async def stall_in_a_vote(rig: NodeRig) -> list:
     replies: list = []
     rig.elections.may_end.clear()
     vote = attrs.evolve(vote_request(2, epoch=5), pre_vote=False, last=point(1_000, 4))
-    with patch.object(disk_calls, "PATIENCE_S", 0):
+    with patch.object(disk_calls, "INLINE_WAIT_S", 0):
         rig.node.receive(vote, "c", replies.append)
         await trio.testing.wait_all_tasks_blocked()
     return replies

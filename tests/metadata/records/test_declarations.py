@@ -39,7 +39,7 @@ def test_the_declared_kafka_records_equal_kafkas_schemas() -> None:
 @pytest.mark.parametrize("made", OURS)
 def test_quorate_records_have_api_keys_far_above_kafkas(made: type[Record]) -> None:
     assert made.type_number > _HIGHEST_KEY_EVER
-    assert all(field.declared.ours for field in made.fields())
+    assert all(field.declared.quorate_only for field in made.fields())
 
 
 @pytest.mark.parametrize("made", KAFKAS)
@@ -62,7 +62,7 @@ def test_a_record_has_kafkas_fields(made: type[Record]) -> None:
 
 
 def check_fields(ours: tuple[Field, ...], theirs: list[dict[str, Any]]) -> None:
-    shared = [f for f in ours if not f.declared.ours]
+    shared = [f for f in ours if not f.declared.quorate_only]
     assert [f.kafka_name for f in shared] == [f["name"] for f in theirs]
     for our, their in zip(shared, theirs, strict=True):
         check_field(our, their)
