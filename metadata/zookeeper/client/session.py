@@ -330,10 +330,7 @@ class KazooZooKeeper:
         """Moves the session to another server if no request gets a response for that long while the block runs.
 
         kazoo would wait for 2/3 of the timeout, or for ever while it sends requests. From now on, an attempt to connect
-        gets no more time either.
-
-        Raises:
-            ZooKeeperError: OPERATION_TIMEOUT.
+        gets no more time either. A timeout raises ZooKeeperError (OPERATION_TIMEOUT).
         """
         self._handler.longest_attempt_s = patience_s
         with trio.move_on_after(patience_s) as scope:
