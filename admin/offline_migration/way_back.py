@@ -468,9 +468,9 @@ def _check_storable(
     for lost in unwritable(image, with_secret=with_secret):
         if lost.category not in (Category.PARTITIONS, Category.CLUSTER):
             remedy = "Delete it in the new cluster, and save another backup"
-            remedy = GIVE_SECRET if "password.encoder.secret" in lost.words else remedy
+            remedy = GIVE_SECRET if "password.encoder.secret" in lost.description else remedy
             issues.block(
-                lost.category, lost.about, "not-storable", f"ZooKeeper would lose {lost.words}", remedy
+                lost.category, lost.about, "not-storable", f"ZooKeeper would lose {lost.description}", remedy
             )
 
 

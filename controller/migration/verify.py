@@ -369,6 +369,6 @@ def _other_resources(image: MetadataImage) -> Iterator[Difference]:
                 category=unsupported.category,
                 kind=Kind.ONLY_LOG,
                 key=unsupported.about,
-                log=unsupported.words,
+                log=unsupported.description,
                 expected="no-form",
             )

@@ -185,7 +185,7 @@ class Unwritable:
 
     category: Category
     about: str
-    words: str
+    description: str
 
 
 def unwritable(image: MetadataImage, *, with_secret: bool) -> tuple[Unwritable, ...]:

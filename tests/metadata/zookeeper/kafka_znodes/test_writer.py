@@ -255,7 +255,7 @@ def test_a_password_is_never_written_in_clear_text() -> None:
     for options in (OPTIONS, without):
         for write in writes(MetadataImage.EMPTY, _image(record), options):
             assert "geheim" not in str(write)
-    assert [u.words for u in unwritable(_image(record), with_secret=False)] == [
+    assert [u.description for u in unwritable(_image(record), with_secret=False)] == [
         "the password ssl.key.password: no password.encoder.secret was given"
     ]
 
@@ -404,7 +404,7 @@ def test_unstorable_record_is_reported_and_not_written(record: AnyDataRecord, wo
 
     (told,) = unwritable(image, with_secret=True)
 
-    assert words in told.words
+    assert words in told.description
     assert list(writes(MetadataImage.EMPTY, image, OPTIONS)) == []
     assert list(reconcile(new_cluster(), image, OPTIONS)) == []
 
