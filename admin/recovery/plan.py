@@ -97,10 +97,8 @@ def plan_initial_metadata(
         now_ms=now_ms,
     )
     state = initial_metadata.image.recovery_state
-    if (
-        state is None or state.first_offset != initial_metadata.snapshot_id.offset
-    ):  # it raises no counter, and awaits nobody
-        return initial_metadata
+    if state is None or state.first_offset != initial_metadata.snapshot_id.offset:
+        return initial_metadata  # this recovery raises no counter, and awaits no broker
     remarks = [
         *dict.fromkeys(_remarks(choice, initial_metadata, servers)),
         *_newer_set_aside_logs(choice, unnamed),
