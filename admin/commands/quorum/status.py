@@ -29,7 +29,7 @@ async def status(session: CommandSession) -> None:
     not_asked = [str(replica.id) for replica in view.replicas if replica.not_asked]
     if not_asked:
         lines.append(
-            f"These nodes rejected this client, so their status is the leader's report: "
+            f"This client could not query these nodes, so their status is the leader's report: "
             f"{', '.join(not_asked)}."
         )
     if view.is_reachable or not session.printer.is_text:
