@@ -1,7 +1,5 @@
 """The status, the metrics and the findings of a running driver say what holds now."""
 
-import pytest
-
 from quorate.controller.migration import metrics
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -9,8 +7,6 @@ from tests.controller.migration.stages import copied
 from tests.controller.stepped_controller import create
 from tests.metadata.zookeeper.faulty import Fault
 from tests.rigs.waiting import until
-
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 
 IN_SYNC = ("the log and ZooKeeper are in sync", False, [])
 NOW_MS = 1_700_000_000_000
@@ -24,7 +20,7 @@ def reported(made, wall_ms=NOW_MS):
     return status.document(image, wall_ms, ())["why"], values[metrics.STALLED], outages
 
 
-async def test_an_idle_driver_reports_a_lost_connection_until_it_is_back():
+async def test_an_idle_driver_reports_a_lost_connection_until_it_is_back(autojump_clock):
     made = await copied()
     async with made.running():
         (session,) = made.server.clients.values()
@@ -34,7 +30,7 @@ async def test_an_idle_driver_reports_a_lost_connection_until_it_is_back():
         assert reported(made) == IN_SYNC
 
 
-async def test_failing_writes_are_reported_until_zookeeper_has_caught_up():
+async def test_failing_writes_are_reported_until_zookeeper_has_caught_up(autojump_clock):
     made = await copied()
     async with made.running():
         made.server.fault = lambda call: Fault.LOSS_BEFORE if call.writes else None
@@ -46,7 +42,7 @@ async def test_failing_writes_are_reported_until_zookeeper_has_caught_up():
         await until(lambda: reported(made) == IN_SYNC, every_s=0.1)
 
 
-async def test_a_lost_claim_is_reported_although_nothing_is_written():
+async def test_a_lost_claim_is_reported_although_nothing_is_written(autojump_clock):
     made = await copied()
     async with made.running():
         operator = made.server.connect()
@@ -57,7 +53,7 @@ async def test_a_lost_claim_is_reported_although_nothing_is_written():
         assert reported(made)[1:] == (True, [True])
 
 
-async def test_a_lag_is_named_after_a_second_and_is_a_problem_after_a_minute():
+async def test_a_lag_is_named_after_a_second_and_is_a_problem_after_a_minute(autojump_clock):
     made = await copied()
     async with made.running():
         made.driver.status.fall_behind(NOW_MS)
@@ -66,7 +62,7 @@ async def test_a_lag_is_named_after_a_second_and_is_a_problem_after_a_minute():
         assert reported(made, NOW_MS + 60_000) == ("ZooKeeper is 60 s behind the log", False, [True])
 
 
-async def test_zookeeper_may_stop_once_the_migration_is_finalized():
+async def test_zookeeper_may_stop_once_the_migration_is_finalized(autojump_clock):
     made = await copied()
     await made.restart_brokers_in_kraft_mode()
     async with made.running():

@@ -1,6 +1,5 @@
 """A voter whose zookeeper.connect leads to another tree is elected during dual write."""
 
-import pytest
 import trio
 
 from quorate.controller.migration.operations import order_of
@@ -12,8 +11,6 @@ from quorate.metadata.zookeeper.znodes import SetData
 from tests.controller.migration.stages import copied
 from tests.metadata.zookeeper.faulty import FaultyServer
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 
 async def lead_for_a_minute(made):
     made.quorum.fail_over()
@@ -23,7 +20,7 @@ async def lead_for_a_minute(made):
     return made.driver.document()
 
 
-async def test_a_rollback_waits_for_a_leader_that_can_release_the_claim():
+async def test_a_rollback_waits_for_a_leader_that_can_release_the_claim(autojump_clock):
     made = await copied()
     right, made.server = made.server, FaultyServer(None)
     made.quorum.order(MigrationOrder.ROLL_BACK)
@@ -38,7 +35,7 @@ async def test_a_rollback_waits_for_a_leader_that_can_release_the_claim():
     assert paths.CONTROLLER not in made.znodes()
 
 
-async def test_another_cluster_is_not_claimed_even_on_an_order():
+async def test_another_cluster_is_not_claimed_even_on_an_order(autojump_clock):
     made = await copied()
     made.server = FaultyServer(made.tree)
     await made.server.connect().multi(

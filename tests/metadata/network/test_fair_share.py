@@ -79,8 +79,7 @@ async def pipeline(client: Client, count: int) -> None:
     )
 
 
-@pytest.mark.usefixtures("mock_clock")
-async def test_turn_takes_a_limited_share_of_each_pipeline() -> None:
+async def test_turn_takes_a_limited_share_of_each_pipeline(mock_clock) -> None:
     async with serving(at_once=True) as (service, source):
         for _ in range(3):
             await pipeline(source.connect(), 20 * SHARE)
@@ -97,7 +96,6 @@ async def test_turn_takes_a_limited_share_of_each_pipeline() -> None:
         assert len(later) == len(set(later)) > 20  # one connection after the other
 
 
-@pytest.mark.usefixtures("mock_clock")
 async def test_slow_request_uses_up_the_share_of_its_connection(mock_clock: Clock) -> None:
     async with serving(at_once=True) as (service, source):
         handle = service.handle
@@ -113,8 +111,7 @@ async def test_slow_request_uses_up_the_share_of_its_connection(mock_clock: Cloc
         assert set(service.taken.values()) == {1}
 
 
-@pytest.mark.usefixtures("mock_clock")
-async def test_many_pipelines_have_fewer_requests_in_progress_than_one_alone() -> None:
+async def test_many_pipelines_have_fewer_requests_in_progress_than_one_alone(mock_clock) -> None:
     async with serving(at_once=False) as (service, source):
         await pipeline(source.connect(), 1_000)
         await settled(lambda: len(service.calls) == Limits().pipelined)
@@ -128,8 +125,7 @@ async def test_many_pipelines_have_fewer_requests_in_progress_than_one_alone() -
         assert len(service.of(1)) == Limits().pipelined
 
 
-@pytest.mark.usefixtures("mock_clock")
-async def test_twenty_pipelines_divide_the_limit_among_them() -> None:
+async def test_twenty_pipelines_divide_the_limit_among_them(mock_clock) -> None:
     async with serving(at_once=False) as (service, source):
         shares = [256, *[SHARE] * 7, 11, 10, 9, 9, 8, 7, 7, 7, 6, 6, 6, 5]
         for number, share in enumerate(shares, 1):
@@ -139,8 +135,7 @@ async def test_twenty_pipelines_divide_the_limit_among_them() -> None:
         assert [len(service.of(number)) for number in range(1, 21)] == shares
 
 
-@pytest.mark.usefixtures("mock_clock")
-async def test_queued_connections_are_accepted_in_one_turn() -> None:
+async def test_queued_connections_are_accepted_in_one_turn(mock_clock) -> None:
     accepted_in: list[int] = []
 
     class Watched(Listener):
