@@ -139,10 +139,7 @@ class _Broker:
         )
         self._scheduler = ReadScheduler()
         self._lifecycle = LifecycleManager(
-            _registration_request(config, directory, bound, rng),
-            lifecycle_settings(config),
-            self._heartbeats,
-            rng,
+            _registration(config, directory, bound, rng), lifecycle_settings(config), self._heartbeats, rng
         )
         self._asked_to_stop = False
         self._leader_endpoint: Endpoint | None = None
@@ -283,7 +280,7 @@ def lifecycle_settings(config: BrokerConfig) -> LifecycleSettings:
     )
 
 
-def _registration_request(
+def _registration(
     config: BrokerConfig, directory: OpenDirectory, bound: list[BoundListener], rng: random.Random
 ) -> BrokerRegistrationRequest:
     supported = features.supported_ranges()

@@ -163,9 +163,8 @@ def _build_services(
     bound: list[BoundListener],
 ) -> _Services:
     rng = random.Random()
-    machine = ControllerMachine(
-        _build_controller(config, directory, rng, policies), wall_ms=wall_ms, audit=audit.trail
-    )
+    controller = _build_controller(config, directory, rng, policies)
+    machine = ControllerMachine(controller, wall_ms=wall_ms, audit=audit.trail)
     identity = StandbyIdentity(config, machine)
     parts = _node_parts(config, certificates, directory, bound, machine, identity, rng)
     succession = Succession(config, parts, lambda: machine.image)

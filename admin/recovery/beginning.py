@@ -31,7 +31,7 @@ _OLD_INVENTORY_MS: Final = 3_600_000
 class NoInventoryPolicy(enum.Enum):
     """How a recovery treats Kafka brokers when there are no inventories of their disks."""
 
-    KAFKA_BROKERS_BLOCKED = enum.auto()
+    HELD = enum.auto()
     SERVED = enum.auto()
     LOSS_ACCEPTED = enum.auto()
     """The brokers are served, because the operator passed --accept-message-loss."""
@@ -139,7 +139,7 @@ def begin(
     snapshot_id = OffsetAndEpoch(Offset(last_offset + OFFSETS_SKIPPED), epoch)
     # During a live migration ZooKeeper has the counters too, and they must stay equal.
     is_migrating = migration_guard.is_migrating(copy) or migration_guard.is_handed_back(copy)
-    must_wait = disks is NoInventoryPolicy.KAFKA_BROKERS_BLOCKED and bool(kafka_brokers(copy))
+    must_wait = disks is NoInventoryPolicy.HELD and bool(kafka_brokers(copy))
     keeps_counters = is_migrating and isinstance(disks, NoInventoryPolicy) and not must_wait
     if disks is NoInventoryPolicy.NEW or keeps_counters:
         return InitialMetadata(
@@ -153,7 +153,7 @@ def begin(
     if isinstance(disks, Disks):
         return _from_inventories(copy, end, disks, state, snapshot_id, now_ms)
     _check_counter_limits(state)
-    state = attrs.evolve(state, holds_kafka_brokers=disks is NoInventoryPolicy.KAFKA_BROKERS_BLOCKED)
+    state = attrs.evolve(state, holds_kafka_brokers=disks is NoInventoryPolicy.HELD)
     return InitialMetadata(image=attrs.evolve(copy, recovery_state=state), snapshot_id=snapshot_id)
 
 

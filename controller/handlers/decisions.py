@@ -79,7 +79,7 @@ Rule: TypeAlias = Callable[[PartitionView], Target | None]
 """A function that returns the target state of a partition, or None to leave it unchanged.
 
 Its answer is reused for all partitions that are alike. So it must not read epochs, which its argument's type hides.
-And it may tell brokers apart only by their positions and roles: it may look for the `LeaderEligibility`'s joining or leaving
+And it may tell brokers apart only by their positions and roles: it may look for the operation's joining or leaving
 broker, but not for any other id. tests/controller/handlers/test_decisions.py holds every rule to that.
 """
 

@@ -120,7 +120,8 @@ def _check_entity(entity: tuple[EntityData, ...]) -> Mapping[str, bool]:
     if len(set(types)) < len(types) or set(types) not in _COMBINATIONS:
         reject(
             ErrorCode.invalid_request,
-            f"Invalid entity {_describe_entity(entity)}: quotas are for a user, a client-id, a user with a client-id, or an ip.",
+            f"Invalid entity {_describe_entity(entity)}: quotas are for a user, a client-id, "
+            "a user with a client-id, or an ip.",
         )
     for part in entity:
         if part.entity_name == "":
@@ -145,7 +146,8 @@ def _check_value(op: OpData, allowed: Mapping[str, bool], entity: tuple[EntityDa
     if is_integer is None:
         reject(
             ErrorCode.invalid_request,
-            f"Invalid configuration key {op.key} for {_describe_entity(entity)}: the valid keys are {', '.join(allowed)}.",
+            f"Invalid configuration key {op.key} for {_describe_entity(entity)}: "
+            f"the valid keys are {', '.join(allowed)}.",
         )
     if not math.isfinite(op.value) or op.value <= 0:
         reject(ErrorCode.invalid_request, f"Quota {op.key} must be greater than 0, and is {op.value}.")

@@ -22,7 +22,7 @@ ReplicaFilter: TypeAlias = Callable[[Pattern, int], bool]
 """A predicate on a row's pattern and the position of a broker in it."""
 _Replica: TypeAlias = tuple[int, Pattern, int]
 """A row, its pattern, and the position of a broker in it."""
-_Match = TypeVar("_Found")
+_Match = TypeVar("_Match")
 
 WORK_PER_SLICE: Final = 20_000
 """A slice ends after this much searching, even if it is empty. The unit is one replica found: about 0.5 µs."""

@@ -10,23 +10,31 @@ from quorate.metadata.protocol.table import APIS
 LISTS = {
     "inline": (
         "controller/handlers/cost.py",
-        "_OF_SESSIONS",
+        "_SESSION_REQUESTS",
         "Must it stay on the event loop, to read sessions?",
     ),
-    "early": ("controller/handlers/migration_guard.py", "_NODES", "Is it served before a migration's copy?"),
+    "early": (
+        "controller/handlers/migration_guard.py",
+        "_NODE_REQUESTS",
+        "Is it served before a migration's copy?",
+    ),
     "small": (
         "controller/handlers/migration_guard.py",
-        "_OF_NODES_AND_LEADERS",
+        "_NODE_AND_ISR_REQUESTS",
         "Does it always fit a znode?",
     ),
     "kraft": ("zookeeper_mode/core.py", "NOT_IN_ZOOKEEPER", "Is it unknown in ZooKeeper mode?"),
-    "routine": ("controller/audit/trail.py", "_ROUTINE", "Is it too frequent for the audit log?"),
+    "routine": ("controller/audit/trail.py", "_ROUTINE_REQUESTS", "Is it too frequent for the audit log?"),
     "brief": (
         "controller/audit/trail.py",
-        "_OF_BROKERS",
+        "_REGISTRATION_REQUESTS",
         "Should the audit log omit its changes of partitions?",
     ),
-    "broker": ("controller/engine/active.py", "_OF_BROKERS", "Does it change the state of a broker?"),
+    "broker": (
+        "controller/engine/active.py",
+        "_BROKER_STATE_REQUESTS",
+        "Does it change the state of a broker?",
+    ),
     "quota": ("controller/handlers/table.py", "STRICT_SINCE", "Does controller_mutation_rate limit it?"),
 }
 """The file and the name of each list, and the question that decides whether a request belongs there."""

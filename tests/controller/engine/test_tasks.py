@@ -134,7 +134,7 @@ def unfence_without_elections(
 ) -> None:
     """The state after a controller fails between unfencing and the elections."""
     with monkeypatch.context() as patched:
-        patched.setattr("quorate.controller.handlers.isr._given_to", lambda *_: iter(()))
+        patched.setattr("quorate.controller.handlers.isr._elect_or_rejoin", lambda *_: iter(()))
         node.call(node.heartbeat(broker_id))
     assert set(leaders(node)) == {NO_LEADER}
 

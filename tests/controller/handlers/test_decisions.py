@@ -21,11 +21,13 @@ from tests.controller.drawn_clusters import BROKERS, all_rows, drawn_cluster
 from tests.rigs.sizes import size
 
 OPERATIONS = {
-    "_taken_from": lambda context, broker_id, rows: isr._remove_from_isrs(context, broker_id, rows),
-    "_given_to": lambda context, broker_id, rows: isr._elect_or_rejoin(
+    "_remove_from_isrs": lambda context, broker_id, rows: isr._remove_from_isrs(context, broker_id, rows),
+    "_elect_or_rejoin": lambda context, broker_id, rows: isr._elect_or_rejoin(
         context, context.broker(broker_id), rows
     ),
-    "_data_lost": lambda context, broker_id, rows: isr._remove_after_data_loss(context, broker_id, rows),
+    "_remove_after_data_loss": lambda context, broker_id, rows: isr._remove_after_data_loss(
+        context, broker_id, rows
+    ),
     "_if_preferred_can_lead": lambda context, _, rows: elections.elect_preferred(context, rows).records,
     "_if_leaderless": lambda context, _, rows: elections.elect_leaderless(context, rows).records,
 }

@@ -19,8 +19,8 @@ def _leave_out_stopped(broker: Any, **options: Any) -> str | None:
 
 BUGS: Final = {
     "retired-disk": mock.patch.object(isr, "remove_missing_replicas", _take_all_eligibility),
-    "overtaking-restart": mock.patch.object(registration, "_check_order_of_silence", return_value=None),
-    "stopped-broker": mock.patch.object(assignments, "_why_no_candidate", _leave_out_stopped),
+    "overtaking-restart": mock.patch.object(registration, "_check_session_expiry_order", return_value=None),
+    "stopped-broker": mock.patch.object(assignments, "_exclusion_reason", _leave_out_stopped),
 }
 
 
