@@ -53,7 +53,7 @@ class SecondQuorumCheck:
             await self.check_once()
 
     async def check_once(self) -> None:
-        """Queries each other server once. Raises `BootstrappedTwice`, in an exception group, if there is another quorum."""
+        """Queries each other server once. Raises `BootstrappedTwice`, in an exception group, on a second quorum."""
         if not self._applies():
             return
         client_id = f"controller-{self._key.id}"
