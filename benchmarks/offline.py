@@ -30,7 +30,7 @@ from benchmarks.options import count
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.kafka_process import MAIN_CLASS
-from quorate.admin.clusters.moving_kafka import Release
+from quorate.admin.clusters.migrating_kafka import Release
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.ensemble import child
 from quorate.metadata.zookeeper.client.session import connected

@@ -29,7 +29,7 @@ from quorate.broker.forwarding import (
     TimePassed,
     unsent_timeout_ms,
 )
-from quorate.broker.forwarding_lanes import Ticket
+from quorate.broker.forwarding_channels import Ticket
 from quorate.broker.loader import Publication
 from quorate.broker.step_driver import StepDriver
 from quorate.metadata.clock import now_ms
@@ -57,7 +57,7 @@ class Forwarder:
         await_commit: Callable[[], None] = lambda: None,
         max_frame_bytes: int = Limits().frame_bytes,
     ) -> None:
-        """`senders`: one for each channel (`forwarding_lanes`).
+        """`senders`: one for each channel (`forwarding_channels`).
         `forwarded_by`: what the controller needs to serve reads for this broker, if this broker has no image.
         `await_commit` is called for each write: its response will wait for this broker's image.
         `max_frame_bytes`: the controllers' limit, taken to be this broker's."""

@@ -2,7 +2,7 @@
 
 Pure: `Forwarding.step(event, now_ms) -> effects`, `next_deadline()`. An Envelope carries the client's unchanged
 request with its principal and address (KIP-590); the response comes back unchanged. One connection has many envelopes
-in flight; the controller starts them in the order in which they arrive. `forwarding_lanes` shares the connections
+in flight; the controller starts them in the order in which they arrive. `forwarding_channels` shares the connections
 among principals. The shell is `forwarder`.
 
 - A controller that responds with NOT_CONTROLLER has not appended the request, or knows that its records were replaced.
@@ -21,7 +21,7 @@ from typing import Final, NewType, assert_never
 
 import attrs
 
-from quorate.broker.forwarding_lanes import Channels, Principal, Ticket
+from quorate.broker.forwarding_channels import Channels, Principal, Ticket
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse

@@ -12,7 +12,7 @@ from quorate.broker.auto_format import format_if_empty
 from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Forwarder
-from quorate.broker.forwarding_lanes import CHANNELS
+from quorate.broker.forwarding_channels import CHANNELS
 from quorate.broker.health import broker_checks
 from quorate.broker.lifecycle import LifecycleSettings
 from quorate.broker.lifecycle_manager import LifecycleManager

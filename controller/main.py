@@ -19,11 +19,10 @@ from quorate.controller.engine.events import BootstrapRead, ConnectionClosed
 from quorate.controller.findings import HealthProblem, unserved_partitions
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.fitness.watch import FitnessWatch
-from quorate.controller.founder_check import SecondQuorumCheck, explaining_second_bootstrap
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
-from quorate.controller.mixed.scram_login import check_voter_authentication
+from quorate.controller.mixed.scram_restriction import check_voter_authentication
 from quorate.controller.mixed.standby import StandbyIdentity
 from quorate.controller.mixed.voter_metrics import VoterMetrics, follows_kafka
 from quorate.controller.partition_health import IsrCounter, health_samples
@@ -31,6 +30,7 @@ from quorate.controller.policy_loading import load_policies
 from quorate.controller.port_probes import PortProber
 from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.refused_logs import RefusedLogs
+from quorate.controller.second_quorum_check import SecondQuorumCheck, explaining_second_bootstrap
 from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
 from quorate.controller.state_machine import ControllerMachine

@@ -2,7 +2,7 @@
 
 Controllers that were reformatted, or reverted to older disks, reuse epochs and offsets. A Kafka broker identifies
 its log by nothing else, and a normal response would make it truncate what may be the last copy of those records.
-`set_back.lacks_record` detects the mismatch from these two numbers.
+`reverted_log.lacks_record` detects the mismatch from these two numbers.
 
 A rejection must outlast its evidence. A log that is too short in the leader's epoch would grow past the broker's,
 so the leader ends that epoch, and every later leader finds the same contradiction. Retention removes even that, so
@@ -23,7 +23,7 @@ from quorate.controller.findings import HealthProblem
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core import set_back
+from quorate.metadata.raft.core import reverted_log
 from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
 from quorate.metadata.raft.log.files import RealFiles, failing_storage, replace_file
 from quorate.metadata.raft.log.layout import REFUSED_LOGS
@@ -73,7 +73,7 @@ class RefusedLogs:
             self._refuse(broker_id, end)
         elif node.leads and end.epoch > node.election.epoch:
             self._if_still_leading(partial(self._refuse, broker_id, end))
-        elif set_back.lacks_record(node.log_state, self._authoritative_end(request), end):
+        elif reverted_log.lacks_record(node.log_state, self._authoritative_end(request), end):
             if self._machine.caught_up_image is None:
                 return _UNDECIDED
             if self._was_committed(request, end):
@@ -110,7 +110,7 @@ class RefusedLogs:
         )
         if is_controller or self._has_kafka_voter():
             return False
-        return set_back.has_kept_its_voters(log, end)
+        return reverted_log.has_kept_its_voters(log, end)
 
     def _has_kafka_voter(self) -> bool:
         node, machine = self._node, self._machine

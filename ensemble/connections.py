@@ -24,9 +24,9 @@ from quorate.ensemble.forwarder import Forwarder
 from quorate.ensemble.leases import Leases, may_send
 from quorate.ensemble.reads import Reads
 from quorate.ensemble.records import Entry
+from quorate.ensemble.scheduling import ClientTimeShare
 from quorate.ensemble.serving import RequestScheduler
 from quorate.ensemble.settings import MemberSettings
-from quorate.ensemble.turns import ClientTimeShare
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper import messages

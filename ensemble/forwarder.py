@@ -30,7 +30,7 @@ from quorate.ensemble.forward import (
     Writes,
 )
 from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
-from quorate.ensemble.turns import TurnQueue
+from quorate.ensemble.scheduling import TurnQueue
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 _FORWARD_BYTES: Final = 256 * 1024

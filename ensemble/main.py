@@ -4,7 +4,7 @@
 
     1. prepare and lock the directory      `storage` converts or refuses data that the member did not write
     2. open the client and HTTP ports      so that probes get an answer while the member waits
-    3. wait for the peers, if need be      `founding`: without a log, or while a successor has replaced the ensemble
+    3. wait for the peers, if need be      `bootstrap`: without a log, or while a successor has replaced the ensemble
     4. open the log                        it is formatted first, if it is new
     5. start the Raft node and the member
     6. serve the quorum port
@@ -26,17 +26,17 @@ import structlog
 import trio
 
 from quorate.ensemble.agreement import Findings, Rivals, ask, describe_peers
-from quorate.ensemble.clients import ClientPorts, is_current
-from quorate.ensemble.config.member_config import MemberConfig, standalone_config
-from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE
-from quorate.ensemble.founding import (
+from quorate.ensemble.bootstrap import (
     is_awaited,
     look_for_successor,
     wait_for_peers,
     wait_while_replaced,
     with_reported_host,
 )
-from quorate.ensemble.lanes import ForwardLinks
+from quorate.ensemble.clients import ClientPorts, is_current
+from quorate.ensemble.config.member_config import MemberConfig, standalone_config
+from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE
+from quorate.ensemble.forward_links import ForwardLinks
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.member import REPLICA_LIMITS, Member
 from quorate.ensemble.peers import PeerSecurity, PeerService

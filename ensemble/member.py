@@ -30,9 +30,9 @@ from quorate.ensemble.forward import (
 from quorate.ensemble.leader import Leader, LeaderHost
 from quorate.ensemble.leases import LINGER_MS, may_send
 from quorate.ensemble.records import FORMAT, LARGE_FORMAT, Entry, read_entry
+from quorate.ensemble.scheduling import ClientTimeShare
 from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.snapshot import SnapshotEncoder, load_state
-from quorate.ensemble.turns import ClientTimeShare
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
@@ -106,7 +106,7 @@ class Member(StateMachine):
         """The log is applied up to here."""
         self.known_leader: LeaderAndEpoch | None = None
         self.why_leader_unreachable: str | None = None
-        """Why one of the connections to that leader is broken (`lanes`), or None."""
+        """Why one of the connections to that leader is broken (`forward_links`), or None."""
         self._send_to_peer = send
         self._warn = warn
         self._rng = rng

@@ -7,7 +7,7 @@ The port speaks Kafka's protocol, and serves four kinds of requests:
     DescribeMember       tells a peer who this member is (`agreement`)
     DescribeQuorum, …    let `quorate quorum` treat a member as it treats a controller
 
-`WaitingService` answers until the member has opened its log, and `PeerService` from then on. `lanes` is the
+`WaitingService` answers until the member has opened its log, and `PeerService` from then on. `forward_links` is the
 sending side of Forward.
 """
 
@@ -38,7 +38,7 @@ from quorate.metadata.network.authentication import Security, ServerPlaintext
 from quorate.metadata.network.call import Call, Service
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.security.client_login import ClientAuthenticator
+from quorate.metadata.network.security.client_authentication import ClientAuthenticator
 from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ClientSettings, ListenerSettings
 from quorate.metadata.protocol.cluster import (
@@ -131,7 +131,7 @@ class WaitingService:
         """`cluster_id` is empty if the member has no log."""
         self.serves = frozenset(kind.api_key for kind in _DESCRIBE_REQUESTS)
         self.why = "it asks its peers"
-        """The reason for waiting, which `quorate quorum status` shows. `founding` keeps it current."""
+        """The reason for waiting, which `quorate quorum status` shows. `bootstrap` keeps it current."""
         self._config = config
         self._cluster_id = cluster_id
         self._rivals = rivals

@@ -19,9 +19,9 @@ from quorate.ensemble.leases import is_confirmed, may_read, may_send
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.logins import Output, awaits_ticket_check
 from quorate.ensemble.reads import Reads, is_lease_probe
+from quorate.ensemble.reads.fast_path import is_short_read
 from quorate.ensemble.reads.passing import passable_reads
-from quorate.ensemble.reads.short import is_short_read
-from quorate.ensemble.turns import ClientTimeShare, TurnQueue
+from quorate.ensemble.scheduling import ClientTimeShare, TurnQueue
 from quorate.metadata.errors import FatalError, RemoteProtocolError
 from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper import messages
@@ -30,7 +30,7 @@ from quorate.metadata.zookeeper.messages import REPLICATED_KINDS, InvalidRequest
 _TURN_REQUESTS: Final = 32
 """The most short requests in a connection's turn. One step of a long request takes about as long."""
 _SHORT_READS_PER_REQUEST: Final = 4
-"""The number of fast-path reads (`reads/short.py`) that cost as much as one other short request."""
+"""The number of fast-path reads (`reads/fast_path.py`) that cost as much as one other short request."""
 _WATCH_REMOVALS_PER_STEP: Final = 32
 """The most connections whose watches one step removes."""
 _INVALID_INPUT: Final = "a connection was closed after invalid input"

@@ -184,7 +184,7 @@ class CannotReplay(InvariantViolated):
 class LogReverted(InvariantViolated):
     """Raised when this node's log contradicts the quorum's, for example after disks were reverted.
 
-    `raft.core.set_back` has the rules.
+    `raft.core.reverted_log` has the rules.
     """
 
 

@@ -12,7 +12,7 @@ import trio
 
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Forwarder
-from quorate.broker.forwarding_lanes import CHANNELS
+from quorate.broker.forwarding_channels import CHANNELS
 from quorate.controller.mixed.compared_settings import published_texts
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.image import MetadataImage

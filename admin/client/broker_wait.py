@@ -15,10 +15,10 @@ import attrs
 import trio
 
 from quorate.admin.client.brokers import read_brokers
-from quorate.admin.client.parts import in_parts
-from quorate.admin.client.reach import hidden_topic_warnings, partition_names
+from quorate.admin.client.impact import hidden_topic_warnings, partition_names
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.configs.codes import ResourceType

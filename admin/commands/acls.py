@@ -7,10 +7,10 @@ import attrs
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.impact import show_impact
 from quorate.admin.cli.make_command import OptionGroup, check_can_confirm, confirm
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import show_impact
-from quorate.admin.client.reach import Impact
+from quorate.admin.client.impact import Impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing, value_warnings

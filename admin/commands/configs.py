@@ -10,12 +10,12 @@ import typer
 
 from quorate.admin.cli import completion
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.impact import show_impact
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
-from quorate.admin.cli.reach import show_impact
-from quorate.admin.client.config_reach import broker_config_impact, topic_config_impact
-from quorate.admin.client.parts import in_parts
+from quorate.admin.client.config_impact import broker_config_impact, topic_config_impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.table import Table

@@ -8,19 +8,19 @@ import trio
 import typer
 
 from quorate.admin.cli.command import CLUSTER_OPTIONS, NoClusterGiven, command_session
-from quorate.admin.cli.first_voters import LostClusterIdOption
+from quorate.admin.cli.impact import DryRunOption, show_dry_run
+from quorate.admin.cli.initial_voter_options import LostClusterIdOption
 from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
-from quorate.admin.cli.reach import DryRunOption, show_dry_run
-from quorate.admin.client.reach import Impact
+from quorate.admin.client.impact import Impact
 from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import check_is_new, read_backup_file
 from quorate.admin.directories.identity import check_cluster_id
 from quorate.admin.errors import WrongUsage
+from quorate.admin.recovery.backup_source import ReadState, read_directory, read_from_leader
 from quorate.admin.recovery.member_backup import TreeBackup, replay_tree_backup
 from quorate.admin.recovery.rotation import Rotation
-from quorate.admin.recovery.saving import ReadState, read_directory, read_from_leader
 from quorate.admin.text.wording import plural
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.cluster_client import NoResponse

@@ -10,9 +10,9 @@ from typing import Annotated, Any
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.impact import DryRunOption, show_impact
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import DryRunOption, show_impact
-from quorate.admin.client import reach
+from quorate.admin.client import impact
 from quorate.admin.client.results import check_response
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.parsing import principal
@@ -115,7 +115,7 @@ async def expire_token(
 ) -> None:
     """Expires a delegation token."""
     request = ExpireDelegationTokenRequest(hmac=_hmac(hmac), expiry_time_period_ms=expiry_time_period)
-    await show_impact(session, partial(reach.token_expiry_impact, session, request.hmac), dry_run=dry_run)
+    await show_impact(session, partial(impact.token_expiry_impact, session, request.hmac), dry_run=dry_run)
     if dry_run:
         return
     response = await session.write(request)

@@ -9,9 +9,9 @@ from typing import Annotated, Any
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.impact import DryRunOption, show_impact
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import DryRunOption, show_impact
-from quorate.admin.client import reach
+from quorate.admin.client import impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text import parsing, value_warnings
@@ -214,7 +214,7 @@ async def _alter(
         session.printer.warn(warning for credential in added for warning in password_warnings(credential))
     if removed or dry_run:
         read = partial(
-            reach.password_change_impact, session, names, [text.mechanism for text in added], removed
+            impact.password_change_impact, session, names, [text.mechanism for text in added], removed
         )
         await show_impact(session, read, dry_run=dry_run)
     if dry_run:

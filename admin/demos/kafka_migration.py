@@ -17,9 +17,14 @@ import trio
 import typer
 
 from quorate.admin.cli.output import announce
-from quorate.admin.clusters import kafka_distribution, moving_kafka
+from quorate.admin.clusters import kafka_distribution, migrating_kafka
 from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.moving_kafka import MigratingKafkaCluster, Release, initial_controllers, output_of
+from quorate.admin.clusters.migrating_kafka import (
+    MigratingKafkaCluster,
+    Release,
+    initial_controllers,
+    output_of,
+)
 from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.demos.runs import run_until_stopped
 from quorate.admin.errors import Refused
@@ -60,7 +65,7 @@ def kafka_demo(version: str) -> None:
 
     async def run() -> None:
         with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
-            async with moving_kafka.moving_kafka(directory, ports, random.SystemRandom()) as cluster:
+            async with migrating_kafka.moving_kafka(directory, ports, random.SystemRandom()) as cluster:
                 await _Demo(cluster, old, new).run()
 
     trio.run(run_until_stopped, run, _TIMEOUT_S)

@@ -11,7 +11,7 @@ import trio
 
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.kafka_process import errors_or_last_lines
-from quorate.admin.clusters.moving_kafka import Release
+from quorate.admin.clusters.migrating_kafka import Release
 from quorate.admin.errors import Refused
 
 _SOURCE: Final = pathlib.Path(__file__).with_name("Ledger.java")

@@ -22,9 +22,9 @@ import typer
 from quorate.admin.cli.output import announce
 from quorate.admin.client.quorum_view import describe_quorum
 from quorate.admin.client.session import open_session
-from quorate.admin.clusters import kafka_distribution, moving_kafka
+from quorate.admin.clusters import kafka_distribution, migrating_kafka
 from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.moving_kafka import MigratingKafkaCluster, Release, output_of
+from quorate.admin.clusters.migrating_kafka import MigratingKafkaCluster, Release, output_of
 from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.demos.ledger import LedgerClient
@@ -76,7 +76,7 @@ def swap_demo(version: str) -> None:
 
     async def run() -> None:
         with scratch_directory("quorate-demo-") as directory, HeldPorts() as ports:
-            async with moving_kafka.moving_kafka(directory, ports, rng) as cluster:
+            async with migrating_kafka.moving_kafka(directory, ports, rng) as cluster:
                 await _Demo(cluster, release, rng).run()
 
     trio.run(run_until_stopped, run, _TIMEOUT_S)

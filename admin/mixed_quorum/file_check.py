@@ -44,7 +44,7 @@ from quorate.controller.mixed.findings import (
     unreadable_log,
     worst_first,
 )
-from quorate.controller.mixed.scram_login import SCRAM_RESTRICTION, check_voter_authentication
+from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION, check_voter_authentication
 from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
 from quorate.controller.policy_loading import load_policies
 from quorate.metadata.clock import wall_ms

@@ -23,7 +23,7 @@ from quorate.admin.mixed_quorum.nodes import (
 )
 from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity, denied_voters, worst_first
-from quorate.controller.mixed.scram_login import SCRAM_RESTRICTION
+from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
 from quorate.metadata.network.addresses import Address

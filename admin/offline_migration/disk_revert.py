@@ -4,7 +4,7 @@ Before the first start it undoes `prepare`, byte for byte. Afterwards the replic
 with their topic ids; only the broker's copy of the metadata log is deleted. The journal stays under another name, so
 that `prepare` can undo this step if ZooKeeper's step refuses.
 
-The disks are compared with ZooKeeper first, and reported to its claim last (`way_back`). If ZooKeeper does not answer,
+The disks are compared with ZooKeeper first, and reported to its claim last (`zookeeper_revert`). If ZooKeeper does not answer,
 the step goes on: the claim then stays, and no old broker serves.
 
 The new server.properties goes first, and meta.properties returns last: in between no broker starts in either mode.
@@ -38,8 +38,8 @@ from quorate.admin.offline_migration import host_files, server_properties
 from quorate.admin.offline_migration.broker_rules import oldest_possible_release
 from quorate.admin.offline_migration.claims import Claim
 from quorate.admin.offline_migration.inspection import started_unprepared
-from quorate.admin.offline_migration.way_back import compare_disks, report_reverted
-from quorate.admin.offline_migration.way_back_rules import OwnDisks, incompatible_settings
+from quorate.admin.offline_migration.revert_checks import OwnDisks, incompatible_settings
+from quorate.admin.offline_migration.zookeeper_revert import compare_disks, report_reverted
 from quorate.metadata.findings import Finding
 from quorate.metadata.zookeeper.interface import ZooKeeper
 

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.effective import Configs
 from quorate.admin.offline_migration.config_checks import RunningConfigs

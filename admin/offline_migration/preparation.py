@@ -30,7 +30,7 @@ from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, Dir
 from quorate.admin.offline_migration.inspection import relevant, started_unprepared
 from quorate.admin.offline_migration.server_properties import Choices, NewConfig
 from quorate.admin.offline_migration.survey import survey
-from quorate.admin.offline_migration.way_back import read_claim, require_claim
+from quorate.admin.offline_migration.zookeeper_revert import read_claim, require_claim
 from quorate.metadata.findings import Finding
 from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.image.configs import BROKER

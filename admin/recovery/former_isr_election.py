@@ -4,8 +4,8 @@ from collections import defaultdict
 
 import attrs
 
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.directories.live_image import committed_image
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.longest_log import LongestLogElection

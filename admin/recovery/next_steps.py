@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.recovery.beginning import InitialMetadata
+from quorate.admin.recovery.initial_metadata import InitialMetadata
 from quorate.admin.recovery.remarks import SILENT_HOST_DELAY, Kind
 from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.ids import uuid_to_text

@@ -8,10 +8,11 @@ import attrs
 
 from quorate.admin.recovery import outdated
 from quorate.admin.recovery.attempts import HighestCounters, is_later
-from quorate.admin.recovery.beginning import InitialMetadata, NoInventoryPolicy, begin
 from quorate.admin.recovery.broker_files import config_file_remarks, unknown_addresses
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.incomplete_partitions import incomplete_partitions
+from quorate.admin.recovery.initial_metadata import InitialMetadata, NoInventoryPolicy, begin
+from quorate.admin.recovery.live_plan import Running
 from quorate.admin.recovery.old_voters import voter_addresses
 from quorate.admin.recovery.recover import Choice
 from quorate.admin.recovery.remarks import (
@@ -22,7 +23,6 @@ from quorate.admin.recovery.remarks import (
     accepted_risks,
     is_accepted,
 )
-from quorate.admin.recovery.running import Running
 from quorate.admin.recovery.sources import Source
 from quorate.admin.recovery.throttles import throttle_remarks
 from quorate.controller.handlers.recovery import holds_kafka_brokers
@@ -75,7 +75,7 @@ def plan_initial_metadata(
     that are restored as `one of several` need the same bytes, so there they can only lead to a refusal or a remark.
 
     Raises:
-        Refused: an inventory is outdated; and as `beginning.begin`.
+        Refused: an inventory is outdated; and as `initial_metadata.begin`.
     """
     source_paths = {source.directory.resolve() for source in choice.sources}
     unnamed = [

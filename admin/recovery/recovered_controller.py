@@ -17,7 +17,7 @@ from quorate.admin.directories.new_directory import check_is_empty, is_unfinishe
 from quorate.admin.directories.salvage import UNKNOWN_NODE, salvage
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery.attempts import RECOVER, RESTORE
-from quorate.admin.recovery.beginning import InitialMetadata
+from quorate.admin.recovery.initial_metadata import InitialMetadata
 from quorate.admin.recovery.new_quorum import (
     Restoration,
     SourceChanged,

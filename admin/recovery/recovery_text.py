@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from quorate.admin.directories.diff import log_range_text
 from quorate.admin.recovery.attempts import is_later
-from quorate.admin.recovery.beginning import InitialMetadata
+from quorate.admin.recovery.initial_metadata import InitialMetadata
 from quorate.admin.recovery.member_backup import TreeSummary
 from quorate.admin.recovery.recover import Choice, Comparison
 from quorate.admin.recovery.recovered_controller import NewVoter, Recovered

@@ -12,7 +12,7 @@ import attrs
 from quorate.admin.directories.backup import Backup
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.attempts import RESTORE
-from quorate.admin.recovery.beginning import InitialMetadata
+from quorate.admin.recovery.initial_metadata import InitialMetadata
 from quorate.admin.recovery.new_quorum import Restoration, restore_directory, with_recovery
 from quorate.admin.text.table import Table
 from quorate.metadata.ids import (

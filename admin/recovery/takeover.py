@@ -24,7 +24,7 @@ from quorate.admin.recovery.new_quorum import Restoration
 from quorate.admin.recovery.old_voters import voters_of
 from quorate.admin.recovery.sources import Source
 from quorate.controller.config import ControllerConfig
-from quorate.controller.founder_check import is_own_address
+from quorate.controller.second_quorum_check import is_own_address
 from quorate.ensemble.agreement import Answers, responses, servers_of
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node

@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from quorate.admin.client import elections
+from quorate.admin.client.impact import hidden_topic_warnings
 from quorate.admin.client.partitions import partitions_of, read_partitions, read_topics
-from quorate.admin.client.reach import hidden_topic_warnings
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.checks import broker_names, partition_names
@@ -22,9 +22,9 @@ from quorate.admin.replicas.demotion_plan import (
     possible_leaders,
     why_still_leader,
 )
+from quorate.admin.replicas.permissions import read_permission_warnings
 from quorate.admin.replicas.reorder import REASSIGNING, predict_failures, reorder, wait_until_visible
 from quorate.admin.replicas.requests import read_reassignments
-from quorate.admin.replicas.rights import read_permission_warnings
 from quorate.admin.replicas.state import locked
 from quorate.admin.replicas.view import Move
 from quorate.admin.text.partition_files import TopicPartition

@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from quorate.admin.client.brokers import BrokerList, read_brokers
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.replicas.unlisted import read_unlisted
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.errors import ErrorCode

@@ -8,9 +8,9 @@ import attrs
 from quorate.admin.client import running_brokers
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.partitions import has_leader, read_partitions
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.checks import broker_names, partition_names
 from quorate.admin.replicas.disks import Disks, read_cordons, read_disks

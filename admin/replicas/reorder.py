@@ -15,9 +15,9 @@ import trio
 
 from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.partitions import read_partitions
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import TimedOut
 from quorate.admin.replicas.checks import broker_names, partition_names
 from quorate.admin.replicas.disks import read_disks

@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorate.admin.client.brokers import BrokerList
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import (
     CreatableReplicaAssignment,

@@ -13,7 +13,7 @@ import trio
 from quorate.controller.bootstrap.queries import PeerQueries
 from quorate.controller.bootstrap.service import NOT_BOOTSTRAPPED, WaitingService
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.scram_login import check_voter_authentication
+from quorate.controller.mixed.scram_restriction import check_voter_authentication
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import is_wildcard

@@ -27,7 +27,7 @@ from quorate.controller.mixed.findings import (
     worst_first,
 )
 from quorate.controller.mixed.peer_settings import PeerSettings
-from quorate.controller.mixed.scram_login import SCRAM_RESTRICTION
+from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.server.metrics.families import Sample, gauge

@@ -31,7 +31,7 @@ from quorate.ensemble.peer_logins.settings import (
     PeerSaslSettings,
 )
 from quorate.metadata.network.security import jaas
-from quorate.metadata.network.security.client_login import Account
+from quorate.metadata.network.security.client_authentication import Account
 from quorate.metadata.network.security.kerberos.library import ClientKey
 from quorate.metadata.network.security.kerberos.quorum_port import THREADS
 from quorate.metadata.network.security.salted import is_scram_password, is_scram_user

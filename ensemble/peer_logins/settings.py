@@ -10,7 +10,11 @@ from typing import Final
 import attrs
 
 from quorate.metadata.image.security import ScramCredential
-from quorate.metadata.network.security.client_login import Account, AuthenticationAdvice, password_account
+from quorate.metadata.network.security.client_authentication import (
+    Account,
+    AuthenticationAdvice,
+    password_account,
+)
 from quorate.metadata.network.security.jaas import LoginEntry
 from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
 from quorate.metadata.network.security.kerberos.quorum_port import KerberosServer, kerberos_account

@@ -20,7 +20,7 @@ from typing import Final
 
 from quorate.ensemble.connection.request_queue import NO_READS, OvertakenReads, RequestQueue
 from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
-from quorate.ensemble.reads.short import ShortReads, is_short_read
+from quorate.ensemble.reads.fast_path import ShortReads, is_short_read
 
 MAX_READS: Final = 64
 _MAX_BYTES: Final = 256 * 1024

@@ -5,8 +5,8 @@ from typing import Final
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.logins import Authenticator, Output
+from quorate.ensemble.reads.fast_path import ShortReads
 from quorate.ensemble.reads.listings import Listings
-from quorate.ensemble.reads.short import ShortReads
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper import lease_probe, messages

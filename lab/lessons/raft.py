@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.lab.lesson import Lesson, Step
 from quorate.lab.model import LabError, Options
-from quorate.lab.models import paper_words
+from quorate.lab.models import paper_roles
 from quorate.lab.models.raft import Raft
 from quorate.lab.run import Run
 from quorate.metadata.errors import InvariantViolated
@@ -282,7 +282,7 @@ LESSON: Final = Lesson(
             model=search(_election, calm_elections=1, paper_words=1),
             script=_election,
             speed=0.4,
-            transitions=paper_words.TRANSITIONS,
+            transitions=paper_roles.TRANSITIONS,
         ),
         Step(
             title="Commit a write",
@@ -297,7 +297,7 @@ LESSON: Final = Lesson(
             "always share a node, and that node rejects a candidate that lacks the entry.",
             model=search(_failover, calm_elections=1, paper_words=1),
             script=_failover,
-            transitions=paper_words.TRANSITIONS,
+            transitions=paper_roles.TRANSITIONS,
         ),
         Step(
             title="Split the vote",
@@ -305,7 +305,7 @@ LESSON: Final = Lesson(
             "The lab has searched for a run of three nodes in which this happens.",
             model=search(_split_vote, voters=3, paper_words=1),
             script=_split_vote,
-            transitions=paper_words.TRANSITIONS,
+            transitions=paper_roles.TRANSITIONS,
         ),
         Step(
             title="Repair a log",

@@ -17,7 +17,7 @@ from quorate.lab.sim.controllers import SimController, controller_config
 from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.parcels import EnvelopePayloads
+from quorate.lab.sim.payloads import EnvelopePayloads
 from quorate.lab.sim.world import World
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import attrs
 
-from quorate.lab.models import paper_words
+from quorate.lab.models import paper_roles
 from quorate.lab.scene import Line, Message, MessageKind
 from quorate.lab.sim import recording
 from quorate.lab.sim.node import SimNode
@@ -49,7 +49,7 @@ class RaftTrace(Trace):
         elif " its vote in " in text:
             self._pre_voters.discard(who)
         text = text.replace("->", "→")
-        if text := paper_words.narration(text) if self.uses_paper_terms else text:
+        if text := paper_roles.narration(text) if self.uses_paper_terms else text:
             self.lines.append(Line(self._schedule.now_ms, who, text))
 
     def fault(self, who: str, text: str) -> None:

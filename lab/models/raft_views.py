@@ -4,7 +4,7 @@ import functools
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.lab.models import paper_words
+from quorate.lab.models import paper_roles
 from quorate.lab.models.raft_trace import RaftTrace, value_of
 from quorate.lab.scene import Durability, Entry, Look, NodeView, Tone
 from quorate.lab.sim.node import SimNode
@@ -29,7 +29,7 @@ class RaftViews:
         self._logs: dict[SimNode, tuple[object, tuple[Entry, ...]]] = {}
         self._value_of = functools.cache(value_of)
         self._committed: dict[SimNode, int] = {}
-        self.epoch_name = paper_words.EPOCH if trace.uses_paper_terms else "epoch"
+        self.epoch_name = paper_roles.EPOCH if trace.uses_paper_terms else "epoch"
 
     def note_commits(self, node: SimNode) -> None:
         """Records the node's highest high watermark.
@@ -61,7 +61,7 @@ class RaftViews:
     def _role(self, node: SimNode) -> str:
         if node not in self._voters:
             return "observer"
-        return paper_words.role(node) if self._trace.uses_paper_terms else node.core.role.name.value
+        return paper_roles.role(node) if self._trace.uses_paper_terms else node.core.role.name.value
 
     def log(self, node: SimNode) -> tuple[Entry, ...]:
         log = node.disk.log

@@ -9,7 +9,7 @@ from typing import Any
 
 from quorate.broker import forwarding, lifecycle
 from quorate.broker.forwarding import Controller, Forwarding
-from quorate.broker.forwarding_lanes import Ticket
+from quorate.broker.forwarding_channels import Ticket
 from quorate.broker.lifecycle import BrokerLifecycle, LifecycleSettings
 from quorate.broker.loader import Cause, Publication
 from quorate.broker.state_machine import BrokerMachine
@@ -17,7 +17,7 @@ from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT
 from quorate.lab.sim.node import Exit, SimNode
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.parcels import EnvelopePayloads, ReadTopic, code_of, read_topic
+from quorate.lab.sim.payloads import EnvelopePayloads, ReadTopic, code_of, read_topic
 from quorate.lab.sim.wires import Connected, NoResponse, Respond, RpcConnections
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Offset, OffsetAndEpoch, random_uuid

@@ -1,7 +1,7 @@
 """The clients of a bare quorum: they propose records to a leader and track the results.
 
 A proposal is acknowledged if it commits and rejected if it is overwritten. Its result stays unknown if the
-node crashes or loads a snapshot over it. `laws` checks each commit before a client gets its response.
+node crashes or loads a snapshot over it. `safety_checks` checks each commit before a client gets its response.
 """
 
 import random

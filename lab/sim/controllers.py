@@ -21,7 +21,7 @@ from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.network import CLUSTER_ID
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.parcels import EnvelopePayloads, ReadTopic, read_topic
+from quorate.lab.sim.payloads import EnvelopePayloads, ReadTopic, read_topic
 from quorate.lab.sim.wires import Connected, Respond
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch

@@ -13,11 +13,11 @@ from typing import Any
 import attrs
 
 from quorate.lab.sim.disk import Disk
-from quorate.lab.sim.laws import RaftInvariants
 from quorate.lab.sim.machine import SimMachine
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.replica import FLOOR_BYTES, SimReplica
+from quorate.lab.sim.safety_checks import RaftInvariants
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
 from quorate.metadata.errors import check

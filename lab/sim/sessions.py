@@ -13,7 +13,7 @@ from quorate.lab.sim.history import Ending, History, Kind, Operation
 from quorate.lab.sim.images import UNIQUE_KEY, ImageInvariants
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.parcels import ReadTopic, TopicRead, code_of
+from quorate.lab.sim.payloads import ReadTopic, TopicRead, code_of
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
 from quorate.lab.sim.wires import NoResponse, RpcConnections

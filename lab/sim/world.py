@@ -17,7 +17,6 @@ import attrs
 from quorate.lab.sim.clients import Clients
 from quorate.lab.sim.disk import Disk, SimLog
 from quorate.lab.sim.images import ImageInvariants
-from quorate.lab.sim.laws import RaftInvariants
 from quorate.lab.sim.machine import Machine, SimMachine, Values
 from quorate.lab.sim.minority import LastingFault
 from quorate.lab.sim.mixed.unfit import change_fitness
@@ -27,6 +26,7 @@ from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions, generate_options
 from quorate.lab.sim.rivals import Rivals
+from quorate.lab.sim.safety_checks import RaftInvariants
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
 from quorate.lab.sim.voter_changes import VoterChanges
@@ -177,7 +177,7 @@ class World:
 
     def _whole_cluster(self) -> "Sessions":
         """Builds the image checks, connections and clients of a whole cluster."""
-        from quorate.lab.sim.parcels import EnvelopePayloads
+        from quorate.lab.sim.payloads import EnvelopePayloads
         from quorate.lab.sim.sessions import Sessions
         from quorate.lab.sim.wires import RpcConnections
 
@@ -436,7 +436,7 @@ class World:
         return self.clients.acknowledged if self.sessions is None else self.sessions.acknowledged
 
     def _check_liveness(self) -> int:
-        from quorate.lab.sim.ending import LivenessPhase, check_end
+        from quorate.lab.sim.liveness import LivenessPhase, check_end
 
         self.nemesis.heal()
         if self._availability is not None:

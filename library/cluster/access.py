@@ -38,7 +38,7 @@ class ClientSettings:
         if self.security is None:
             return Plaintext()
         # Imports TLS and SCRAM only where they are used.
-        from quorate.metadata.network.security.client_login import ClientAuthenticator
+        from quorate.metadata.network.security.client_authentication import ClientAuthenticator
         from quorate.metadata.records.mechanism_names import GSSAPI
 
         account = None

@@ -1,6 +1,6 @@
 """Looks up the append time of the batch before an offset (pure).
 
-`core.set_back` uses that time to detect reverted logs.
+`core.reverted_log` uses that time to detect reverted logs.
 """
 
 from typing import Final

@@ -18,7 +18,7 @@ from quorate.metadata.configs.keys import base_name
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import SecurityProtocol
-from quorate.metadata.network.security.client_login import ClientAuthenticator
+from quorate.metadata.network.security.client_authentication import ClientAuthenticator
 from quorate.metadata.network.security.settings import (
     STORE_KEYS,
     ClientSettings,

@@ -29,7 +29,7 @@ from quorate.metadata.network.binding import listen, remedy_for, warn_if_only_lo
 from quorate.metadata.network.call import Service
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.security.client_login import ClientAuthenticator
+from quorate.metadata.network.security.client_authentication import ClientAuthenticator
 from quorate.metadata.network.security.credentials import CredentialStore
 from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings

@@ -28,7 +28,7 @@ from quorate.broker.forwarding import (
     TimePassed,
     unsent_timeout_ms,
 )
-from quorate.broker.forwarding_lanes import MAX_IN_FLIGHT, MAX_WAITING, MAX_WAITING_BYTES, Ticket
+from quorate.broker.forwarding_channels import MAX_IN_FLIGHT, MAX_WAITING, MAX_WAITING_BYTES, Ticket
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse

@@ -6,7 +6,7 @@ import trio
 from quorate.admin.directories.backup_file import read_backup_file
 from quorate.admin.directories.member_log import read_state
 from quorate.admin.entry import main
-from quorate.admin.recovery import saving
+from quorate.admin.recovery import backup_source
 from quorate.library.cluster.log_leader import find_leader
 from tests.ensemble.cluster import members
 from tests.rigs.zookeeper_requests import create
@@ -36,7 +36,7 @@ async def test_a_leader_without_a_majority_gives_a_backup_that_says_so(tmp_path,
         await m.kill(third)
         assert (await save(tmp_path / "two", m.address(leader))).leader_confirmed is True
         await m.kill(second)
-        monkeypatch.setattr(saving, "_CONFIRM_WITHIN_MS", 1000)
+        monkeypatch.setattr(backup_source, "_CONFIRM_WITHIN_MS", 1000)
         assert (await save(tmp_path / "one", m.address(leader))).leader_confirmed is False
 
     assert capsys.readouterr().err.count("may lack acknowledged writes") == 1
@@ -60,8 +60,8 @@ async def test_a_deposed_leader_is_not_confirmed_and_its_successors_writes_are_r
                 await trio.to_thread.run_sync(lambda: trio.from_thread.run(depose, trio_token=members_loop))
             return found[-1]
 
-        monkeypatch.setattr(saving, "find_leader", find_and_depose_the_first)
-        monkeypatch.setattr(saving, "_CONFIRM_WITHIN_MS", 60_000)
+        monkeypatch.setattr(backup_source, "find_leader", find_and_depose_the_first)
+        monkeypatch.setattr(backup_source, "_CONFIRM_WITHIN_MS", 60_000)
         backup = await save(tmp_path / "backup", m.address(leader))
 
     assert found[-1].epoch > found[0].epoch

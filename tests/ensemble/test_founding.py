@@ -8,8 +8,8 @@ import trio
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import ACL, Id
 
+from quorate.ensemble.bootstrap import with_reported_host, without_unrelated
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
-from quorate.ensemble.founding import with_reported_host, without_unrelated
 from quorate.ensemble.main import running_member, running_server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
 from quorate.metadata.raft.log.errors import DirectoryLocked, IdentityLost, IdentityMismatch

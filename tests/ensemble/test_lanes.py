@@ -6,8 +6,8 @@ import socket
 import pytest
 from kazoo.protocol import serialization as kazoo
 
-from quorate.ensemble import lanes
-from quorate.ensemble.lanes import ForwardLinks, _Kind
+from quorate.ensemble import forward_links
+from quorate.ensemble.forward_links import ForwardLinks, _Kind
 from quorate.ensemble.metrics import readiness
 from quorate.metadata.network.connection import ConnectFailed, FailureKind
 from tests.ensemble.cluster import members
@@ -49,7 +49,7 @@ def why_not_ready(running):
 async def test_idle_lanes_are_probed_and_carry_a_first_write_when_no_connection_can_be_opened(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(lanes, "_PROBE_WORKING_S", 0)
+    monkeypatch.setattr(forward_links, "_PROBE_WORKING_S", 0)
     async with with_open_lanes(tmp_path, monkeypatch) as (m, dialling):
         dialling.works = False
         sent = {connection: connection._last_id for connection in dialling.connections.values()}
@@ -92,7 +92,7 @@ async def test_a_member_without_clients_is_not_ready_until_its_lane_works_again(
 
 @pytest.mark.slow
 async def test_a_lane_that_has_fallen_silent_is_replaced(tmp_path, monkeypatch):
-    monkeypatch.setattr(lanes, "_PROBE_WORKING_S", 0)
+    monkeypatch.setattr(forward_links, "_PROBE_WORKING_S", 0)
     async with with_open_lanes(tmp_path, monkeypatch) as (m, dialling):
         silent = dialling.connections[_Kind.WRITES]
         monkeypatch.setattr(silent, "_put", lambda *_: None)

@@ -20,7 +20,7 @@ from quorate.ensemble.in_memory import MemoryLink
 from quorate.ensemble.intake import HOLD_MS, Intake
 from quorate.ensemble.leases import grace_ms
 from quorate.ensemble.limits import ServerLimits
-from quorate.ensemble.turns import ClientTimeShare, TurnQueue
+from quorate.ensemble.scheduling import ClientTimeShare, TurnQueue
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.messages import PING_XID, Connect
 from quorate.metadata.zookeeper.znodes import EventType

@@ -8,7 +8,7 @@ import trio
 from quorate.ensemble import agreement
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.forward import Accepted, Forward, NotAccepted, write_accepted
-from quorate.ensemble.lanes import ForwardLinks
+from quorate.ensemble.forward_links import ForwardLinks
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId

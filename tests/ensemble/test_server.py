@@ -12,7 +12,7 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.main import running_server
 from quorate.ensemble.reads import Reads
-from quorate.ensemble.reads.short import ShortReads
+from quorate.ensemble.reads.fast_path import ShortReads
 from quorate.ensemble.snapshot import SnapshotEncoder
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID

@@ -8,8 +8,8 @@ from kazoo.protocol import serialization as kazoo
 from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id
 
 from quorate.ensemble.reads import listings
+from quorate.ensemble.reads.fast_path import _FIXED_BYTES, _MAX_ACL_ENTRIES, _MAX_REQUEST_BYTES, ShortReads
 from quorate.ensemble.reads.listings import Listings
-from quorate.ensemble.reads.short import _FIXED_BYTES, _MAX_ACL_ENTRIES, _MAX_REQUEST_BYTES, ShortReads
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.jute import Writer
 from tests.ensemble.memory_rig import MemoryRig

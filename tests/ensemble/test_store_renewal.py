@@ -9,7 +9,7 @@ import pytest
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.library.coordination.zookeeper_settings import zookeeper_settings
-from quorate.metadata.network.security.client_login import ClientAuthenticator
+from quorate.metadata.network.security.client_authentication import ClientAuthenticator
 from quorate.metadata.server.config.files import read
 from quorate.metadata.zookeeper.client.session import Handler
 from tests.rigs.pki import authority, handshake, issue, p12

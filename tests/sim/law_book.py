@@ -1,6 +1,6 @@
 """Every law that worlds are held to, found where it is written: a `check(condition, message)`, known by its message.
 
-The laws of a replica (`metadata.quorum.invariants`), of the cluster (`laws`), of its voters (`members`) and of images
+The laws of a replica (`metadata.quorum.invariants`), of the cluster (`safety_checks`), of its voters (`members`) and of images
 (`images`). One can be set
 aside for a while: what is then still found, others find. `test_laws` asks of each whether it is needed.
 """
@@ -16,11 +16,11 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim import images, laws, members
+from quorate.lab.sim import images, members, safety_checks
 from quorate.metadata.errors import check
 from quorate.metadata.raft.core import invariants
 
-MODULES: Final = (invariants, laws, members, images)
+MODULES: Final = (invariants, safety_checks, members, images)
 GAP: Final = "…"
 """Stands in a law's text for what the message fills in."""
 

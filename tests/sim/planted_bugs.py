@@ -21,7 +21,7 @@ import attrs
 from quorate.lab.sim import options
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import elections, fetching, replication, set_back
+from quorate.metadata.raft.core import elections, fetching, replication, reverted_log
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Effects, Peer
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -621,7 +621,9 @@ def no_snapshot_for_an_older_history() -> Iterator[None]:
 def observer_served_uncommitted() -> Iterator[None]:
     with (
         patch.object(replication, "_readable_end", lambda core, is_voter: core.log.end.offset),
-        patch.object(set_back, "committed_end", lambda core: core.high_watermark or 0),  # or a broker stops
+        patch.object(
+            reverted_log, "committed_end", lambda core: core.high_watermark or 0
+        ),  # or a broker stops
     ):
         yield
 

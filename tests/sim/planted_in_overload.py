@@ -11,7 +11,7 @@ from quorate.ensemble.leader import Leader
 from quorate.ensemble.leases import Leases
 from quorate.ensemble.live_sessions import LiveSessions
 from quorate.ensemble.member import Member
-from quorate.ensemble.turns import ClientTimeShare, TurnQueue
+from quorate.ensemble.scheduling import ClientTimeShare, TurnQueue
 from quorate.lab.sim import options
 from tests.sim.planted_bugs import planted
 

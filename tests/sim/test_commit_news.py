@@ -4,7 +4,7 @@ import pytest
 from kazoo.protocol.serialization import Exists
 
 from quorate.ensemble.in_memory import MemoryLink
-from quorate.lab.sim.ensemble.laws import EnsembleInvariants
+from quorate.lab.sim.ensemble.safety_checks import EnsembleInvariants
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.messages import FetchRequest

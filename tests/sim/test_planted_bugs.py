@@ -1,7 +1,7 @@
 """The checker is checked: every bug that is put in on purpose must be caught within its number of seeds.
 
 And by its consequences alone: comparing a core's beliefs with its disk, which would give most of them away at once, is
-off here. What stays are the laws of `laws.py` on votes, leaders, logs and commits, and the core's own invariants.
+off here. What stays are the laws of `safety_checks.py` on votes, leaders, logs and commits, and the core's own invariants.
 Bugs that only one law finds are looked for in `test_laws`, with it and without.
 """
 

@@ -7,7 +7,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import PlanOnly
-from quorate.admin.cli.moving import listed_ids, partition_documents
+from quorate.admin.cli.move_steps import listed_ids, partition_documents
 from quorate.admin.client.brokers import avoid_brokers, read_brokers
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas.checks import broker_names, grouped_reasons

@@ -9,17 +9,17 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import MoveOptions, PlanOnly
-from quorate.admin.cli.moving import MoveCommand, listed_ids, partition_documents
+from quorate.admin.cli.move_steps import MoveCommand, listed_ids, partition_documents
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import announce
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas import disks
 from quorate.admin.replicas.checks import partition_names
-from quorate.admin.replicas.emptiness import read_hidden_replicas, wait_until_empty
 from quorate.admin.replicas.goals import Drain
 from quorate.admin.replicas.planning import Plan
 from quorate.admin.replicas.reading import require_known_brokers
+from quorate.admin.replicas.remaining_replicas import read_hidden_replicas, wait_until_empty
 from quorate.admin.replicas.state import MoveState
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import TopicPartition

@@ -9,9 +9,9 @@ import attrs
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.impact import DryRunOption, show_impact
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import DryRunOption, show_impact
-from quorate.admin.client import early_fencing, reach
+from quorate.admin.client import early_fencing, impact
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.commands.brokers.demote import demote_brokers
@@ -135,7 +135,7 @@ async def unregister_broker(
             for broker in unfenced.brokers
             if broker.broker_id == id
         )
-    await show_impact(session, partial(reach.unregistration_impact, session, id), dry_run=dry_run)
+    await show_impact(session, partial(impact.unregistration_impact, session, id), dry_run=dry_run)
     if dry_run:
         return
     response = await session.write(UnregisterBrokerRequest(broker_id=id))

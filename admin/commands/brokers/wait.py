@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.cli.moving import partition_documents
+from quorate.admin.cli.move_steps import partition_documents
 from quorate.admin.cli.output import announce
 from quorate.admin.client import broker_wait, elections
 from quorate.admin.client.results import ItemError, check_items

@@ -16,9 +16,9 @@ from typing import Annotated, Any, Final
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.impact import DryRunOption, show_dry_run, show_impact
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import DryRunOption, show_dry_run, show_impact
-from quorate.admin.client import elections, reach
+from quorate.admin.client import elections, impact
 from quorate.admin.client.partitions import require_topics
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.commands.partitions.longest_log import elect_longest_logs
@@ -27,12 +27,13 @@ from quorate.admin.commands.partitions.recover import recover
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.replicas import requests
 from quorate.admin.replicas.checks import grouped_reasons, lag_warnings, partition_names
-from quorate.admin.replicas.leftovers import (
+from quorate.admin.replicas.leftover_throttles import (
     LeftoverThrottle,
     read_leftover_throttles,
     remove_leftover_throttles,
 )
 from quorate.admin.replicas.log_dirs import check_directories
+from quorate.admin.replicas.permissions import read_permission_warnings
 from quorate.admin.replicas.plan import plan_onto
 from quorate.admin.replicas.racks import require_racks
 from quorate.admin.replicas.reading import (
@@ -44,7 +45,6 @@ from quorate.admin.replicas.reading import (
     shrinking_topics,
     with_min_isr,
 )
-from quorate.admin.replicas.rights import read_permission_warnings
 from quorate.admin.replicas.unlisted import BrokerStatus
 from quorate.admin.replicas.view import Move
 from quorate.admin.text import parsing
@@ -236,7 +236,7 @@ async def _start(
             f"move {move.topic}-{move.partition} from {_ids(move.before)} to {_ids(move.after)}"
             for move in moves
         ]
-        show_dry_run(session.printer, reach.Impact(targets=targets, warnings=warnings))
+        show_dry_run(session.printer, impact.Impact(targets=targets, warnings=warnings))
         return
     session.printer.warn(warnings)
     outcomes = await _alter(session, requested, may_resize=may_resize)
@@ -537,7 +537,7 @@ async def _elect(
     if is_unclean or dry_run:
         await show_impact(
             session,
-            partial(reach.election_impact, session, topic_partitions, is_unclean=is_unclean),
+            partial(impact.election_impact, session, topic_partitions, is_unclean=is_unclean),
             dry_run=dry_run,
         )
     if dry_run:

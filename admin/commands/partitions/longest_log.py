@@ -5,7 +5,7 @@ from typing import Any
 
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.output import Printer
-from quorate.admin.client import elections, reach
+from quorate.admin.client import elections, impact
 from quorate.admin.client.partitions import has_leader, has_unlisted_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.replicas.checks import broker_names
@@ -33,7 +33,7 @@ async def elect_longest_logs(
         requested = [
             topic_partition for topic_partition, partition in partitions.items() if not has_leader(partition)
         ]
-        warnings += await reach.hidden_topic_warnings(session)
+        warnings += await impact.hidden_topic_warnings(session)
     outcomes: elections.Outcomes = {}
     leaders, leaderless = {}, {}
     for topic_partition in sorted(requested):
@@ -97,7 +97,7 @@ def election_warnings(
 ) -> Iterator[str]:
     if not comparisons:
         return
-    yield reach.unclean_election_warning(comparisons)
+    yield impact.unclean_election_warning(comparisons)
     yield (
         "the longest log is not always the newest: offsets cannot show which messages were acknowledged, "
         "or whether the logs have diverged"
@@ -107,7 +107,7 @@ def election_warnings(
         yield f"there is no answer from broker {broker_names(unanswered)}, whose logs may be longer or complete"
     uncertain = [topic_partition for topic_partition, comparison in comparisons.items() if comparison.doubts]
     if uncertain and allows_uncertain:
-        yield f"another replica may have newer messages in {reach.partition_names(uncertain)}"
+        yield f"another replica may have newer messages in {impact.partition_names(uncertain)}"
 
 
 def _document(

@@ -2,11 +2,11 @@
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import MoveOptions, PlanOnly
-from quorate.admin.cli.moving import MoveCommand
+from quorate.admin.cli.move_steps import MoveCommand
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.topic_names import TopicsOption, required
+from quorate.admin.client.impact import hidden_topic_warnings
 from quorate.admin.client.partitions import require_topics
-from quorate.admin.client.reach import hidden_topic_warnings
 from quorate.admin.replicas.goals import Rebalance
 
 

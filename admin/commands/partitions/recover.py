@@ -6,9 +6,9 @@ import attrs
 import typer
 
 from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, credentials_from
+from quorate.admin.cli.impact import DryRunOption
 from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.options import YesOption
-from quorate.admin.cli.reach import DryRunOption
 from quorate.admin.client.session import Session
 from quorate.admin.commands.partitions.longest_log import comparison_table, election_warnings, show_result
 from quorate.admin.errors import Refused

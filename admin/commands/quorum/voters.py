@@ -6,10 +6,10 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.cli.reach import show_dry_run
+from quorate.admin.cli.impact import show_dry_run
 from quorate.admin.client import quorum_voters as voters
+from quorate.admin.client.impact import Impact
 from quorate.admin.client.quorum_voters import check_stopped
-from quorate.admin.client.reach import Impact
 from quorate.admin.client.results import ItemError, check_response, error_document
 from quorate.admin.errors import Refused, option_value
 from quorate.admin.mixed_quorum.removal_check import check_removal

@@ -10,8 +10,8 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.errors import WrongUsage
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.inventories import INSPECT, check_local_inventories_current, read_inventories
+from quorate.admin.recovery.live_plan import Running
 from quorate.admin.recovery.recover import Choice
-from quorate.admin.recovery.running import Running
 from quorate.metadata.ids import is_uuid_text
 
 InventoryOption = Annotated[

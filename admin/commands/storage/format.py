@@ -5,7 +5,11 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.first_voters import InitialControllersOption, initial_voters, warn_about_voters
+from quorate.admin.cli.initial_voter_options import (
+    InitialControllersOption,
+    initial_voters,
+    warn_about_voters,
+)
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.options import ConfigArgument
@@ -18,7 +22,7 @@ from quorate.admin.text import parsing
 from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
-from quorate.controller.mixed.scram_login import check_voter_authentication
+from quorate.controller.mixed.scram_restriction import check_voter_authentication
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.records import UserScramCredentialRecord

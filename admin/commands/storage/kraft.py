@@ -6,7 +6,11 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.first_voters import InitialControllersOption, initial_voters, warn_about_voters
+from quorate.admin.cli.initial_voter_options import (
+    InitialControllersOption,
+    initial_voters,
+    warn_about_voters,
+)
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import AcceptOption

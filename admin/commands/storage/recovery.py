@@ -9,7 +9,7 @@ import attrs
 import typer
 
 from quorate.admin.cli.command import credentials_from
-from quorate.admin.cli.first_voters import (
+from quorate.admin.cli.initial_voter_options import (
     InitialControllersOption,
     LostClusterIdOption,
     initial_voters,
@@ -37,8 +37,9 @@ from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks.checked_files import has_file_header
 from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.recovery import old_voters, plan, recover, recovered_controller, restore, sources
-from quorate.admin.recovery.beginning import InitialMetadata, NoInventoryPolicy
 from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.initial_metadata import InitialMetadata, NoInventoryPolicy
+from quorate.admin.recovery.live_plan import Running
 from quorate.admin.recovery.member_backup import (
     check_peers,
     recover_member,
@@ -55,7 +56,6 @@ from quorate.admin.recovery.recovery_text import (
     done_lines,
     loss_warnings,
 )
-from quorate.admin.recovery.running import Running
 from quorate.admin.recovery.takeover import TakeoverCheck
 from quorate.admin.text.table import Table
 from quorate.controller.config import ControllerConfig
@@ -454,7 +454,7 @@ def _restore_member(
 def _require_current(printer: Printer, zookeeper: str, backup: Backup) -> None:
     # Only a migration needs ZooKeeper's client.
     from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
-    from quorate.admin.offline_migration.way_back import read_claim, require_current
+    from quorate.admin.offline_migration.zookeeper_revert import read_claim, require_current
 
     failure_message = "ZooKeeper cannot tell whether the backup is of the last attempt"
     if backup.is_converted and (

@@ -8,11 +8,11 @@ import typer
 
 from quorate.admin.cli import completion
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.impact import DryRunOption, show_impact
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.cli.options import ValidateOnly, YesOption
-from quorate.admin.cli.reach import DryRunOption, show_impact
 from quorate.admin.cli.topic_names import ABSENT, IfExists, TopicsOption, literal_names, required
-from quorate.admin.client import reach
+from quorate.admin.client import impact
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
@@ -212,7 +212,7 @@ async def _add_partitions(
             for brokers in parsing.replica_assignment("--replica-assignment", replica_assignment)
         )
     )
-    await show_impact(session, partial(reach.added_partitions_impact, session, names, partitions))
+    await show_impact(session, partial(impact.added_partitions_impact, session, names, partitions))
     request = CreatePartitionsRequest(
         topics=tuple(CreatePartitionsTopic(name=name, count=partitions, assignments=added) for name in names),
         timeout_ms=session.timeout_ms,
@@ -252,7 +252,7 @@ async def delete_topics(
 ) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
     names = await literal_names(session, "delete", topic, if_exists=if_exists)
-    read = partial(reach.topic_deletion_impact, session, names, if_exists=if_exists)
+    read = partial(impact.topic_deletion_impact, session, names, if_exists=if_exists)
     await show_impact(session, read, dry_run=dry_run)
     if dry_run:
         return

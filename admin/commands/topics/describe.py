@@ -9,8 +9,8 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expand_patterns
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items, error_document
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused, option_value
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.move_options import MoveOptions
-from quorate.admin.cli.moving import MoveCommand
+from quorate.admin.cli.move_steps import MoveCommand
 from quorate.admin.client.partitions import read_partitions, require_topics
 from quorate.admin.replicas.goals import Factor
 from quorate.admin.text.wording import plural

@@ -12,9 +12,9 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from quorate.ensemble.leases import grace_ms
-from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.ensemble.pipes import Pipe
 from quorate.lab.sim.ensemble.requests import Op, ephemeral, generate_ops, set_watches
+from quorate.lab.sim.ensemble.safety_checks import EnsembleInvariants
 from quorate.lab.sim.ensemble.timeliness import LATE_MS, Timeliness
 from quorate.lab.sim.ensemble.workloads import Workload
 from quorate.lab.sim.node import SimNode

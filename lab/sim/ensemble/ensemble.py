@@ -8,8 +8,8 @@ from typing import Final
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import MemberSettings
 from quorate.lab.sim.ensemble.clients import Client
-from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.ensemble.members import SimMember
+from quorate.lab.sim.ensemble.safety_checks import EnsembleInvariants
 from quorate.lab.sim.ensemble.timeliness import Timeliness
 from quorate.lab.sim.ensemble.workloads import generate_workloads
 from quorate.lab.sim.network import Network

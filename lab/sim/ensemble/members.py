@@ -9,7 +9,7 @@ from quorate.ensemble.forward import Forward, NotAccepted, OnResult, read_forwar
 from quorate.ensemble.member import Member
 from quorate.ensemble.records import Entry
 from quorate.ensemble.settings import MemberSettings
-from quorate.lab.sim.ensemble.laws import EnsembleInvariants
+from quorate.lab.sim.ensemble.safety_checks import EnsembleInvariants
 from quorate.lab.sim.network import FIRST_PORT
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.wires import NoResponse, RpcConnections

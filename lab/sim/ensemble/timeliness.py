@@ -5,7 +5,7 @@ from typing import Final
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.leases import grace_ms
-from quorate.lab.sim.ensemble.laws import EnsembleInvariants
+from quorate.lab.sim.ensemble.safety_checks import EnsembleInvariants
 from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.errors import check
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import attrs
 
 from quorate.lab.sim.mixed.controllers import MixedController
-from quorate.lab.sim.mixed.laws import check_harmless, check_names_endpoints
+from quorate.lab.sim.mixed.safety_checks import check_harmless, check_names_endpoints
 from quorate.lab.sim.network import LISTENER, Call, Network
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.raft import service

@@ -7,7 +7,7 @@ writes, and a test checks that list. `elections`, `fetching` and `replication` a
 a second reading. A module imports only those below it:
 
 - `fetching`      log replication, the follower's side
-- `set_back`      detection of voters that returned to older disks
+- `reverted_log`      detection of voters that returned to older disks
 - `membership`    changes of the voter set · `joining` a controller adds itself to the voters
 - `snapshots`     FetchSnapshot, deletion of old log · `read_index` linearizable reads
 - `disk_health`   voters with a full or stalled disk do not lead · `recovery_ids` detection of a recovered log
@@ -44,7 +44,7 @@ from quorate.metadata.raft.core import (
     recovery_ids,
     replication,
     resignation,
-    set_back,
+    reverted_log,
     snapshots,
     takeover,
 )
@@ -282,7 +282,7 @@ class RaftCore(CoreState):
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_epoch(self, token, request, now_ms)
             case FetchRequest():
-                if not set_back.intercepts(self, event, request, now_ms):
+                if not reverted_log.intercepts(self, event, request, now_ms):
                     read_index.on_fetch(self, request, now_ms)
                     replication.on_fetch(self, token, request, now_ms)
                     participants.on_fetch(self, request)

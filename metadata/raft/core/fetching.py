@@ -28,7 +28,7 @@ from quorate.metadata.raft.core import (
     participants,
     recovery_ids,
     replication,
-    set_back,
+    reverted_log,
     snapshots,
 )
 from quorate.metadata.raft.core.effects import Peer
@@ -144,7 +144,7 @@ def on_fetch_response(
     if recovery_ids.is_from_another_log(core, response):
         recovery_ids.on_other_log(core, peer, response, now_ms)
         return
-    if response.error is not ErrorCode.none and set_back.is_rejection(core, peer, response, now_ms):
+    if response.error is not ErrorCode.none and reverted_log.is_rejection(core, peer, response, now_ms):
         return
     epoch_before = core.election.epoch
     elections.observe(core, response.leader, now_ms)
@@ -169,7 +169,7 @@ def on_fetch_response(
         core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
         return
     if (loss := _loss_of_commits(core, response)) is not None:
-        set_back.object_to(core, role, response, loss, now_ms)
+        reverted_log.object_to(core, role, response, loss, now_ms)
         return
     core.on_leader_response(role, now_ms)
     role.read_round = response.read_round
@@ -260,16 +260,16 @@ def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
     """Describes how the response contradicts locally committed records, or returns None if it does not.
 
     Raft rules this out while disks keep their data. It happens when voters return to older copies of their disks.
-    Truncating might then destroy the last copy of those records, so the follower objects (`set_back`).
+    Truncating might then destroy the last copy of those records, so the follower objects (`reverted_log`).
     """
     if response.diverging is not None:
-        committed, end = set_back.committed_end(core), _truncation_offset(core, response.diverging)
+        committed, end = reverted_log.committed_end(core), _truncation_offset(core, response.diverging)
         if end < committed:
             return f"the leader lacks its committed records from offset {end} on, below the high watermark {committed}"
         if committed == core.log.end.offset > 0:
             return f"the leader lacks its last committed record, which ends at {core.log.end}"
     elif (offered := response.snapshot_id) is not None:
-        committed = set_back.committed_end(core)
+        committed = reverted_log.committed_end(core)
         if offered.offset < committed:
             return f"the leader offers snapshot {offered}, below the high watermark {committed}"
         if offered.offset == committed and (epoch := core.log.epoch_before(committed)) != offered.epoch:

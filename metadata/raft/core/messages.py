@@ -126,7 +126,7 @@ class FetchRequest:
     """The high watermark that the replica knows; None: a version of Fetch (< 18) without this field."""
     history_id: int | None = None
     accepted_by: int | None = None
-    """The `began_ms` of the leader that has compared the logs (`set_back`)."""
+    """The `began_ms` of the leader that has compared the logs (`reverted_log`)."""
     last_append_ms: int | None = None
     """The append time of the batch before `offset`. The shell fills it in while `accepted_by` is None."""
     objects: bool = False

@@ -96,9 +96,9 @@ class Leader:
     endpoint: Endpoint | None = None
     """The endpoint that this leader reports for the whole epoch."""
     began_ms: int = 0
-    """The wall-clock time of the election. It tells apart leaderships with the same id and epoch (`set_back`)."""
+    """The wall-clock time of the election. It tells apart leaderships with the same id and epoch (`reverted_log`)."""
     other_logs: set[NodeId] = attrs.Factory(set)
-    """The voters whose logs contradict this one (`set_back`)."""
+    """The voters whose logs contradict this one (`reverted_log`)."""
     progress: "dict[ReplicaKey, Progress]" = attrs.Factory(dict)
     """How much of the log each other replica has. The high watermark is computed from this."""
     prompt: "dict[ReplicaKey, Progress]" = attrs.Factory(dict)
@@ -169,10 +169,10 @@ class Follower:
     """Whether this leader has accepted a request to update the voter entry."""
     join_backoff_ms: int = 0
     accepted_by: int | None = None
-    """The `began_ms` of the leader that has compared this log with its own (`set_back`). It is `UNKNOWN_TIME` for a
+    """The `began_ms` of the leader that has compared this log with its own (`reverted_log`). It is `UNKNOWN_TIME` for a
     leader of an earlier release, which compares nothing."""
     objects: bool = False
-    """Whether it objects to this leader, because the leader lacks records that are committed here (`set_back`)."""
+    """Whether it objects to this leader, because the leader lacks records that are committed here (`reverted_log`)."""
     read_round: int = 0
     """The number in the leader's last response, which the next Fetch repeats (`read_index`)."""
     name = RoleName.FOLLOWER

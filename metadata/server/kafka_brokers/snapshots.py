@@ -9,11 +9,11 @@ from typing import Final, cast
 import attrs
 
 from quorate.metadata.ids import Offset, uuid_from_bytes
+from quorate.metadata.image.byte_templates import RowTemplates, topic_template
 from quorate.metadata.image.kafka_runs import kafka_values
 from quorate.metadata.image.packed import RECORDS_FORMAT, Block
 from quorate.metadata.image.patterns import Pattern
 from quorate.metadata.image.runs import Run, in_version
-from quorate.metadata.image.stencils import RowTemplates, topic_template
 from quorate.metadata.image.table import Page
 from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.raft.core.log_interface import Log
@@ -56,7 +56,7 @@ def snapshot_in_kafka_format(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
 
 
 class _RecordValueEncoder:
-    """Converts a snapshot's stored batches to Kafka record values. Topics use byte templates (`image.stencils`)."""
+    """Converts a snapshot's stored batches to Kafka record values. Topics use byte templates (`image.byte_templates`)."""
 
     def __init__(self, content: PackedContent) -> None:
         self._content = content

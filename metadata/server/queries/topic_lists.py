@@ -1,6 +1,6 @@
 """Builds the list of topics in a response to Metadata or DescribeTopicPartitions (pure).
 
-A short list is a tuple of structures. A long one is written with byte templates (`image.stencils`) that are derived
+A short list is a tuple of structures. A long one is written with byte templates (`image.byte_templates`) that are derived
 from the encoder of those structures. Its rows are gathered in list order, a few hundred at a time, and are encoded
 when the writer takes them. So nothing encoded waits in memory, and writing stops early if the list exceeds the
 response size limit.
@@ -12,16 +12,16 @@ from itertools import chain, islice
 from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
 
 from quorate.metadata.ids import uuid_from_bytes
-from quorate.metadata.image.gathering import gathered
-from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.patterns import Pattern
-from quorate.metadata.image.stencils import (
+from quorate.metadata.image.byte_templates import (
     RowTemplates,
     TopicTemplate,
     by_row,
     can_use_template,
     topic_template,
 )
+from quorate.metadata.image.gathering import gathered
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.patterns import Pattern
 from quorate.metadata.image.table import NO_ROW, PAGE_ROWS, Page, Table
 from quorate.metadata.image.topics import Topic
 from quorate.metadata.memo import Memo, small_entry

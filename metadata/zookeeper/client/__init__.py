@@ -11,6 +11,6 @@ kazoo_changes.py      what is changed in kazoo
 kazoo_sockets.py      the sockets of kazoo's thread
 handover.py           from that thread to the event loop
 kazoo_errors.py       converts kazoo's exceptions
-kerberos_login.py     Kerberos authentication
+kerberos_authentication.py     Kerberos authentication
 multi_read.py         many reads in one request
 """

@@ -29,7 +29,7 @@ from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, Kerb
 from quorate.metadata.zookeeper.client.ensemble_guard import EnsembleGuard
 from quorate.metadata.zookeeper.client.handover import Response
 from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp, connect, tls_handshake
-from quorate.metadata.zookeeper.client.kerberos_login import KerberosAuthenticator, client_key
+from quorate.metadata.zookeeper.client.kerberos_authentication import KerberosAuthenticator, client_key
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.paths import TOKENS

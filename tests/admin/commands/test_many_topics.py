@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.admin.client.parts import ITEMS_PER_READ
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import ITEMS_PER_READ
 from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest
 

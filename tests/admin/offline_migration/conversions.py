@@ -11,13 +11,13 @@ from quorate.admin.directories.backup import Backup, read_backup
 from quorate.admin.kafka_disks.inventory import Inventory, Replica
 from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest
-from quorate.admin.offline_migration.way_back import (
+from quorate.admin.offline_migration.revert_checks import Disks
+from quorate.admin.offline_migration.zookeeper_revert import (
     RevertPlan,
     RollbackRequest,
     execute_rollback,
     plan_zookeeper_revert,
 )
-from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.records import (

@@ -23,14 +23,14 @@ from quorate.admin.offline_migration.claims import claim_in
 from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest
 from quorate.admin.offline_migration.inspection import inspect_broker
-from quorate.admin.offline_migration.way_back import (
+from quorate.admin.offline_migration.revert_checks import Disks
+from quorate.admin.offline_migration.zookeeper_revert import (
     RollbackRequest,
     execute_rollback,
     plan_zookeeper_revert,
     require_claim,
     withdraw_report,
 )
-from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.recovery.new_quorum import with_recovery
 from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.admin.recovery.recover import choice_of_backup

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from quorate.admin.offline_migration.claims import claim_in
-from quorate.admin.offline_migration.way_back import report_reverted
+from quorate.admin.offline_migration.zookeeper_revert import report_reverted
 from quorate.metadata import system
 from tests.admin.offline_migration.modelled_site import BROKERS, Site
 

@@ -5,8 +5,8 @@ import itertools
 import pytest
 
 from quorate.admin.client.broker_wait import Observation
+from quorate.admin.client.impact import election_impact
 from quorate.admin.client.partitions import read_partitions
-from quorate.admin.client.reach import election_impact
 from quorate.admin.commands.brokers.wait import return_leaderships
 from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.errors import Refused

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 from trio.testing import MockClock
 
-from quorate.admin.cli import moving
+from quorate.admin.cli import move_steps
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.commands.brokers.drain import drain
 from quorate.admin.commands.partitions.rebalance import rebalance_topics
@@ -37,7 +37,7 @@ def cluster(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> LaggingC
     async def accept(*_: object, only_warns: bool) -> None:
         """This check opens connections of its own."""
 
-    monkeypatch.setattr(moving, "require_applied_configs", accept)
+    monkeypatch.setattr(move_steps, "require_applied_configs", accept)
     monkeypatch.setattr(system, "fsync", lambda _: None)
     state = ClusterState()
     state.replay([FeatureLevelRecord(name=METADATA_VERSION, feature_level=CORDONED_DIRECTORIES_SINCE)])

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 import trio
 
-from quorate.admin.cli import moving
+from quorate.admin.cli import move_steps
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.commands.partitions.rebalance import rebalance_topics
 from quorate.admin.errors import Refused, WrongUsage
@@ -39,7 +39,7 @@ def make(tmp_path, monkeypatch):
         state.add_topic("a", *partitions)
         return LaggingCluster(state, tmp_path / "state.json", **options)
 
-    monkeypatch.setattr(moving, "require_applied_configs", accept)
+    monkeypatch.setattr(move_steps, "require_applied_configs", accept)
     monkeypatch.setattr(system, "fsync", lambda _: None)
     return make_cluster
 

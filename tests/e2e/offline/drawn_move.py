@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.clusters.moving_kafka import initial_controllers
+from quorate.admin.clusters.migrating_kafka import initial_controllers
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.errors import Refused
 from tests.e2e.offline import judge, steps

@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from quorate.admin.clusters.moving_kafka import MigratingKafkaCluster, Release, moving_kafka, output_of
+from quorate.admin.clusters.migrating_kafka import MigratingKafkaCluster, Release, moving_kafka, output_of
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text

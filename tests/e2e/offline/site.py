@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from kazoo.client import KazooClient
 
 from quorate.admin.clusters import certificates
-from quorate.admin.clusters.moving_kafka import MigratingKafkaCluster, Release, moving_kafka, output_of
+from quorate.admin.clusters.migrating_kafka import MigratingKafkaCluster, Release, moving_kafka, output_of
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts

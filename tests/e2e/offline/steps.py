@@ -3,7 +3,7 @@
 import json
 from typing import Any, Final
 
-from quorate.admin.clusters.moving_kafka import initial_controllers
+from quorate.admin.clusters.migrating_kafka import initial_controllers
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, read_manifest
 from tests.e2e.offline.site import Site

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.ensemble.connections import Connections
-from quorate.ensemble.reads import short
+from quorate.ensemble.reads import fast_path
 from quorate.ensemble.serving import RequestScheduler
 from quorate.metadata.zookeeper.acls import OPEN
 from quorate.testing import ensemble
@@ -56,7 +56,7 @@ def passed_reads_are_answered_after_their_write(monkeypatch):
 
 
 def short_reads_ignore_acls(monkeypatch):
-    monkeypatch.setattr(short, "_is_plainly_readable", lambda *_: True)
+    monkeypatch.setattr(fast_path, "_is_plainly_readable", lambda *_: True)
 
 
 def events_ignore_acls(monkeypatch):

@@ -197,7 +197,7 @@ TARGET: Final = Target(
         "metadata/raft/core/voters.py",
         "metadata/records/batch.py",
         *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions")),
-        *(f"admin/directories/{name}.py" for name in ("restore", "verify", "offline_log", "quorate_log")),
+        *(f"admin/directories/{name}.py" for name in ("backup", "verify", "offline_log", "quorate_log")),
     ),
     _mutate,
 )

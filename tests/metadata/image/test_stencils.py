@@ -6,9 +6,9 @@ import attrs
 import pytest
 
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.image import stencils
+from quorate.metadata.image import byte_templates
+from quorate.metadata.image.byte_templates import RowTemplates, topic_template
 from quorate.metadata.image.gathering import MAX_GATHERED_PAGE_SIZE, gathered
-from quorate.metadata.image.stencils import RowTemplates, topic_template
 from quorate.metadata.image.table import Page
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
@@ -84,12 +84,12 @@ def test_a_page_teaches_few_stencils_and_the_next_one_goes_on():
     teacher = Teacher()
     for pages in 1, 2:
         teacher.write([*range(50)] * 16)
-        assert teacher.taught == 2 * pages * stencils.MAX_TEMPLATES_PER_PAGE
+        assert teacher.taught == 2 * pages * byte_templates.MAX_TEMPLATES_PER_PAGE
 
 
 def test_too_many_kinds_are_forgotten():
     teacher = Teacher()
-    for kinds in [-1] * 16, [*range(stencils.MAX_KINDS)], [-2], [-1] * 16:
+    for kinds in [-1] * 16, [*range(byte_templates.MAX_KINDS)], [-2], [-1] * 16:
         teacher.write(kinds)
 
     assert teacher.taught == 4

@@ -15,7 +15,7 @@ from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, FailureKind, connect, negotiate
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.security.client_login import ClientAuthenticator
+from quorate.metadata.network.security.client_authentication import ClientAuthenticator
 from quorate.metadata.network.security.jaas import PLAIN, LoginEntry
 from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import (

@@ -3,10 +3,10 @@
 from collections import Counter
 from collections.abc import Collection, Sequence
 
-from quorate.lab.sim.laws import RaftInvariants
 from quorate.lab.sim.members import Voters
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.safety_checks import RaftInvariants
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch

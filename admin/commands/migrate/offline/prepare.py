@@ -32,7 +32,7 @@ from quorate.admin.offline_migration.preparation import (
     prepare_broker,
 )
 from quorate.admin.offline_migration.server_properties import FIXED_KEYS, Choices
-from quorate.admin.offline_migration.way_back import read_claim, require_claim, withdraw_report
+from quorate.admin.offline_migration.zookeeper_revert import read_claim, require_claim, withdraw_report
 from quorate.admin.text.parsing import one_pair_each
 from quorate.admin.text.table import Table
 

@@ -28,14 +28,14 @@ from quorate.admin.offline_migration.claims import Claim, claim_in
 from quorate.admin.offline_migration.formats import Manifest, read_manifest
 from quorate.admin.offline_migration.inspection import inspect_broker, local_brokers
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline_migration.way_back import (
+from quorate.admin.offline_migration.revert_checks import Disks
+from quorate.admin.offline_migration.zookeeper_revert import (
     RevertPlan,
     RollbackRequest,
     execute_rollback,
     plan_zookeeper_revert,
     read_claim,
 )
-from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.clock import wall_ms

@@ -11,7 +11,7 @@ import trio
 
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import AuthenticationFailed
-from quorate.metadata.network.security.client_login import Account, AuthenticationAdvice
+from quorate.metadata.network.security.client_authentication import Account, AuthenticationAdvice
 from quorate.metadata.network.security.kerberos import sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey
 from quorate.metadata.network.security.kerberos.names import NameMapping

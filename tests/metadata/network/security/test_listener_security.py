@@ -18,7 +18,7 @@ from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, negotiate
-from quorate.metadata.network.security.client_login import ClientAuthenticator
+from quorate.metadata.network.security.client_authentication import ClientAuthenticator
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import LoginEntry
 from quorate.metadata.network.security.principals import parse_rules

@@ -4,7 +4,7 @@ import pytest
 
 from quorate.metadata.raft.core.epochs import EpochHistory
 from quorate.metadata.raft.core.log_interface import EpochStart
-from quorate.metadata.raft.core.set_back import has_kept_its_voters, lacks_record
+from quorate.metadata.raft.core.reverted_log import has_kept_its_voters, lacks_record
 from quorate.metadata.raft.core.state import LogState
 from quorate.metadata.raft.core.voters import VoterHistory
 from tests.metadata.raft.log.building import point, voters

@@ -6,7 +6,7 @@ from functools import cache, partial
 import pytest
 
 from quorate.metadata.acls.permissions import Operation
-from quorate.metadata.image import stencils
+from quorate.metadata.image import byte_templates
 from quorate.metadata.image.table import Page
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 from quorate.metadata.protocol.table import APIS, encode_response, reports_not_controller
@@ -35,8 +35,8 @@ def permits(operation, _resource, name, **_):
 
 @pytest.fixture
 def check_twins(monkeypatch):
-    monkeypatch.setattr(stencils, "ROWS_BEFORE_A_TEMPLATE", 2)
-    monkeypatch.setattr(stencils, "MAX_TEMPLATES_PER_PAGE", 50)
+    monkeypatch.setattr(byte_templates, "ROWS_BEFORE_A_TEMPLATE", 2)
+    monkeypatch.setattr(byte_templates, "MAX_TEMPLATES_PER_PAGE", 50)
 
     def check(api_key, version, respond):
         monkeypatch.setattr(topic_lists, "LONG_LIST_PARTITIONS", -1)
@@ -86,7 +86,7 @@ def test_pages_are_the_same_and_have_every_partition_once(check_twins, seed, ver
 
 
 def test_rows_too_wide_for_a_stencil_are_not_sorted_into_kinds(check_twins, monkeypatch):
-    replicas = tuple(range(stencils.MAX_REPLICAS + 1))
+    replicas = tuple(range(byte_templates.MAX_REPLICAS + 1))
     partitions = (Partition(replicas=replicas, isr=replicas, leader=1),) * 3
     image = Cluster(brokers={}, topics={"wide": partitions}).image()
     monkeypatch.delattr(PartitionView, "statuses")

@@ -15,8 +15,8 @@ from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery import disks_comparison, missing_brokers
 from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, HighestCounters
 from quorate.admin.recovery.disks import Disks, kafka_brokers
+from quorate.admin.recovery.live_plan import Running, running_remarks
 from quorate.admin.recovery.remarks import Kind, RecoveryRisk, remark_lines
-from quorate.admin.recovery.running import Running, running_remarks
 from quorate.admin.text.table import Table
 from quorate.controller.handlers import absence, migration_guard, recovery
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch

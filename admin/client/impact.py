@@ -1,4 +1,4 @@
-"""Reads what a command would destroy. `cli/reach.py` prints it, and `config_reach.py` has the rules for configs."""
+"""Reads what a command would destroy. `cli/impact.py` prints it, and `config_impact.py` has the rules for configs."""
 
 import uuid
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -31,14 +31,14 @@ from quorate.admin.offline_migration.claims import (
 )
 from quorate.admin.offline_migration.config_rules import converted_configs
 from quorate.admin.offline_migration.formats import Manifest, Target
-from quorate.admin.offline_migration.survey import GIVE_SECRET
-from quorate.admin.offline_migration.way_back_rules import (
+from quorate.admin.offline_migration.revert_checks import (
     Disks,
     OwnDisks,
     check_disks,
     check_local_disks,
     own_secrets,
 )
+from quorate.admin.offline_migration.survey import GIVE_SECRET
 from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource

@@ -17,10 +17,10 @@ from quorate.admin.cli.output import announce
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas.checks import partition_names
 from quorate.admin.replicas.goals import Goal
+from quorate.admin.replicas.permissions import read_permission_warnings
 from quorate.admin.replicas.planning import Plan, Planner
 from quorate.admin.replicas.progress import bytes_to_copy, duration_text, throttled_seconds
 from quorate.admin.replicas.reading import read_sizes, require_applied_configs
-from quorate.admin.replicas.rights import read_permission_warnings
 from quorate.admin.replicas.run import Mover
 from quorate.admin.replicas.state import MoveState, StateFile, open_state, read_state
 from quorate.admin.text import parsing

@@ -12,7 +12,7 @@ from quorate.lab.sim.disk import Disk
 from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.machine import Digest, Machine
 from quorate.lab.sim.members import Members, Voters, majority_of, may_lead, voters_on
-from quorate.lab.sim.mixed.laws import check_nothing_is_left_to_repair
+from quorate.lab.sim.mixed.safety_checks import check_nothing_is_left_to_repair
 from quorate.lab.sim.network import Network
 from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey

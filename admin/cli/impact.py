@@ -10,7 +10,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.output import Printer
-from quorate.admin.client.reach import Impact
+from quorate.admin.client.impact import Impact
 from quorate.admin.client.results import check_items
 from quorate.admin.text.wording import printable
 from quorate.library.cluster.node_client import API_VERSIONS

@@ -12,11 +12,11 @@ from typing import Final
 import attrs
 
 from quorate.admin.client.config_losses import KEYS, Layers, Values, altered, broker_keys, inherited, losses
+from quorate.admin.client.impact import Impact, hidden_topic_warnings
 from quorate.admin.client.partitions import read_partitions
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.quorum_view import call_nodes
-from quorate.admin.client.reach import Impact, hidden_topic_warnings
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode

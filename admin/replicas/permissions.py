@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.replicas.view import Move
 from quorate.admin.text.wording import first_names
 from quorate.metadata.acls.permissions import Operation
