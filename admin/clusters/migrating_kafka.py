@@ -76,7 +76,7 @@ class _JavaServer(ServerProcess):
 
 
 class MigratingKafkaCluster:
-    """Configures, starts and stops the servers of a local Kafka cluster that migrates. Created by `moving_kafka`."""
+    """Configures, starts and stops the servers of a local Kafka cluster that migrates. Created by `open_migrating_cluster`."""
 
     def __init__(self, directory: pathlib.Path, ports: HeldPorts, rng: random.Random) -> None:
         def files(id: int, config: str) -> ServerFiles:
@@ -182,7 +182,7 @@ async def _until_listening(server: ServerProcess, earlier_lines: int) -> None:
 
 
 @contextlib.asynccontextmanager
-async def moving_kafka(
+async def open_migrating_cluster(
     directory: pathlib.Path, ports: HeldPorts, rng: random.Random
 ) -> AsyncIterator[MigratingKafkaCluster]:
     """Yields a cluster with no server started yet, and kills those that still run at the end."""

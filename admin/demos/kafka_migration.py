@@ -65,7 +65,9 @@ def kafka_demo(version: str) -> None:
 
     async def run() -> None:
         with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
-            async with migrating_kafka.moving_kafka(directory, ports, random.SystemRandom()) as cluster:
+            async with migrating_kafka.open_migrating_cluster(
+                directory, ports, random.SystemRandom()
+            ) as cluster:
                 await _Demo(cluster, old, new).run()
 
     trio.run(run_until_stopped, run, _TIMEOUT_S)

@@ -76,7 +76,7 @@ def swap_demo(version: str) -> None:
 
     async def run() -> None:
         with scratch_directory("quorate-demo-") as directory, HeldPorts() as ports:
-            async with migrating_kafka.moving_kafka(directory, ports, rng) as cluster:
+            async with migrating_kafka.open_migrating_cluster(directory, ports, rng) as cluster:
                 await _Demo(cluster, release, rng).run()
 
     trio.run(run_until_stopped, run, _TIMEOUT_S)

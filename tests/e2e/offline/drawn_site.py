@@ -17,7 +17,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from quorate.admin.clusters.migrating_kafka import MigratingKafkaCluster, Release, moving_kafka, output_of
+from quorate.admin.clusters.migrating_kafka import (
+    MigratingKafkaCluster,
+    Release,
+    open_migrating_cluster,
+    output_of,
+)
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text
@@ -324,7 +329,10 @@ async def drawn_site(
     )
     with HeldPorts() as held:
         ports = iter(lambda: held.reserve(rng), None)
-        async with moving_kafka(directory, held, rng) as cluster, java_clients(command, directory) as clients:
+        async with (
+            open_migrating_cluster(directory, held, rng) as cluster,
+            java_clients(command, directory) as clients,
+        ):
             del cluster.controllers[drawn.controllers :]
             for id in drawn.brokers[len(cluster.brokers) :]:
                 config = directory / f"broker-{id}/server.properties"

@@ -15,7 +15,12 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from kazoo.client import KazooClient
 
 from quorate.admin.clusters import certificates
-from quorate.admin.clusters.migrating_kafka import MigratingKafkaCluster, Release, moving_kafka, output_of
+from quorate.admin.clusters.migrating_kafka import (
+    MigratingKafkaCluster,
+    Release,
+    open_migrating_cluster,
+    output_of,
+)
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
@@ -244,7 +249,7 @@ async def new_site(
     )
     with HeldPorts() as ports:
         async with (
-            moving_kafka(directory, ports, rng) as cluster,
+            open_migrating_cluster(directory, ports, rng) as cluster,
             java_clients(command, directory) as clients,
         ):
             yield Site(cluster, release(version), [ports.reserve(rng) for _ in cluster.brokers], clients, tls)
