@@ -76,7 +76,7 @@ class _JavaServer(ServerProcess):
 
 
 class MigratingKafkaCluster:
-    """Configures, starts and stops the servers of a local Kafka cluster that migrates. Created by `open_migrating_cluster`."""
+    """Configures, starts and stops the servers of a local Kafka cluster that migrates."""
 
     def __init__(self, directory: pathlib.Path, ports: HeldPorts, rng: random.Random) -> None:
         def files(id: int, config: str) -> ServerFiles:

@@ -4,8 +4,8 @@ Before the first start it undoes `prepare`, byte for byte. Afterwards the replic
 with their topic ids; only the broker's copy of the metadata log is deleted. The journal stays under another name, so
 that `prepare` can undo this step if ZooKeeper's step refuses.
 
-The disks are compared with ZooKeeper first, and reported to its claim last (`zookeeper_revert`). If ZooKeeper does not answer,
-the step goes on: the claim then stays, and no old broker serves.
+The disks are compared with ZooKeeper first, and reported to its claim last (`zookeeper_revert`). If ZooKeeper does
+not answer, the step goes on: the claim then stays, and no old broker serves.
 
 The new server.properties goes first, and meta.properties returns last: in between no broker starts in either mode.
 """

@@ -25,6 +25,9 @@ def check_voter_authentication(config: ControllerConfig) -> None:
     """Raises `InvalidSettings` if a controller that is a voter, or would make itself one, authenticates with SCRAM."""
     if config.authenticates_with_scram:
         reader = Reader(config.source.raw)
-        why = f"Only a standby may use SCRAM: {SCRAM_RESTRICTION.why}. Use PLAIN over TLS, or certificates, between voters."
+        why = (
+            f"Only a standby may use SCRAM: {SCRAM_RESTRICTION.why}. "
+            "Use PLAIN over TLS, or certificates, between voters."
+        )
         reader.problem("sasl.mechanism.controller.protocol", why)
         raise InvalidSettings(reader.problems)

@@ -65,7 +65,7 @@ class _World(World):
     trace_class = _Trace
 
     def _machine(self, node: SimNode) -> Controller:
-        images = self.laws.images = self.laws.images or ImageInvariants(self.marks)
+        images = self.safety_checks.images = self.safety_checks.images or ImageInvariants(self.marks)
         controller = Controller(
             node, controller_config(node.id, self.options), images, EnvelopePayloads(), self._fork_rng()
         )

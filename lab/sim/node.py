@@ -80,7 +80,7 @@ class SimNode:
         options: WorldOptions,
         schedule: Schedule,
         network: Network,
-        laws: RaftInvariants,
+        safety_checks: RaftInvariants,
         make_machine: Callable[["SimNode"], SimMachine],
         trace: Trace,
         marks: Counter[str],
@@ -115,7 +115,7 @@ class SimNode:
         self.on_start: Callable[[SimNode], None] = lambda node: None
         """Called before the first turn of each incarnation."""
         self.options, self.schedule, self.network = options, schedule, network
-        self.laws, self.trace, self.marks, self.rng = laws, trace, marks, rng
+        self.safety_checks, self.trace, self.marks, self.rng = safety_checks, trace, marks, rng
         self._make_machine = make_machine
         self._rate, self._clock_offset_ms = 1000, 0
         if options.drift:
@@ -155,7 +155,7 @@ class SimNode:
 
     @property
     def is_voter(self) -> bool:
-        return self.key in self.laws.members.voters
+        return self.key in self.safety_checks.members.voters
 
     # ---- starting and stopping ---------------------------------------------------------------------------
 
@@ -221,7 +221,7 @@ class SimNode:
         before = self.disk.copy()
         damaged = self.disk.log.rot(rng, misdirected=misdirected)
         if damaged:
-            self.laws.on_disk_lost(self.key, before)
+            self.safety_checks.on_disk_lost(self.key, before)
         return damaged
 
     def _die(self) -> None:
@@ -359,7 +359,7 @@ class SimNode:
         # Equality covers the epoch, the leader and the vote. Storing a new participant is no election.
         adds_participant = stored == election and stored.participants != election.participants
         if election.leader_id == self.id and not adds_participant:
-            self.laws.on_elected(self, election.epoch)
+            self.safety_checks.on_elected(self, election.epoch)
 
     def send_request(self, request: SendRequest) -> None:
         self.count_effect()
@@ -368,7 +368,7 @@ class SimNode:
     def _respond(self, token: Token, response: Response | None) -> None:
         self.count_effect()
         if response is not None:
-            self.laws.on_response(self, token, response)
+            self.safety_checks.on_response(self, token, response)
         self.network.respond(token, response)
 
     # ---- checks ------------------------------------------------------------------------------------------
@@ -378,7 +378,7 @@ class SimNode:
         summary = summarize(self.core)
         if self._summary is not None:
             check_step(self._summary, summary)
-        self.laws.on_step(self, self._summary, summary, effects)
+        self.safety_checks.on_step(self, self._summary, summary, effects)
         self._summary = summary
         if self._effects_left is None and self.planned_crash is not None and self.planned_crash.when(effects):
             self._effects_left = self.planned_crash.effects
@@ -387,7 +387,7 @@ class SimNode:
         """Carries out a planned crash or checks the disk, after all effects of a step have been executed."""
         if self._effects_left is not None:
             raise PowerCut
-        self.laws.on_disk(self)
+        self.safety_checks.on_disk(self)
         self.trace.state(self)
 
     def on_flushed(self) -> None:
@@ -398,17 +398,17 @@ class SimNode:
         self._committed = high_watermark
         first = max(self._checked_to, self.disk.log.start)
         if first < high_watermark:
-            self.laws.on_committed(self, self.disk.log.read(first, high_watermark, 1 << 30))
+            self.safety_checks.on_committed(self, self.disk.log.read(first, high_watermark, 1 << 30))
             self._checked_to = high_watermark
 
     def on_turn_ended(self, *, is_busy: bool) -> None:
         if self.replica.is_suspended:
             return
-        self.laws.on_applied(self, None if is_busy else self._committed)
+        self.safety_checks.on_applied(self, None if is_busy else self._committed)
         self.on_commit(self)
         self.trace.state(self)
         if self.core.shutdown_complete:
             self.exit()
 
     def _check_snapshot_batch(self, batch: RecordBatch) -> None:
-        self.laws.on_snapshot_batch(self, batch, self.options.snapshot_batch_bytes)
+        self.safety_checks.on_snapshot_batch(self, batch, self.options.snapshot_batch_bytes)

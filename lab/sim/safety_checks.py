@@ -69,7 +69,7 @@ class RaftInvariants:
 
     def _nodes(self) -> list["SimNode"]:
         """Returns the nodes of this quorum."""
-        return [node for node in self._network.nodes.values() if node.laws is self]
+        return [node for node in self._network.nodes.values() if node.safety_checks is self]
 
     # ---- steps -------------------------------------------------------------------------------------------
 

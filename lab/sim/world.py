@@ -99,7 +99,7 @@ class World:
         self._bootstrap = tuple(
             _endpoint(node_id) for node_id in (*(key.id for key in self.first_voters), *spares)
         )
-        self.laws = RaftInvariants(self.first_voters, self.network, self.marks)
+        self.safety_checks = RaftInvariants(self.first_voters, self.network, self.marks)
         self.clients = Clients(self.schedule, self.values, self.marks, self._fork_rng())
         self.sessions: Sessions | None = None
         if self.options.is_whole:
@@ -123,11 +123,11 @@ class World:
             marks=self.marks,
             rng=self._fork_rng(),
             wipe=self._wipe,
-            members=self.laws.members,
+            members=self.safety_checks.members,
             moves=self._moves(),
             copy=self._copy,
             changes=VoterChanges(
-                self.laws.members,
+                self.safety_checks.members,
                 self.nodes,
                 network=self.network,
                 trace=self.trace,
@@ -181,7 +181,7 @@ class World:
         from quorate.lab.sim.sessions import Sessions
         from quorate.lab.sim.wires import RpcConnections
 
-        self.laws.images = self.images = ImageInvariants(
+        self.safety_checks.images = self.images = ImageInvariants(
             self.marks, brokers_are_well=self.options.brokers_are_well
         )
         self.parcels = EnvelopePayloads()
@@ -219,7 +219,7 @@ class World:
         rng = random.Random(f"rivals {self.seed}")
         keys = [ReplicaKey(NodeId(number), random_uuid(rng)) for number in range(1, self.options.rivals + 1)]
         values, marks = Values(), Counter[str]()
-        laws = RaftInvariants(keys, self.network, marks)
+        safety_checks = RaftInvariants(keys, self.network, marks)
         record = _voters_record(keys, FIRST_RIVAL_PORT)
         nodes = []
         for key in keys:
@@ -227,7 +227,7 @@ class World:
             log.format(KRaftVersionRecord(k_raft_version=1), record)
             disk = Disk(ElectionState.primordial(), log)
             config = self._config(key, durable=True)
-            node = self._new_node(config, disk, laws, lambda _: Machine(values), marks, rng)
+            node = self._new_node(config, disk, safety_checks, lambda _: Machine(values), marks, rng)
             self.network.nodes[FIRST_RIVAL_PORT + key.id] = node
             nodes.append(node)
         return Rivals(nodes, Clients(self.schedule, values, marks, rng), self.schedule, rng)
@@ -235,10 +235,10 @@ class World:
     def _copy(self, node: SimNode) -> SimNode:
         """Builds a second process with the same replica key. All invariants still apply."""
         rng = random.Random(f"copies {self.seed} {self.schedule.now_ms}")
-        return self._new_node(node.config, node.disk, self.laws, self._machine, self.marks, rng)
+        return self._new_node(node.config, node.disk, self.safety_checks, self._machine, self.marks, rng)
 
     def _moves(self) -> Moves:
-        voters = [node for node in self.nodes if node.key in self.laws.members.voters]
+        voters = [node for node in self.nodes if node.key in self.safety_checks.members.voters]
         observers = [node for node in self.nodes if node not in voters]
         moves = Moves(
             voters,
@@ -296,7 +296,7 @@ class World:
     def _node(self, key: ReplicaKey, *, durable: bool, formatted: bool) -> SimNode:
         config = self._config(key, durable=durable)
         node = self._new_node(
-            config, self._disk(formatted), self.laws, self._machine, self.marks, self._fork_rng()
+            config, self._disk(formatted), self.safety_checks, self._machine, self.marks, self._fork_rng()
         )
         self._choose_kind(node)
         return node
@@ -310,7 +310,7 @@ class World:
         else:
             node.is_kafka = node.is_broker or self.rng.random() < 0.5
         if node.is_kafka:
-            self.laws.kafka_replicas.add(node.key)
+            self.safety_checks.kafka_replicas.add(node.key)
 
     def _config(self, key: ReplicaKey, *, durable: bool) -> QuorumConfig:
         return QuorumConfig(
@@ -326,7 +326,7 @@ class World:
         self,
         config: QuorumConfig,
         disk: Disk,
-        laws: RaftInvariants,
+        safety_checks: RaftInvariants,
         make_machine: Callable[[SimNode], SimMachine],
         marks: Counter[str],
         rng: random.Random,
@@ -337,7 +337,7 @@ class World:
             options=self.options,
             schedule=self.schedule,
             network=self.network,
-            laws=laws,
+            safety_checks=safety_checks,
             make_machine=make_machine,
             trace=self.trace,
             marks=marks,
@@ -353,7 +353,7 @@ class World:
 
     def _wipe(self, node: SimNode) -> None:
         """Gives the node a new directory with no initial voters."""
-        self.laws.on_disk_lost(node.key, node.disk)
+        self.safety_checks.on_disk_lost(node.key, node.disk)
         key = ReplicaKey(node.id, random_uuid(self.rng))
         node.config = attrs.evolve(node.config, replica=key)
         node.disk = self._disk(formatted=False)
@@ -512,7 +512,7 @@ class World:
 
     def _converged(self) -> bool:
         """Whether all live nodes have applied the whole committed log."""
-        end: Offset = self.laws.committed_end
+        end: Offset = self.safety_checks.committed_end
         alive = [node for node in self.nodes if node not in self.nemesis.dead]
         return all(node.up and node.machine.applied == end for node in alive)
 

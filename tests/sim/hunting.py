@@ -23,9 +23,9 @@ def violation(bug: PlantedBug, seed: int, *, by_consequences_only: bool = False)
         except Exception as problem:  # noqa: BLE001  whatever escapes from a node would have ended its process
             return f"a node would have crashed with {problem!r}"
     world = World(seed, bug.worlds(seed))
-    world.laws.by_consequences_only = by_consequences_only
-    if world.laws.images is not None:
-        world.laws.images.by_consequences_only = by_consequences_only
+    world.safety_checks.by_consequences_only = by_consequences_only
+    if world.safety_checks.images is not None:
+        world.safety_checks.images.by_consequences_only = by_consequences_only
     return world.run().violation
 
 

@@ -1,8 +1,8 @@
 """Every law that worlds are held to, found where it is written: a `check(condition, message)`, known by its message.
 
-The laws of a replica (`metadata.quorum.invariants`), of the cluster (`safety_checks`), of its voters (`members`) and of images
-(`images`). One can be set
-aside for a while: what is then still found, others find. `test_laws` asks of each whether it is needed.
+The laws of a replica (`metadata.quorum.invariants`), of the cluster (`safety_checks`), of its voters (`members`) and
+of images (`images`). One can be set aside for a while: what is then still found, others find. `test_laws` asks of
+each whether it is needed.
 """
 
 import ast

@@ -220,7 +220,7 @@ def with_reads(world: World) -> World:
     """Somebody reads at every leader, of whatever epoch, and must see what was committed anywhere before it asked."""
 
     def read(node: SimNode) -> None:
-        committed = world.laws.committed_end
+        committed = world.safety_checks.committed_end
 
         def told(leads: bool) -> None:
             check(

@@ -70,7 +70,7 @@ def test_restoring_a_voters_old_disk_loses_committed_records() -> None:
     copy = witness.disk.copy()
     world.network.split(frozenset({other.id}), inward=True, outward=True)
     world.run_until(2500)
-    assert world.laws.committed_end > copy.log.end_offset
+    assert world.safety_checks.committed_end > copy.log.end_offset
     leader.crash()
     witness.crash()
     witness.disk = copy

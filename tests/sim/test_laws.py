@@ -1,7 +1,7 @@
 """Each law is needed: there is a bug that is found with it, and that is missed without it.
 
-`invariants.py`, `safety_checks.py`, `members.py` and `images.py` are read, so a new law without such a bug fails here. Either
-plant one (see `planted_for_laws`), or do without the law.
+`invariants.py`, `safety_checks.py`, `members.py` and `images.py` are read, so a new law without such a bug fails
+here. Either plant one (see `planted_for_laws`), or do without the law.
 """
 
 import ast

@@ -26,7 +26,7 @@ def test_observers_leave_a_leader_that_is_cut_off_from_the_other_voters(seed: in
     world.run_until(1500 + 5000)  # a fetch timeout, a check-quorum timeout, and a few requests
 
     world.run_until(world.schedule.now_ms + 1000)
-    behind = [world.laws.committed_end - node.machine.applied for node in world.nodes[3:]]
+    behind = [world.safety_checks.committed_end - node.machine.applied for node in world.nodes[3:]]
     assert max(behind) <= 5, behind
 
 
@@ -41,7 +41,7 @@ def test_an_observer_that_restarts_with_an_empty_log_catches_up() -> None:
 
     world.run_until(4000)
 
-    assert world.laws.committed_end - broker.machine.applied <= 5
+    assert world.safety_checks.committed_end - broker.machine.applied <= 5
 
 
 @pytest.mark.slow

@@ -1,8 +1,8 @@
 """The checker is checked: every bug that is put in on purpose must be caught within its number of seeds.
 
 And by its consequences alone: comparing a core's beliefs with its disk, which would give most of them away at once, is
-off here. What stays are the laws of `safety_checks.py` on votes, leaders, logs and commits, and the core's own invariants.
-Bugs that only one law finds are looked for in `test_laws`, with it and without.
+off here. What stays are the laws of `safety_checks.py` on votes, leaders, logs and commits, and the core's own
+invariants. Bugs that only one law finds are looked for in `test_laws`, with it and without.
 """
 
 import random
@@ -59,7 +59,7 @@ def test_a_disk_that_forgets_what_it_flushed_is_caught() -> None:
 
     with patch.object(MemoryLog, "crash", crash):
         world = World(1, WorldOptions(crash_every_ms=500, crash_all=1.0, down_ms=(1, 50)))
-        world.laws.by_consequences_only = True
+        world.safety_checks.by_consequences_only = True
         assert world.run().violation is not None
 
 

@@ -24,7 +24,7 @@ class SetBack:
         self.voters, self.observers = self.world.nodes[:voters], self.world.nodes[voters:]
         self.stopped: dict[int, str] = {}
         for node in self.world.nodes:
-            node.laws, node.on_commit = Mock(), lambda _: None
+            node.safety_checks, node.on_commit = Mock(), lambda _: None
             node.run = partial(self._run, node, node.run)
         self.wait(3_000)
 

@@ -42,11 +42,13 @@ class Ensemble:
         marks: Counter[str],
         rng: random.Random,
     ) -> None:
-        self.laws: Final = EnsembleInvariants(marks)
+        self.safety_checks: Final = EnsembleInvariants(marks)
         self.clients: list[Client] = []
         self._options, self._marks, self._rng = options, marks, rng
         self._wires = RpcConnections(network, schedule, marks, random.Random(rng.getrandbits(64)))
-        self.timeliness: Final = Timeliness(self.laws, schedule, marks, applies=options.is_undisturbed)
+        self.timeliness: Final = Timeliness(
+            self.safety_checks, schedule, marks, applies=options.is_undisturbed
+        )
         limits = _LOADED_LIMITS if options.work_ms else ServerLimits()
         self._settings = MemberSettings(
             min_timeout_ms=1,
@@ -57,15 +59,15 @@ class Ensemble:
             NodeId(FIRST_CLIENT + n) for n in range(options.zookeeper_clients)
         ]
         network.on_node_exit = self._on_node_exit
-        self.laws.on_expiry = self._check_expiry
+        self.safety_checks.on_expiry = self._check_expiry
 
     def member(self, node: SimNode) -> SimMember:
-        return SimMember(node, self._settings, self.laws, self._wires, self._fork_rng())
+        return SimMember(node, self._settings, self.safety_checks, self._wires, self._fork_rng())
 
     def begin(self, nodes: Sequence[SimNode]) -> None:
         workloads = generate_workloads(self._options, self._rng)
         self.clients = [
-            Client(client_id, workload, nodes, self.laws, self.timeliness, self._fork_rng())
+            Client(client_id, workload, nodes, self.safety_checks, self.timeliness, self._fork_rng())
             for client_id, workload in zip(self._client_ids, workloads, strict=True)
         ]
 
@@ -110,8 +112,8 @@ class Ensemble:
         run_while(self._has_pending_cleanup, _WITHIN_MS, "end of all sessions and empty containers")
 
     def _has_pending_cleanup(self) -> bool:
-        tree = self.laws.reference.tree
+        tree = self.safety_checks.reference.tree
         nodes = map(tree.nodes.__getitem__, tree.with_lifetime)
-        return bool(self.laws.reference.sessions) or any(
+        return bool(self.safety_checks.reference.sessions) or any(
             not node.children and (node.creates or node.lifetime > 0) for node in nodes
         )

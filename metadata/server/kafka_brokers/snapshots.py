@@ -56,7 +56,7 @@ def snapshot_in_kafka_format(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
 
 
 class _RecordValueEncoder:
-    """Converts a snapshot's stored batches to Kafka record values. Topics use byte templates (`image.byte_templates`)."""
+    """Converts a snapshot's stored batches to Kafka record values. Topics use `image.byte_templates`."""
 
     def __init__(self, content: PackedContent) -> None:
         self._content = content

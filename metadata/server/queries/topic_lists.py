@@ -1,9 +1,9 @@
 """Builds the list of topics in a response to Metadata or DescribeTopicPartitions (pure).
 
-A short list is a tuple of structures. A long one is written with byte templates (`image.byte_templates`) that are derived
-from the encoder of those structures. Its rows are gathered in list order, a few hundred at a time, and are encoded
-when the writer takes them. So nothing encoded waits in memory, and writing stops early if the list exceeds the
-response size limit.
+A short list is a tuple of structures. A long one is written with byte templates (`image.byte_templates`) that are
+derived from the encoder of those structures. Its rows are gathered in list order, a few hundred at a time, and are
+encoded when the writer takes them. So nothing encoded waits in memory, and writing stops early if the list exceeds
+the response size limit.
 """
 
 from collections.abc import Callable, Iterator, Sequence

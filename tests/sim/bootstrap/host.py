@@ -214,7 +214,7 @@ class Host:
         if self._own is not None:
             self._world.invariants.wiped.add(ReplicaKey(self.id, self._own.directory_id))
         if self.node is not None:
-            self.node.laws.on_disk_lost(self.node.key, self.node.disk)
+            self.node.safety_checks.on_disk_lost(self.node.key, self.node.disk)
         self._drop_node()
 
     def _drop_node(self) -> None:

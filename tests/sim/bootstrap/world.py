@@ -130,7 +130,7 @@ class BootstrapWorld:
             options=self.options,
             schedule=self.schedule,
             network=self.network,
-            laws=self.invariants.on_log_opened(key, meta.cluster_id, voters_on(disk)[1]),
+            safety_checks=self.invariants.on_log_opened(key, meta.cluster_id, voters_on(disk)[1]),
             make_machine=lambda _: Machine(self._values),
             trace=self.trace,
             marks=self.marks,
@@ -260,7 +260,7 @@ class BootstrapWorld:
         return bool(self._leaders()) and all(
             host.node is not None
             and host.node.up
-            and host.node.machine.applied == host.node.laws.committed_end > 0
+            and host.node.machine.applied == host.node.safety_checks.committed_end > 0
             for host in self._hosts
         )
 
