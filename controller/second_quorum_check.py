@@ -126,8 +126,8 @@ async def is_own_address(address: Address, own: Collection[Address], timeout_ms:
     if not same_port:
         return False
     lookups = await addresses_of_all([address, *same_port], timeout_ms)
-    hosts = {resolved.host for resolved in lookups[address].found}
-    own_hosts = {resolved.host for local in same_port for resolved in lookups[local].found}
+    hosts = {resolved.host for resolved in lookups[address].results}
+    own_hosts = {resolved.host for local in same_port for resolved in lookups[local].results}
     return bool(hosts) and hosts <= own_hosts | _LOCALHOST
 
 

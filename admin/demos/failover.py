@@ -135,7 +135,7 @@ class _Demo:
             killed_wall, killed_at = time.time(), time.monotonic()
             leader.kill()
             await leader.wait()
-            await watch.found.wait()
+            await watch.elected.wait()
             await writer.acknowledged_after(watch.found_at)
         gap_s = writer.longest_wait_since(killed_at, before)
         events = [

@@ -220,7 +220,7 @@ class LeaderWatch:
     """Polls the other controllers for the active controller."""
 
     def __init__(self, dead: NodeId) -> None:
-        self.found = trio.Event()
+        self.elected = trio.Event()
         self.found_at = 0.0
         self._dead = dead
         self._leader: int | None = None
@@ -243,12 +243,12 @@ class LeaderWatch:
         async with connected_node(
             Address(LOOPBACK, node.port), RequestOptions(timeout_ms=_TIMEOUT_MS)
         ) as connection:
-            while not self.found.is_set():
+            while not self.elected.is_set():
                 response = await connection.call(request, _TIMEOUT_MS)
                 if response.controller_id not in (-1, self._dead):
                     self._leader = response.controller_id
                     self.found_at = time.monotonic()
-                    self.found.set()
+                    self.elected.set()
                 await trio.sleep(_POLL_INTERVAL_S)
 
 

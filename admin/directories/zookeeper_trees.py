@@ -81,8 +81,8 @@ async def read_with_progress(reporter: Reporter, session: ZooKeeper) -> Tree:
     with reporter.progress("Reading ZooKeeper") as report:
         counts: dict[Category, int] = {}
 
-        def progress(category: Category, count: int, total: int) -> None:
-            counts[category] = count
+        def progress(category: Category, done: int, total: int) -> None:
+            counts[category] = done
             report(sum(counts.values()))
 
         return await read_tree(session, progress=progress)

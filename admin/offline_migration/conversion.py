@@ -120,10 +120,12 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
     check_controller_ids(issues, controller_ids, {inventory.broker_id for inventory in request.inventories})
     converter = _Converter(surveyed, request, issues)
     image, rejected = try_copy(converter.batches(), MetadataImage.EMPTY)
-    issues.found += rejected
+    issues.findings += rejected
     brokers = tuple(map(converter.broker_plan, request.inventories))
     _check_tree(request, brokers, surveyed.reading.pending_deletions, issues)
-    notices = in_order(dict.fromkeys(issues.found))  # the manifest does not depend on the controllers' files
+    notices = in_order(
+        dict.fromkeys(issues.findings)
+    )  # the manifest does not depend on the controllers' files
     of_controllers = controller_settings(
         old_brokers(surveyed, request.inventories, request.files),
         request.target,
@@ -135,7 +137,7 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
     )
     if request.controllers_of is ControllersOf.QUORATE:
         check_stores(of_controllers, request.choices, request.is_java_store, issues)
-    ordered = in_order(dict.fromkeys(map(_downgrade_config_blocker, issues.found)))
+    ordered = in_order(dict.fromkeys(map(_downgrade_config_blocker, issues.findings)))
     if any(issue.severity is Severity.BLOCKER for issue in ordered):
         return Conversion(issues=ordered)
     image = attrs.evolve(

@@ -90,7 +90,7 @@ def survey(
     options = ReadOptions(metadata_version=FIRST_METADATA_VERSION, secrets=secrets)
     issues = FindingCollector(frozenset())
     reading = read(_with_topic_ids(tree, inventories, issues), options)
-    issues.found += [_adapted(issue) for issue in reading.issues if issue.code not in _NOT_OFFLINE]
+    issues.findings += [_adapted(issue) for issue in reading.issues if issue.code not in _NOT_OFFLINE]
     stored: defaultdict[Resource, dict[str, str]] = defaultdict(dict)
     for record in reading.records():
         if isinstance(record, ConfigRecord) and record.value is not None:
@@ -137,7 +137,7 @@ def forecast(surveyed: Survey, files: Mapping[str, OldConfig]) -> list[Finding]:
     for topic, index in surveyed.reading.defaulted:
         message = "It has no state: `convert` refuses if its replicas contradict each other"
         issues.warn(Category.PARTITIONS, paths.state(topic, index), "no-state", message, "Start its brokers")
-    return issues.found
+    return issues.findings
 
 
 def check_controller_ids(issues: FindingCollector, controllers: Collection[int], brokers: set[int]) -> None:

@@ -44,7 +44,7 @@ class Check:
     number: int
     about: str
     outcome: Outcome
-    words: str
+    detail: str
     """Describes the result."""
 
     @property
@@ -57,7 +57,7 @@ class Check:
             "number": self.number,
             "about": self.about,
             "outcome": self.outcome.value,
-            "words": self.words,
+            "words": self.detail,
         }
 
 
@@ -170,12 +170,12 @@ class _Checks:
             yield _not_checked(11, about, "this holds only right after the copy")
         count = len(self.zookeeper_side.defaulted)
         detail = f"{count:,}: {', '.join(self.zookeeper_side.defaulted[:10])}" if count else "none"
-        yield Check(number=12, about="partitions without a state", outcome=Outcome.PASSED, words=detail)
+        yield Check(number=12, about="partitions without a state", outcome=Outcome.PASSED, detail=detail)
         orphans = sorted(
             {key.split(" ")[0] for key in self.zookeeper_side.not_copied[Category.TOPIC_CONFIGS]}
         )
         detail = f"{len(orphans):,}: {', '.join(orphans[:10])}" if orphans else "none"
-        yield Check(number=14, about="configs without a topic", outcome=Outcome.PASSED, words=detail)
+        yield Check(number=14, about="configs without a topic", outcome=Outcome.PASSED, detail=detail)
 
     def _configs(self) -> Iterator[Check]:
         category = Category.BROKER_CONFIGS
@@ -214,7 +214,7 @@ class _Checks:
             if in_zookeeper == in_log or any(d.expected for d in self.differences)
             else Outcome.FAILED
         )
-        yield Check(number=23, about="what users have", outcome=outcome, words=detail)
+        yield Check(number=23, about="what users have", outcome=outcome, detail=detail)
         yield self._producer_ids()
 
     def _producer_ids(self) -> Check:
@@ -223,14 +223,14 @@ class _Checks:
             m.rows[Category.PRODUCER_IDS].get("producer ids") for m in (self.zookeeper_side, self.log_side)
         )
         if zookeeper_row is None:
-            return Check(number=24, about=about, outcome=Outcome.PASSED, words="none was allocated")
+            return Check(number=24, about=about, outcome=Outcome.PASSED, detail="none was allocated")
         in_zookeeper, in_log = (
             zookeeper_row.fields["next id"],
             None if log_row is None else log_row.fields["next id"],
         )
         is_high_enough = isinstance(in_zookeeper, int) and isinstance(in_log, int) and in_log >= in_zookeeper
         detail = f"the next id is {in_zookeeper} in ZooKeeper and {'missing' if in_log is None else in_log} in the log"
-        return Check(number=24, about=about, outcome=_outcome(is_high_enough), words=detail)
+        return Check(number=24, about=about, outcome=_outcome(is_high_enough), detail=detail)
 
     def _cluster(self) -> Iterator[Check]:
         about = "the id of the cluster"
@@ -240,7 +240,7 @@ class _Checks:
         else:
             detail = f"{stored} in ZooKeeper, {self.facts.cluster_id} in the quorum"
             yield Check(
-                number=1, about=about, outcome=_outcome(stored == self.facts.cluster_id), words=detail
+                number=1, about=about, outcome=_outcome(stored == self.facts.cluster_id), detail=detail
             )
         yield self._migration()
         yield self._controller()
@@ -254,7 +254,7 @@ class _Checks:
         stored = None if migration is None else (migration.offset, migration.epoch)
         is_correct = stored == (offset, epoch) and self.image.migration is MigrationState.MIGRATION
         detail = f"/migration has {stored}, the log is {self.image.migration.name} at {(offset, epoch)}"
-        return Check(number=27, about=about, outcome=_outcome(is_correct), words=detail)
+        return Check(number=27, about=about, outcome=_outcome(is_correct), detail=detail)
 
     def _controller(self) -> Check:
         about = "the controller that ZooKeeper names"
@@ -269,7 +269,7 @@ class _Checks:
         detail = (
             f"/controller names {named}{' (ephemeral)' if ephemeral else ''}, /controller_epoch is {epoch}"
         )
-        return Check(number=31, about=about, outcome=_outcome(is_correct), words=detail)
+        return Check(number=31, about=about, outcome=_outcome(is_correct), detail=detail)
 
     def _brokers(self) -> Iterator[Check]:
         about = "brokers of ZooKeeper mode are registered, and so is every broker with replicas"
@@ -287,7 +287,7 @@ class _Checks:
             number=28,
             about=about,
             outcome=_outcome(not mismatches and not missing),
-            words=_describe_mismatches(mismatches) if mismatches else detail,
+            detail=_describe_mismatches(mismatches) if mismatches else detail,
         )
         yield self._protocols()
 
@@ -305,7 +305,7 @@ class _Checks:
             and not value.min_supported_version <= level <= value.max_supported_version
         )
         detail = f"brokers {others[:10]} do not support level {level}" if others else f"{level} everywhere"
-        return Check(number=30, about=about, outcome=_outcome(not others), words=detail)
+        return Check(number=30, about=about, outcome=_outcome(not others), detail=detail)
 
     def _log(self) -> Iterator[Check]:
         about = "records of the copy, by type"
@@ -317,14 +317,14 @@ class _Checks:
             detail = ", ".join(
                 f"{actual.get(k, 0):,} of {expected.get(k, 0):,} {k}" for k in sorted({*expected, *actual})
             )
-            yield Check(number=29, about=about, outcome=_outcome(actual == expected), words=detail)
+            yield Check(number=29, about=about, outcome=_outcome(actual == expected), detail=detail)
         about = "nothing else is in the log"
         if self.facts.other_records is None:
             yield _not_checked(32, about, "the log's records are unknown")
         else:
             count = self.facts.other_records
             yield Check(
-                number=32, about=about, outcome=_outcome(count == 0), words=f"{count:,} other records"
+                number=32, about=about, outcome=_outcome(count == 0), detail=f"{count:,} other records"
             )
 
 
@@ -367,7 +367,7 @@ def _check_result(number: int, about: str, mismatches: Sequence[Difference], det
         number=number,
         about=about,
         outcome=_outcome(not mismatches),
-        words=_describe_mismatches(mismatches) if mismatches else detail,
+        detail=_describe_mismatches(mismatches) if mismatches else detail,
     )
 
 
@@ -380,7 +380,7 @@ def _outcome(passed: bool) -> Outcome:
 
 
 def _not_checked(number: int, about: str, why: str) -> Check:
-    return Check(number=number, about=about, outcome=Outcome.NOT_CHECKED, words=why)
+    return Check(number=number, about=about, outcome=Outcome.NOT_CHECKED, detail=why)
 
 
 def _decoded(tree: Tree, path: str, decode: Any) -> Any:

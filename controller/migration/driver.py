@@ -343,7 +343,9 @@ class MigrationDriver:
                 await self._begin_hand_back(epoch)
                 await self._record_rolled_back(epoch)
             await self._brokers.refresh(zk, self._controller.image)
-            self._move(_S.CLAIM_LOST, ownership.words, missing if order is MigrationOrder.ROLL_BACK else ())
+            self._move(
+                _S.CLAIM_LOST, ownership.description, missing if order is MigrationOrder.ROLL_BACK else ()
+            )
             await wait_for_change(self._controller, _POLL_INTERVAL_S)
 
     async def _claim(

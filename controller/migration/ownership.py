@@ -169,7 +169,7 @@ class Ownership:
     """Describes who has claimed the cluster in ZooKeeper, and what replacing that claim would cost."""
 
     standing: OwnershipState
-    words: str
+    description: str
     """Describes the claim."""
     cost: str = ""
     """What is lost by replacing the claim, if that needs an order."""
@@ -210,7 +210,7 @@ class Ownership:
                 severity=Severity.BLOCKER,
                 code="leftover",
                 path=self.path,
-                message=self.words,
+                message=self.description,
                 remedy=self.remedy,
             ),
         )
@@ -220,7 +220,7 @@ class Ownership:
         return {
             "standing": self.standing.value,
             "name": uuid_to_text(self.name),
-            "words": self.words,
+            "words": self.description,
             "what_to_do": self.remedy,
         }
 
@@ -233,19 +233,21 @@ def ownership_of(znodes: ClaimZnodes, logged: LoggedClaims = LoggedClaims()) -> 
         description = (
             "This quorum has claimed the cluster" if is_signed else "This quorum may claim the cluster"
         )
-        return Ownership(standing=OwnershipState.OURS, words=description, name=name, is_signed=is_signed)
+        return Ownership(
+            standing=OwnershipState.OURS, description=description, name=name, is_signed=is_signed
+        )
     if not znodes.is_held and not znodes.is_copied:
         if not logged.has_claimed:
             return Ownership(
-                standing=OwnershipState.FREE, words="No quorum has claimed the cluster", name=name
+                standing=OwnershipState.FREE, description="No quorum has claimed the cluster", name=name
             )
         description = "This quorum's claim was removed from ZooKeeper"
         cost = _RECLAIM_COST if logged.is_copied else ""
-        return Ownership(standing=OwnershipState.GONE, words=description, cost=cost, name=name)
+        return Ownership(standing=OwnershipState.GONE, description=description, cost=cost, name=name)
     state = _foreign_claim_state(znodes)
     return Ownership(
         standing=state,
-        words=_describe_claim(znodes, state),
+        description=_describe_claim(znodes, state),
         cost=_RECLAIM_COST if logged.is_copied else _cost(znodes, state),
         name=name,
         path=paths.CONTROLLER if state is OwnershipState.HALF_DONE else paths.MIGRATION,

@@ -194,7 +194,7 @@ class Reconciler:
         if not verification.is_equal:
             first = verification.differences[0] if verification.differences else None
             failed = next(
-                (f"{check.about}: {check.words}" for check in verification.checks if not check.is_passed), ""
+                (f"{check.about}: {check.detail}" for check in verification.checks if not check.is_passed), ""
             )
             detail = (
                 failed if first is None else f"first {first.kind.value}: {first.key} {first.field}".rstrip()

@@ -200,7 +200,7 @@ class MigrationStatus:
             return _ORDER_PENDING
         needs_order = self.state in (_S.WAIT_FOR_ORDER, _S.CLAIM_LOST)
         if needs_order and self.ownership is not None and not self.ownership.may_claim:
-            return f"{self.ownership.words}. {self.ownership.remedy}"
+            return f"{self.ownership.description}. {self.ownership.remedy}"
         return _BLOCKED if self._is_only_blocked(order) else WHAT_TO_DO[self.state]
 
     def _is_only_blocked(self, order: MigrationOrder) -> bool:

@@ -15,7 +15,8 @@ Each part of a connection has one owner, and every other module only reads it:
     `lease`                     `leases.py`         the times that say whether they may leave (`lease.py`)
     `delivery`                  `forwarder.py`      what the present leader has been sent
     `had_long_turn`             `serving.py`        the connection's place in the turns
-    `identities`, `login`       `logins/`           who the client is; the socket adds its address and certificate
+    `identities`                `logins/`           who the client is; the socket adds its address and certificate
+    `sasl_exchange`             `logins/`           the authentication that is in progress
     all other fields            `connections.py`    the handshake, the session, and whether the connection is open
 
 `ensemble/invariants.py` checks how the parts relate.

@@ -24,20 +24,20 @@ _FIRST_FREE_PORT: Final = 20_000
 
 
 class Moves:
-    """Moves the voters of one quorum. `strangers`, from another quorum, may take their old addresses."""
+    """Moves the voters of one quorum. `foreign_nodes`, from another quorum, may take their old addresses."""
 
     def __init__(
         self,
         nodes: Sequence["SimNode"],
         observers: Sequence["SimNode"],
-        strangers: Sequence["SimNode"],
+        foreign_nodes: Sequence["SimNode"],
         *,
         network: Network,
         trace: Trace,
         marks: Counter[str],
         rng: random.Random,
     ) -> None:
-        self._nodes, self._observers, self._strangers = nodes, observers, strangers
+        self._nodes, self._observers, self._foreign_nodes = nodes, observers, foreign_nodes
         self._network, self._trace, self._marks, self._rng = network, trace, marks, rng
         self._ports = itertools.count(_FIRST_FREE_PORT)
 
@@ -73,11 +73,11 @@ class Moves:
     def _relocate(self, node: "SimNode") -> None:
         """Moves the node to a new port, or swaps ports with a node of another quorum."""
         old_port, new_port = self._port_of(node), next(self._ports)
-        if self._strangers and self._rng.random() < 0.5 and all(map(_knows_voters, self._observers)):
-            stranger = self._rng.choice(self._strangers)
-            new_port = self._port_of(stranger)
-            stranger.crash()
-            self._assign_port(stranger, old_port)
+        if self._foreign_nodes and self._rng.random() < 0.5 and all(map(_knows_voters, self._observers)):
+            foreign_node = self._rng.choice(self._foreign_nodes)
+            new_port = self._port_of(foreign_node)
+            foreign_node.crash()
+            self._assign_port(foreign_node, old_port)
             self._marks["a stranger takes an address over"] += 1
         else:
             del self._network.nodes[old_port]
@@ -123,7 +123,7 @@ class Moves:
     def update_bootstrap_servers(self) -> None:
         """Lists the voters of both quorums, shuffled, as every node's bootstrap servers."""
         endpoints = [
-            Endpoint(LISTENER, "host", self._port_of(voter)) for voter in (*self._nodes, *self._strangers)
+            Endpoint(LISTENER, "host", self._port_of(voter)) for voter in (*self._nodes, *self._foreign_nodes)
         ]
         for node in self._network.nodes.values():
             servers = [endpoint for endpoint in endpoints if endpoint.port != self._port_of(node)]

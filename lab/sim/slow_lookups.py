@@ -35,7 +35,7 @@ class SlowLookups:
             schedule.after(_LOOKUP_MS, lambda: cache.on_found(target.id, (target.id,)))
 
         def attempt_connection() -> None:
-            if source.up and source.incarnation == incarnation and cache.answer(target.id).found:
+            if source.up and source.incarnation == incarnation and cache.answer(target.id).results:
                 self._connected.add((caller, callee))
                 send()
 

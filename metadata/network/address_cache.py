@@ -25,14 +25,14 @@ ResolvedAddress = TypeVar("ResolvedAddress")
 class Answer(Generic[ResolvedAddress]):
     """The last successfully resolved addresses of a name, if any."""
 
-    found: tuple[ResolvedAddress, ...]
+    results: tuple[ResolvedAddress, ...]
     problem: str | None
     """Why the addresses are missing or may be outdated, or None if the latest lookup returned them."""
 
 
 @attrs.define
 class _Entry(Generic[ResolvedAddress]):
-    found: tuple[ResolvedAddress, ...] = ()
+    results: tuple[ResolvedAddress, ...] = ()
     problem: str | None = None
     began_ms: int | None = None
     """When the lookup in flight began. None: there is none."""
@@ -66,14 +66,14 @@ class AddressCache(Generic[Name, ResolvedAddress]):
         entry = self._entries.get(name)
         if entry is None or entry.began_ms is None:
             return 0
-        if not entry.found:
+        if not entry.results:
             return patience_ms
         remaining_ms = max(0, entry.began_ms + REFRESH_WAIT_MS - now_ms)
         return min(remaining_ms, patience_ms)
 
     def on_found(self, name: Name, addresses: tuple[ResolvedAddress, ...]) -> None:
         """Records the result of a lookup. An empty one means that the name does not exist."""
-        self._entries[name] = _Entry(found=addresses, problem=None if addresses else "DNS does not know it")
+        self._entries[name] = _Entry(results=addresses, problem=None if addresses else "DNS does not know it")
 
     def on_failed(self, name: Name, reason: str) -> None:
         entry = self._entries[name]
@@ -83,10 +83,10 @@ class AddressCache(Generic[Name, ResolvedAddress]):
     def answer(self, name: Name) -> Answer[ResolvedAddress]:
         entry = self._entries.get(name)
         if entry is None:
-            return Answer(found=(), problem="too many DNS lookups are waiting")
+            return Answer(results=(), problem="too many DNS lookups are waiting")
         if entry.began_ms is not None and entry.problem is None:
-            return Answer(found=entry.found, problem="DNS has not answered yet")
-        return Answer(found=entry.found, problem=entry.problem)
+            return Answer(results=entry.results, problem="DNS has not answered yet")
+        return Answer(results=entry.results, problem=entry.problem)
 
     def _make_room(self) -> bool:
         """Evicts a name if the cache is full, and returns whether there is room.

@@ -89,7 +89,7 @@ async def connect_to_host(
         ConnectFailed: all addresses failed; with the reason that tells most.
     """
     lookup = await addresses_of(address, lookup_ms)
-    if not lookup.found:
+    if not lookup.results:
         raise ConnectFailed(
             FailureKind.UNREACHABLE,
             f"cannot connect to {address}",
@@ -99,7 +99,7 @@ async def connect_to_host(
     race = _Race(address, timeout_ms, greet, discard)
     try:
         with trio.move_on_after(timeout_ms / 1000):
-            await race.run(_in_order(address, lookup.found))
+            await race.run(_in_order(address, lookup.results))
     except BaseException:
         if race.winner is not None:
             await discard(race.winner[0])

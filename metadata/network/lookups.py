@@ -28,7 +28,7 @@ async def addresses_of(address: Address, patience_ms: int) -> Answer[Address]:
     """The IP addresses of a name, in the resolver's order. It waits for at most `patience_ms`."""
     if is_ip_address(address.host):
         await trio.lowlevel.checkpoint()
-        return Answer(found=(address,), problem=None)
+        return Answer(results=(address,), problem=None)
     return await _lookups_for_this_loop(_FORWARD, _resolve).ask(address, patience_ms)
 
 

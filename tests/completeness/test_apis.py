@@ -94,7 +94,7 @@ def test_every_handled_request_has_its_answers():
 
     assert _names(HANDLERS) == ANSWERS.keys(), (
         f"add {_names(HANDLERS) - ANSWERS.keys()} to ANSWERS in this file:{questions}\n"
-        "If its work grows with the image, estimate that in _of_image of controller/handlers/cost.py."
+        "If its work grows with the image, estimate that in _image_cost of controller/handlers/cost.py."
     )
     assert set(" ".join(ANSWERS.values()).split()) == LISTS.keys()
 

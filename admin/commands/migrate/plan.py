@@ -286,7 +286,7 @@ def _predict_issues(
     check_lost(surveyed.reading, lost, surveyed.reading.brokers, issues)
     for path, old in old_configs.items():
         check_settings(path, old, surveyed.reading, issues)
-        issues.found += server_properties.forecast(path, old, target)
+        issues.findings += server_properties.forecast(path, old, target)
     brokers = [OldBroker(where=path, config=old) for path, old in old_configs.items()]
     settings = controller_settings(
         brokers, target, controllers_of, choices, controllers or 3, issues, has_tokens=surveyed.has_tokens
@@ -310,7 +310,7 @@ def _predict_issues(
         f"Not checked: {UNREAD_CONFIG_SOURCES}",
         remedy,
     )
-    return issues.found
+    return issues.findings
 
 
 def _as_text(live_plan: Plan, estimate: Estimate, loaded: LoadedTree) -> Iterator[str | Table]:

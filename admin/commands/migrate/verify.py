@@ -187,7 +187,7 @@ def _as_text(result: Verification, tree: LoadedTree) -> Iterator[str | Table]:
     yield f"{plural(passed, 'comparison')} passed, {skipped} skipped."
     for check in result.checks:
         if not check.is_passed:
-            yield f"  failed: {check.about}: {check.words}"
+            yield f"  failed: {check.about}: {check.detail}"
     for difference in result.expected[:_MAX_SHOWN]:
         yield f"  expected ({difference.expected}): {difference.key} {difference.field}".rstrip()
     if result.defaulted:

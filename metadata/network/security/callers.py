@@ -29,7 +29,7 @@ async def check_caller(
         await trio.lowlevel.checkpoint()
         return
     lookup = await name_of(address, _LOOKUP_MS) if reverse_dns else None
-    name = lookup.found[0] if lookup is not None and lookup.found else None
+    name = lookup.results[0] if lookup is not None and lookup.results else None
     if (why := caller_mismatch(certificate, address, name)) is not None:
         if lookup is not None and lookup.problem is not None:
             why += f" (reverse lookup of the address: {lookup.problem})"

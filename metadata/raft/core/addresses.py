@@ -114,7 +114,7 @@ def _candidates(core: CoreState, addresses: KnownAddresses) -> list[Endpoint]:
     """
     taken = {other.responded for node_id, other in core.addresses.items() if node_id != addresses.replica.id}
     taken.update(core.config.endpoints)
-    own_addresses = [addresses.responded, addresses.found, addresses.advertised, addresses.in_log]
+    own_addresses = [addresses.responded, addresses.discovered, addresses.advertised, addresses.in_log]
     candidates = [endpoint for endpoint in own_addresses if endpoint is not None]
     candidates += [endpoint for endpoint in core.config.bootstrap if endpoint not in taken]
     return list(dict.fromkeys(candidates))
@@ -206,7 +206,7 @@ def new_endpoint(core: CoreState) -> Endpoint | None:
 def try_new_endpoint(core: CoreState, replica: ReplicaKey, endpoint: Endpoint, now_ms: int) -> bool:
     """Returns whether the replica was already found at `endpoint`. If not, asks that address for its identity."""
     addresses = known_addresses(core, replica)
-    if endpoint in (addresses.responded, addresses.found):
+    if endpoint in (addresses.responded, addresses.discovered):
         return True
     core.send(Peer(replica.id, endpoint, replica, must_identify=True), VersionsRequest(), now_ms)
     return False
@@ -220,7 +220,7 @@ def on_found(core: CoreState, peer: Peer, response: VersionsResponse, now_ms: in
         core.found_at.add(peer.endpoint)
         return
     addresses = known_addresses(core, peer.replica)
-    is_new, addresses.found = addresses.found != peer.endpoint, peer.endpoint
+    is_new, addresses.discovered = addresses.discovered != peer.endpoint, peer.endpoint
     if addresses.responded is not None and not addresses.failures:
         return
     if is_new or not core.is_voter:

@@ -271,7 +271,7 @@ class RaftCore(CoreState):
             return
         request, token = event.request, event.token
         match request:
-            case VoteRequest() if self.duplicate.asked is not None:
+            case VoteRequest() if self.duplicate.correlation is not None:
                 self.duplicate.held.append(event)
             case VoteRequest():
                 participants.on_request(self, request)

@@ -36,7 +36,7 @@ def start_search(core: CoreState, now_ms: int) -> None:
     if core.config.incarnation_id is None or endpoint is None or not core.is_voter:
         return
     peer = Peer(core.id, endpoint, core.config.replica, must_identify=True)
-    core.duplicate.asked = core.send(peer, VersionsRequest(), now_ms)
+    core.duplicate.correlation = core.send(peer, VersionsRequest(), now_ms)
     core.duplicate.until_ms = now_ms + _SEARCH_TIMEOUT_MS
 
 
@@ -103,16 +103,16 @@ def copies(core: CoreState, now_ms: int) -> tuple[str, ...]:
 
 
 def end_search(core: CoreState, correlation: Correlation) -> None:
-    if core.duplicate.asked == correlation:
-        core.duplicate.asked = None
+    if core.duplicate.correlation == correlation:
+        core.duplicate.correlation = None
 
 
 def take_deferred_votes(core: CoreState, now_ms: int) -> list[RequestReceived]:
     """Returns the Vote requests that were deferred during the search, once the search is over."""
     search = core.duplicate
-    if search.asked is not None and search.until_ms <= now_ms:
-        search.asked = None
-    if search.asked is not None:
+    if search.correlation is not None and search.until_ms <= now_ms:
+        search.correlation = None
+    if search.correlation is not None:
         return []
     deferred_requests, search.held = search.held, []
     return deferred_requests

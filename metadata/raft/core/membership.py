@@ -64,7 +64,7 @@ def on_add_voter(core: CoreState, token: Token, request: AddVoterRequest, now_ms
     deadline_ms = now_ms + _timeout_ms(core, request.timeout_ms)
     core.note(f"is asked to add voter {request.voter}: requests its versions")
     correlation = core.send(Peer(request.voter.id, endpoint, request.voter), VersionsRequest(), now_ms)
-    role.change = VoterChange(token, request, deadline_ms, asked=correlation)
+    role.change = VoterChange(token, request, deadline_ms, correlation=correlation)
 
 
 def on_versions(core: CoreState, correlation: Correlation, response: Response, now_ms: int) -> None:
@@ -76,11 +76,11 @@ def on_versions(core: CoreState, correlation: Correlation, response: Response, n
     if isinstance(role, Leader) and correlation in role.trials:
         trial = role.trials.pop(correlation)
         if isinstance(response, VersionsResponse):
-            trial.found[correlation] = response
+            trial.responses[correlation] = response
         _on_address_probed(core, role, trial, correlation, now_ms)
         return
     change = role.change if isinstance(role, Leader) else None
-    if not isinstance(role, Leader) or change is None or change.asked != correlation:
+    if not isinstance(role, Leader) or change is None or change.correlation != correlation:
         return  # the change has timed out, and its client has the response
     if not isinstance(change.request, AddVoterRequest):
         return
@@ -113,7 +113,7 @@ def on_versions_failure(
         _on_address_probed(core, role, trial, correlation, now_ms)
         return
     change = role.change if isinstance(role, Leader) else None
-    if not isinstance(role, Leader) or change is None or change.asked != correlation:
+    if not isinstance(role, Leader) or change is None or change.correlation != correlation:
         return
     core.end_voter_change(
         role,
@@ -178,7 +178,7 @@ def _on_address_probed(
     trial.open.discard(correlation)
     if trial.open:
         return
-    incarnations = {response.incarnation_id for response in trial.found.values()} - {None}
+    incarnations = {response.incarnation_id for response in trial.responses.values()} - {None}
     if len(incarnations) < 2:
         role.duplicates.pop(trial.request.voter, None)
         _end_trial(core, trial, now_ms)

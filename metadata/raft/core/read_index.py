@@ -60,7 +60,7 @@ def _begin_round(core: CoreState, role: Leader, now_ms: int) -> None:
 
 def _request_confirmations(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> None:
     for peer in addresses.other_voters(core):
-        current.asked[elections.announce_to(core, role, peer, now_ms)] = peer.id
+        current.pending[elections.announce_to(core, role, peer, now_ms)] = peer.id
     if role.undialable:
         replication.complete_prompt(core, now_ms)
     _complete_or_retry(core, role, current, now_ms)
@@ -75,7 +75,7 @@ def on_response(
         return
     role.undialable.discard(peer_id)
     current = role.read_round
-    if current is None or current.asked.pop(correlation, None) is None:
+    if current is None or current.pending.pop(correlation, None) is None:
         return
     leader = response.leader
     follows = leader.epoch == core.election.epoch and leader.leader_id == core.id
@@ -94,7 +94,7 @@ def on_failure(core: CoreState, peer_id: NodeId, correlation: Correlation, now_m
     if current is None:
         return
     replication.complete_prompt(core, now_ms)
-    if current.asked.pop(correlation, None) is not None:
+    if current.pending.pop(correlation, None) is not None:
         _complete_or_retry(core, role, current, now_ms)
 
 
@@ -128,7 +128,7 @@ def _complete_or_retry(core: CoreState, role: Leader, current: ReadRound, now_ms
         role.read_round = None
         if role.waiting_reads:
             _begin_round(core, role, now_ms)
-    elif not current.asked and current.retry_at_ms is None:
+    elif not current.pending and current.retry_at_ms is None:
         current.retry_at_ms = now_ms + core.config.retry_backoff_ms
 
 

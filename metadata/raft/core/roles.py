@@ -239,7 +239,7 @@ class VoterChange:
     deadline_ms: int
     offset: Offset | None = None
     """The offset of its record; None: not appended yet."""
-    asked: Correlation | None = None
+    correlation: Correlation | None = None
     """The VersionsRequest to the new replica: responses to those of earlier changes are ignored."""
 
 
@@ -252,7 +252,7 @@ class AddressTrial:
     at_new: Correlation | None = None
     """The VersionsRequest to the new address; the other one goes to the logged address."""
     open: set[Correlation] = attrs.Factory(set)
-    found: dict[Correlation, VersionsResponse] = attrs.Factory(dict)
+    responses: dict[Correlation, VersionsResponse] = attrs.Factory(dict)
     failure: PeerFailure | None = None
     """Why the new address did not respond."""
 
@@ -288,7 +288,7 @@ class ReadRound:
     reads: list[PendingRead | HeldResponse]
     number: int
     """Rounds count from 1 in each epoch."""
-    asked: dict[Correlation, NodeId] = attrs.Factory(dict)
+    pending: dict[Correlation, NodeId] = attrs.Factory(dict)
     agreed: set[NodeId] = attrs.Factory(set)
     retry_at_ms: int | None = None
     """Set when all have responded or failed without a majority."""

@@ -515,7 +515,7 @@ class KnownAddresses:
     replica: ReplicaKey
     responded: Endpoint | None = None
     """The address at which the replica last responded."""
-    found: Endpoint | None = None
+    discovered: Endpoint | None = None
     """The address at which the replica identified itself during a search."""
     advertised: Endpoint | None = None
     """The address that the replica advertises."""
@@ -533,7 +533,7 @@ class KnownAddresses:
 class DuplicateSearch:
     """The search for a second process that runs on a copy of this replica's directory (`duplicates`)."""
 
-    asked: Correlation | None = None
+    correlation: Correlation | None = None
     """The correlation id of the identity request, while the search is running."""
     until_ms: int = 0
     """The end of the search; once a duplicate was found, the time of the next report to it."""
@@ -547,7 +547,7 @@ class DuplicateSearch:
     @property
     def is_passive(self) -> bool:
         """Whether this process does not take part: a duplicate exists, or the search is not finished."""
-        return self.asked is not None or self.found_at is not None
+        return self.correlation is not None or self.found_at is not None
 
 
 @attrs.define(eq=False)

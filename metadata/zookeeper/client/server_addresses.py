@@ -34,12 +34,12 @@ class ServerAddresses:
         addresses = [Address(host.strip(), port) for host, port in servers]
         lookups = self._lookups.addresses_of_all(addresses, _DNS_TIMEOUT_MS)
         self.problems = [
-            f"{name.host}: {lookup.problem}" for name, lookup in lookups.items() if not lookup.found
+            f"{name.host}: {lookup.problem}" for name, lookup in lookups.items() if not lookup.results
         ]
         resolved = [
             (name.host, address.host, address.port)
             for name, lookup in lookups.items()
-            for address in lookup.found
+            for address in lookup.results
         ]
         random.shuffle(resolved)
         return resolved

@@ -73,7 +73,7 @@ class FindingCollector:
     """Collects the issues of a tree. In the `lenient` categories, undecodable parts are skipped with a warning."""
 
     lenient: frozenset[Category]
-    found: list[Finding] = attrs.Factory(list)
+    findings: list[Finding] = attrs.Factory(list)
 
     def undecodable(
         self, category: Category, path: str, error: ZnodeFormatError, left_out: str = "It is left out"
@@ -100,11 +100,11 @@ class FindingCollector:
         issue = Finding(
             category=category, severity=severity, code=code, path=path, message=message, remedy=remedy
         )
-        self.found.append(issue)
+        self.findings.append(issue)
 
     def sorted(self) -> tuple[Finding, ...]:
         """Returns the issues with blockers first, then by category and path."""
-        return in_order(self.found)
+        return in_order(self.findings)
 
 
 def in_order(issues: Iterable[Finding]) -> tuple[Finding, ...]:

@@ -414,7 +414,7 @@ def test_pending_deletions_and_orphan_configs_are_expected_differences() -> None
     assert sorted({d.expected for d in verification.expected}) == ["orphan-config", "pending-deletion"]
     assert {d.expected for d in verification.expected} <= EXPECTED.keys()
     (orphans,) = (check for check in verification.checks if check.number == 14)
-    assert "ghost" in orphans.words
+    assert "ghost" in orphans.detail
 
 
 def test_copied_topic_with_a_pending_deletion_is_a_difference() -> None:
@@ -445,7 +445,7 @@ def test_partition_without_a_state_znode_is_reported() -> None:
     assert verification.is_equal
     assert verification.defaulted == ("orders-0",)
     (check,) = (check for check in verification.checks if check.number == 12)
-    assert "orders-0" in check.words
+    assert "orders-0" in check.detail
 
 
 def test_passwords_are_compared_in_clear_text() -> None:

@@ -83,7 +83,7 @@ async def test_hanging_lookups_are_bounded_and_delay_no_ip_address(names, autoju
     await addresses_of_all([Address(f"{number}.test", 1) for number in range(50)], 1_000)
 
     assert names.lookups == MAX_RUNNING
-    assert (await addresses_of(Address("10.0.0.1", 1), 1)).found
+    assert (await addresses_of(Address("10.0.0.1", 1), 1)).results
 
 
 def test_a_full_cache_drops_only_a_name_whose_lookup_has_ended():
@@ -95,14 +95,14 @@ def test_a_full_cache_drops_only_a_name_whose_lookup_has_ended():
     cache.on_found(7, ("10.0.0.1",))
 
     assert cache.begin("new", 0)
-    assert cache.answer(7).found == ()
+    assert cache.answer(7).results == ()
 
 
 async def test_a_late_reverse_answer_serves_the_callers_next_attempt(names, autojump_clock):
     names.serve(Stub())
     names.lookup_s = 4
 
-    assert [(await name_of("10.0.0.1", 5_000)).found for _ in range(2)] == [(), (NAME,)]
+    assert [(await name_of("10.0.0.1", 5_000)).results for _ in range(2)] == [(), (NAME,)]
 
 
 async def test_a_single_probe_waits_for_dns_beyond_its_timeout(names, autojump_clock):
