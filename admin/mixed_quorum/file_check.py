@@ -249,7 +249,7 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompa
             "kafkas-directory",
             VoterSeverity.REFUSED,
             f"metadata.log.dir is {directory}, which has Kafka's log.",
-            why="Quorate's controller fetches its own copy, and Kafka's directory is needed for a rollback",
+            why="the Quorate controller fetches its own copy, and Kafka's directory is needed for a rollback",
             remedy="name a new directory",
         )
 

@@ -350,7 +350,7 @@ def _controller_listener(draft: _Draft) -> None:
     mechanism = "sasl.mechanism.controller.protocol"
     if protocol.startswith("SASL") and mechanism not in old:
         inherited = old.get("sasl.mechanism.inter.broker.protocol", "GSSAPI")
-        draft.set(mechanism, inherited, "the broker logs in to controllers as it does to brokers")
+        draft.set(mechanism, inherited, "the broker authenticates to controllers as it does to brokers")
     old_prefix, new_prefix = f"listener.name.{inter_broker.lower()}.", f"listener.name.{name.lower()}."
     if protocol != Protocol.PLAINTEXT and not any(old_key.startswith(new_prefix) for old_key in old):
         for old_key in old:
@@ -461,7 +461,7 @@ def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Itera
     mechanism = values.get("sasl.mechanism.controller.protocol", "").lower()
     jaas_key = f"listener.name.{listener}.{mechanism}.sasl.jaas.config"
     if f"{listener}:sasl" in values.get(_MAP, "").lower() and jaas_key not in values:
-        yield f"The login to the controllers must be in the JAAS file, in KafkaServer or {listener}.KafkaServer."
+        yield f"Put the credentials for the controllers in the JAAS section KafkaServer or {listener}.KafkaServer."
     if any("file.delete.delay.ms" in topic.configs for topic in manifest.topics.values()):
         yield "A topic's own file.delete.delay.ms overrides the delay: its deleted segments may not wait for `verify`."
     if values.get("principal.builder.class"):
