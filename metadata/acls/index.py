@@ -1,4 +1,5 @@
-"""Authorizes operations as Kafka's StandardAuthorizer does, with one lookup per prefix length.
+"""The in-memory index of ACLs. It authorizes operations as Kafka's StandardAuthorizer does, with one lookup per
+prefix length, and lists the ACLs of a resource pattern.
 
 Three kinds of pattern match a resource: its literal name, the literal `*`, and every prefix of the name. The rules of
 each pattern are keyed by principal and host, so the number of other principals does not matter.

@@ -1,4 +1,6 @@
-"""The enums of ACLs with Kafka's numbers, and the handlers' interface to authorization (KIP-11, KIP-140, KIP-290).
+"""Defines the basic ACL types: `Acl`, the enums with Kafka's wire codes, and `Permits`, the callback through which
+request handlers ask for authorization (KIP-11, KIP-140, KIP-290). Also computes the `authorized_operations` field
+of responses.
 
 The authorizer decides; the shell binds it to the caller's principal and passes it to the handlers. They check only the
 items that Kafka authorizes one by one, such as topics. Permissions for a whole API are checked earlier.

@@ -1,4 +1,5 @@
-"""Principals that have two spellings: Kafka's, and that of release 0.1.0 (pure).
+"""Represents a TLS client's principal whose name release 0.1.0 formatted differently from Kafka, and says which of
+the two spellings apply to ACLs, quotas and tokens (pure).
 
 Only some certificates have such a principal. The former spelling may be another client's principal, so it grants
 nothing unless the authorizing node enables `FORMER_SPELLING_KEY`. A DENY always matches both spellings.

@@ -1,4 +1,5 @@
-"""The definitions of Kafka's config keys (type, default and valid values), and the tables that hold them.
+"""Defines Kafka's config keys (type, default and valid values), looks them up by resource type and name, and parses
+and formats their values.
 
 The tables are data (the JSON files beside this module, taken from Kafka's own definitions), read on first use. Parsing
 follows ConfigDef: whitespace around a value is ignored, and lists are comma-separated.

@@ -1,4 +1,4 @@
-"""APPEND and SUBTRACT of IncrementalAlterConfigs (KIP-339): a list is a comma-separated string."""
+"""Applies the APPEND and SUBTRACT operations of IncrementalAlterConfigs to comma-separated list values (KIP-339)."""
 
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.java_values import BLANKS

@@ -1,4 +1,4 @@
-"""Detects `${…}` placeholders that no config provider has resolved (pure).
+"""Detects `${…}` placeholders in configuration values that no config provider has resolved (pure).
 
 Error messages never quote such a value, because it may be a password that only looks like a placeholder.
 """

@@ -1,4 +1,8 @@
-"""The releases of Kafka whose topic configs differ. A cluster gets the rules of the release that its brokers run."""
+"""Defines the topic and broker config keys of Kafka 3.9 and of Kafka 4, and words the hint for a config that only
+the other release accepts.
+
+A cluster's configs are validated by the rules of the release that its brokers run.
+"""
 
 from typing import Final
 

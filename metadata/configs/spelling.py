@@ -1,4 +1,4 @@
-"""Suggestions for misspelt names (pure)."""
+"""Finds the known name, such as a config key, that is closest to a misspelt one, for "Did you mean" hints (pure)."""
 
 import difflib
 import re
