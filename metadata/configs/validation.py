@@ -1,4 +1,5 @@
-"""Validates a resource's configs: names, values, and constraints between keys.
+"""Validates the dynamic configs of topics, brokers, groups and client metrics subscriptions: their names, their
+values, and the constraints between keys.
 
 The rules are those of Kafka's controller (ControllerConfigurationValidator, LogConfig, GroupConfig,
 ClientMetricsConfigs) and, for brokers, those that Kafka checks at the broker before it forwards

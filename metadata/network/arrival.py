@@ -1,4 +1,6 @@
-"""Measures the progress of a frame that arrives slowly (pure)."""
+"""Measures the receive rate of a Kafka response that arrives slowly, so that a client connection can tell a slow
+transfer from an unresponsive peer (pure).
+"""
 
 from typing import Final
 

@@ -1,4 +1,6 @@
-"""The interface between a listener and the authentication of its clients (shell). `security` implements it."""
+"""Defines the interfaces through which a listener authenticates and reauthenticates clients, and their PLAINTEXT
+implementation (shell). The `security` package implements them for TLS and SASL.
+"""
 
 from collections.abc import Set
 from typing import Protocol

@@ -1,4 +1,5 @@
-"""Defines `Call`, a request in progress, and the `Service` that handles it. Also wraps and unwraps envelopes.
+"""Defines `Call`, a Kafka request that a server has received and must respond to, and the `Service` interface that
+handles it. Also wraps and unwraps the Envelope requests in which brokers forward calls to the controller (KIP-590).
 
 A listener's connection, or an unwrapped envelope, creates a `Call` and passes it to a `Service`, which responds at
 most once, immediately or later. Nothing here blocks, because requests have no tasks of their own. Worker threads
@@ -81,8 +82,8 @@ class Sink(Protocol):
 class Call:
     """One request in progress.
 
-    The fields are read-only. The service may set `on_gone`: it is called, at most once, if the client's connection is
-    closed before the response; responding afterwards is harmless.
+    The service may set `on_gone`, `closes_connection` and `verdicts`. `on_gone` is called, at most once, if the
+    client's connection is closed before the response; responding afterwards is harmless.
     """
 
     __slots__ = (
@@ -134,7 +135,9 @@ class Call:
     forwarded: bool
     """Whether a broker forwarded the request."""
     forwarded_by: "ForwardingBroker | None"
-    """The forwarding broker, if it has no image."""
+    """The forwarding broker, but only if it has no metadata image (ZooKeeper mode). See `forwarded` for other
+    brokers.
+    """
     uses_workers: bool
     """Whether large responses are encoded in a thread, and so sent later."""
     own_tags: bool
@@ -204,9 +207,11 @@ class Call:
         self._failed = False
 
     def respond(self, response: Any) -> bytes | None:
-        """Sends the response, or the error response for a `RequestRejected`. Callable at any later time, at most once.
+        """Sends the response, or the error response for a `RequestRejected`. Callable at any later time, at most
+        once.
 
-        Returns the frame; None if a worker thread encodes it, or if it cannot be encoded.
+        Returns the encoded frame, which holds an error response if `response` cannot be encoded. Returns None for a
+        `RequestRejected`, if a worker thread does the encoding, or if an unexpected error fails the call.
         """
         if isinstance(response, RequestRejected):
             self.reject(response.code, response.message)
@@ -307,7 +312,7 @@ class Call:
         return repr(self.request)[:500]
 
     def is_within_limits(self) -> bool:
-        """Whether the request has no more elements than its API allows; if not, it has been rejected."""
+        """Rejects the request if it has more list elements than its API allows. Returns True if it may be handled."""
         try:
             check_elements(self.api_key, self.elements)
         except RequestRejected as error:
