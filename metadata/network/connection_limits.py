@@ -1,4 +1,5 @@
-"""Limits a node's client connections and their unread responses (pure).
+"""Limits a node's incoming connections: their number, creation rate, pipelined requests and unread responses
+(pure).
 
 All listeners of a node share one `ConnectionLimiter`. `Limits` has the per-connection and node-wide limits. A
 client that exceeds one is disconnected or must wait, so the node's memory stays bounded.

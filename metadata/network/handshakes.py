@@ -1,4 +1,4 @@
-"""Explains failed TLS handshakes (pure)."""
+"""Classifies the error of a failed TLS handshake as a refusal or a disconnect, and explains it to operators (pure)."""
 
 import ssl
 from typing import Final
