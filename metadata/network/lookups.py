@@ -1,4 +1,5 @@
-"""Runs DNS lookups in the background, by the rules of `address_cache.py` (shell).
+"""Runs forward and reverse DNS lookups in the background and caches their results, for trio tasks and for blocking
+threads (shell). `address_cache.py` has the caching rules.
 
 The system's resolver cannot be interrupted, and takes 5 s for each name server that is down. That is longer than the
 timeout of a connection. So a lookup outlives the attempt that began it, and the next attempt uses its answer.

@@ -1,4 +1,6 @@
-"""Checks that an ensemble member connects from a host that its certificate names, as ZooKeeper does (shell)."""
+"""Verifies the host name of an incoming TLS connection from another server of the ZooKeeper ensemble: as in
+ZooKeeper, its certificate must name the address that it connects from, or that address's reverse DNS name (shell).
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final

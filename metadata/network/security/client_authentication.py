@@ -1,4 +1,5 @@
-"""Client authentication: TLS, then SASL (shell). A `ClientSecurity` for `connection.connect`.
+"""Performs the client side of the TLS handshake and of SASL authentication on outgoing connections (shell). It
+implements `ClientSecurity` for `connection.connect`.
 
 An expiring session is renewed on the open connection (KIP-368), so that connections between nodes stay open.
 """

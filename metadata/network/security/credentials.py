@@ -1,4 +1,5 @@
-"""The credentials of a listener: PLAIN's users from its configuration, SCRAM's and tokens from the metadata (pure).
+"""Looks up the credentials against which a listener verifies SASL clients: PLAIN passwords from its configuration,
+and SCRAM credentials and delegation tokens from the cluster metadata (pure).
 
 They are looked up in the node's current image: a credential is valid once it is committed and published there, and
 invalid once its removal is.

@@ -1,4 +1,6 @@
-"""Reads the few parts of a certificate that every handshake needs, without the import of an X.509 parser (pure)."""
+"""A minimal ASN.1 DER reader that splits a certificate into its fields and formats object identifiers, so that a
+TLS handshake need not import an X.509 library (pure).
+"""
 
 from collections.abc import Iterator
 from typing import Final, NamedTuple
