@@ -1,1 +1,3 @@
-"""The lab: simulated clusters that run the production code from one seed, and the lessons made of them."""
+"""Implements the lab, an interactive course on consensus in the browser, and the deterministic cluster simulator
+that both its lessons and the tests run.
+"""

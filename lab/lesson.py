@@ -1,4 +1,7 @@
-"""A lesson: a question, and steps that each run a script on a model."""
+"""Defines the data classes of a lesson in the lab, the interactive course on consensus. A lesson is a question and
+a list of steps. Each step has an explanation, sliders for its options, and a script that drives a simulated
+cluster.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Any

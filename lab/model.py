@@ -1,4 +1,6 @@
-"""The interface between the lab and a simulated system, and the actions that a reader can apply to one."""
+"""Defines `Model`, the base class of the simulated systems that the lab's web page shows, and the user's actions on
+them, such as writes, crashes and network partitions.
+"""
 
 import abc
 import random

@@ -1,1 +1,1 @@
-"""The lessons, a file for each. `menu.py` lists the finished ones."""
+"""Contains the lab's lessons on consensus, one per module. `menu.py` lists them in order."""

@@ -1,4 +1,6 @@
-"""The lesson on why consensus is needed: each fault, once without consensus and once with Raft."""
+"""Defines the lab lesson on why consensus is needed. It runs primary-backup replication beside Raft under message
+loss, duplication, reordering, a leader crash and delay.
+"""
 
 from quorate.lab.lesson import Lesson, Step
 from quorate.lab.model import Options

@@ -1,4 +1,6 @@
-"""The free-play lesson: an empty Raft cluster without a script."""
+"""Defines the lab's free-play lesson: a simulated Raft cluster in which the user writes values and injects faults
+by hand.
+"""
 
 from typing import Final
 

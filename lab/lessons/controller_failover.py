@@ -1,4 +1,7 @@
-"""The lesson on controller failover: what a new controller must do first, in ZooKeeper mode and in KRaft."""
+"""Defines the lab lesson that compares controller failover in ZooKeeper mode and in KRaft. It measures the
+requests, bytes and round trips that a newly elected controller needs to become active, for up to 100,000
+partitions.
+"""
 
 import functools
 from typing import TYPE_CHECKING, Final

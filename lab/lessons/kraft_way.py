@@ -1,4 +1,6 @@
-"""The lesson on etcd and KRaft: what a replicated log guarantees to writers, observers and readers."""
+"""Defines the lab lesson on what Raft guarantees to the clients of etcd and KRaft: durable writes, ordered delivery
+to observers, possibly stale local reads, and linearizable reads.
+"""
 
 from typing import Final
 

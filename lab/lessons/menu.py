@@ -1,4 +1,4 @@
-"""The lessons in the order of the menu."""
+"""Imports the lab's lessons and returns them in the order of the web page's menu."""
 
 import importlib
 from typing import Final

@@ -1,4 +1,6 @@
-"""The Paxos lesson: one value, a second proposer, a forgotten promise, a duel, and Multi-Paxos."""
+"""Defines the lab lesson on Paxos. Its steps show how a value is chosen and stays chosen, an acceptor that loses
+its disk, two proposers that preempt each other, and Multi-Paxos.
+"""
 
 from typing import Final
 

@@ -1,4 +1,6 @@
-"""The lesson that measures Multi-Paxos and Raft under the same workload and the same faults."""
+"""Defines the lab lesson that runs Multi-Paxos and Raft under the same workload and faults, and compares their
+write latency, message counts, failover time and code size.
+"""
 
 import ast
 import functools

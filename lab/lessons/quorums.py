@@ -1,4 +1,6 @@
-"""The quorum lesson: a replicated register with adjustable N, W and R."""
+"""Defines the lab lesson on read and write quorums. A value has N replicas, a write waits for W and a read for R of
+them. The steps show how these numbers affect stale reads and availability.
+"""
 
 import math
 from collections.abc import Iterator

@@ -1,4 +1,6 @@
-"""Another replicated log and Raft in one picture: one clock, and the same faults in both networks."""
+"""Defines the lab model that runs a Raft cluster beside a Multi-Paxos or primary-backup cluster for comparison.
+Both share one simulated clock and the same network fault settings.
+"""
 
 import itertools
 from collections.abc import Callable
