@@ -1,4 +1,7 @@
-"""Runs the cores of `protocols` on the simulator's schedule and network, each with a disk."""
+"""Defines the base class of the lab models that run a teaching protocol from `lab.protocols`, such as Paxos, on
+simulated hosts. It delivers messages and timers, simulates disk flushes, and applies the user's requests and
+faults.
+"""
 
 import abc
 from collections import deque

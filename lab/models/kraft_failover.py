@@ -1,4 +1,6 @@
-"""The KRaft failover model: three real controllers, and a standby's work between election and activation."""
+"""Defines the lab model of KRaft controller failover. It runs three real controllers in the simulator, and measures
+the requests, bytes and time that a new quorum leader needs to become the active controller.
+"""
 
 import uuid
 from collections.abc import Sequence

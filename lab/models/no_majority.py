@@ -1,4 +1,6 @@
-"""The model of primary-backup replication without a majority rule. See `protocols.primary_backup`."""
+"""Defines the lab model that runs and displays a primary-backup cluster (`protocols.primary_backup`). Lessons use
+it to show how replication without a majority rule loses acknowledged writes.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,5 @@
-"""Maps KRaft's six roles to the three of the Raft paper, for the steps that come before pre-votes.
+"""Translates KRaft's six roles and its log lines into the three roles of the Raft paper, for the steps of the lab's
+Raft lesson that come before pre-votes.
 
 The nodes run the same code. Only the picture and the narration leave the pre-votes out.
 """

@@ -1,4 +1,6 @@
-"""The models of Paxos for one value, and of Multi-Paxos."""
+"""Defines the lab models of single-value Paxos and Multi-Paxos. They run `protocols.paxos` on simulated hosts,
+check its invariants, and describe the nodes and messages for the web page.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Final, cast

@@ -1,4 +1,6 @@
-"""The invariants of Paxos. They are checked on disks, messages and results, not from what a core believes."""
+"""Checks Paxos's safety invariants in the lab's simulations, such as that a slot has at most one chosen value. It
+observes the nodes' disk writes, messages and results, not their internal state.
+"""
 
 from quorate.lab.protocols.paxos.messages import NO_BALLOT, NO_OP, Ballot, Prepare, Promise, Vote
 from quorate.lab.protocols.process import Effects

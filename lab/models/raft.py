@@ -1,4 +1,7 @@
-"""Quorate's production Raft core in the simulator, with one value that clients write and read."""
+"""Defines the lab's interactive Raft model: Quorate's production Raft code replicates a single value in the
+simulator. The model applies the user's writes, reads and faults, tracks the responses, and builds the scene for the
+web page.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Final, cast

@@ -1,4 +1,6 @@
-"""Turns the simulator's trace into the messages and the narration of a model."""
+"""Converts the simulated Raft nodes' RPCs and log lines into the labelled messages and the narration that the lab's
+web page shows.
+"""
 
 import re
 from collections.abc import Callable

@@ -1,4 +1,6 @@
-"""How a simulated Raft node looks on the page, and why it can or cannot lead."""
+"""Builds what the lab's web page shows for each simulated Raft node: its role, log, timer, and a note on why it can
+or cannot lead. It also summarizes whether the quorum can commit.
+"""
 
 import functools
 from collections.abc import Sequence

@@ -1,4 +1,6 @@
-"""The model of a replicated register with a writer and a reader."""
+"""Defines the lab model for the lesson on read and write quorums. It runs N replicas of one value with a writer and
+a reader, detects stale reads, and describes the nodes and requests for the web page.
+"""
 
 from collections.abc import Callable, Sequence
 

@@ -1,4 +1,6 @@
-"""The base of the replicated log models. It detects lost writes and conflicting logs."""
+"""Defines the base class of the lab's Multi-Paxos and primary-backup models. It reports the outcome of each write,
+and detects lost acknowledged writes and conflicting logs.
+"""
 
 import abc
 import itertools

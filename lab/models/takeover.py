@@ -1,4 +1,6 @@
-"""The work of a controller between its election and the moment when it can serve."""
+"""Defines the measured cost of a controller failover (requests, bytes read and time from election to activation),
+and formats it as a table for the lab's failover lesson.
+"""
 
 from collections.abc import Sequence
 

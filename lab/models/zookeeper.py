@@ -1,4 +1,6 @@
-"""The model of a leader election on Quorate's ZooKeeper service."""
+"""Defines the lab model of ZooKeeper's leader election recipe. It runs and displays a ZooKeeper server, clients
+that compete for leadership, and an optional data store that may check their fencing tokens.
+"""
 
 import itertools
 from collections.abc import Callable, Sequence

@@ -1,4 +1,6 @@
-"""Controllers in ZooKeeper mode: the winner runs the product's `read_tree` and `load` over the simulated network."""
+"""Defines the lab model of controller failover in ZooKeeper mode. The elected controller loads the metadata from a
+simulated ZooKeeper with the production code, and the model measures the requests, bytes and time that this takes.
+"""
 
 import random
 import types
