@@ -1,4 +1,6 @@
-"""Drives a model through time. Scripts, tests and the replay for the page all use this class."""
+"""Defines `Run`, which drives one of the lab's simulated systems: it advances simulated time, validates and applies
+user actions (clicks), and records captions. Lesson scripts, tests and the web page's replay use it.
+"""
 
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar

@@ -1,4 +1,6 @@
-"""The data classes that describe how the page shows a model. All strings are rendered as plain text."""
+"""Defines the data classes that the lab's web page draws: nodes, log entries, messages, tables and narration of a
+simulated system. All strings are rendered as plain text.
+"""
 
 from typing import Literal
 

@@ -1,4 +1,5 @@
-"""The interface of a small protocol core: `step(event, now_ms)` returns effects (pure).
+"""Defines the interface of the lab's teaching protocols, such as Paxos. A process is a state machine whose `step`
+takes a message, timer or client request, and returns disk writes, messages and results as effects (pure).
 
 `models.cluster` carries the effects out.
 """

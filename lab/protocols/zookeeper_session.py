@@ -1,4 +1,5 @@
-"""A member of Quorate's ensemble and a client session as processes. Requests are ZooKeeper's real bytes (pure).
+"""Implements a ZooKeeper server and a minimal client session as simulated processes for the lab's lessons. The
+server wraps Quorate's production ZooKeeper service, and both use ZooKeeper's wire format (pure).
 
 The packets of a connection are numbered. After a lost packet the connection delivers nothing more, so the client hears
 silence and connects again, as over TCP.

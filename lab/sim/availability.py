@@ -1,4 +1,5 @@
-"""The liveness invariant: a connected majority with intact logs has an active controller within a bounded time.
+"""Runs the simulation phase that checks a liveness invariant: a connected majority of voters with intact logs has
+an active controller within a bounded time.
 
 It is checked after each of several lasting changes: drifted configurations, rolling restarts, dead or silent voters,
 low disks and denied requests. docs/concepts.md lists the exceptions.

@@ -1,4 +1,5 @@
-"""The clients of a bare quorum: they propose records to a leader and track the results.
+"""Simulates the clients of a Raft quorum that runs without controller logic. They propose records to a leader and
+track the results.
 
 A proposal is acknowledged if it commits and rejected if it is overwritten. Its result stays unknown if the
 node crashes or loads a snapshot over it. `safety_checks` checks each commit before a client gets its response.

@@ -1,6 +1,8 @@
-"""Simulates configuration drift: runs the controllers' real leader preference logic on random configurations.
+"""Simulates controllers whose configurations differ, for example in `super.users` or the authorizer.
 
-This module replaces the tasks and sockets of `quorate.controller.fitness.watch`.
+Each voter gets random settings and requests its peers' settings over the simulated network. It then runs the
+production logic that decides whether a voter with conflicting settings declines the quorum's leadership. This
+module replaces the tasks and sockets of `quorate.controller.fitness.watch`.
 """
 
 import functools

@@ -1,4 +1,6 @@
-"""Paxos for one value: each role is a process, and only slot 0 is used."""
+"""Implements single-decree Paxos for the lab, with the proposer, acceptor and learner as separate simulated
+processes. They choose one value, in slot 0.
+"""
 
 import random
 from collections.abc import Iterable

@@ -1,1 +1,3 @@
-"""A simulated ZooKeeper ensemble: the `Member` that ships on each node, and clients that send real bytes."""
+"""Simulates a ZooKeeper ensemble: each node runs Quorate's production ZooKeeper server (`Member`), and clients send
+requests in ZooKeeper's wire format.
+"""
