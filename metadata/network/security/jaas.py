@@ -1,4 +1,5 @@
-"""Parses Kafka's login entries in Java's format (JAAS): a module, a flag, options (pure).
+"""Parses JAAS login entries, from Kafka's `sasl.jaas.config` and from the sections of ZooKeeper's JAAS files
+(pure). An entry has a login module, a flag and options:
 
 org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";
 """

@@ -1,4 +1,5 @@
-"""Server authentication of clients: TLS, then SASL, then the first ordinary request (shell).
+"""Authenticates the incoming connections of a listener: runs the TLS handshake and the SASL exchange, determines
+the client's principal, and handles reauthentication (shell).
 
 A `Security` for `listener.Listener`. After a failure the client gets an error if the protocol has one, after a delay,
 and the connection is closed. Other clients are never affected.

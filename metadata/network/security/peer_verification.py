@@ -1,4 +1,5 @@
-"""Adds Java's checks of a peer to OpenSSL's handshake: its chain, and a server's host.
+"""Provides an SSL context that adds Java's checks to OpenSSL's handshake: those of the peer's certificate chain,
+and of a server's host name.
 
 Python's `ssl` has no callback for verification, so they run when OpenSSL has completed the handshake.
 """

@@ -1,4 +1,5 @@
-"""Kerberos tickets and keytabs, through the optional package gssapi and the system's Kerberos library (shell).
+"""Wraps the system's Kerberos library, through the optional package gssapi: reads keytabs, obtains and caches
+tickets, and creates the GSSAPI contexts of clients and servers (shell).
 
 That library reads /etc/krb5.conf, or the file that KRB5_CONFIG names. A client may wait for the KDC. A server never
 contacts it: for each authentication it reads its keytab, and records the ticket in a replay cache.

@@ -1,4 +1,5 @@
-"""Kerberos as a SASL mechanism of Kafka's protocol, for the quorum port of a member (shell).
+"""Implements the client and the server of SASL/GSSAPI for the quorum port, on which the servers (members) of a
+ZooKeeper ensemble speak the Kafka protocol (shell). Admin commands use the same client.
 
 The tokens are those of `sasl`. A client may wait for the KDC, so it gets its ticket in a thread.
 """

@@ -1,4 +1,5 @@
-"""SASL GSSAPI (RFC 4752), as ZooKeeper uses it: for authentication only (pure).
+"""Implements the client's and the server's token exchange of SASL/GSSAPI (RFC 4752), as ZooKeeper uses it: for
+authentication only (pure).
 
     client ─▶ server    its ticket for the server's principal
     server ─▶ client    a proof that it could read the ticket     only if the client has asked for one
