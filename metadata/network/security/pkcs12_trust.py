@@ -1,4 +1,4 @@
-"""The certificates that Java trusts in a PKCS12 store (pure; RFC 7292).
+"""Extracts from a PKCS12 truststore the certificates that Java would trust (pure; RFC 7292).
 
 A store is a list of bags. Java makes an entry of each encrypted key, and of each certificate that has its attribute for
 trusted key usage. It trusts those certificates, and each key's own. Other certificates only complete the chains.

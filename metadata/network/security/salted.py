@@ -1,4 +1,4 @@
-"""Salts and hashes a password for SCRAM (pure)."""
+"""Salts and hashes SCRAM passwords, and checks whether SASLprep rejects or changes a password or user name (pure)."""
 
 import hashlib
 from collections.abc import Mapping

@@ -1,4 +1,5 @@
-"""The security settings of a configuration: for each listener, for connections to the controllers, for a client.
+"""Parses and validates the TLS and SASL settings of a configuration: those of each listener, of a node's
+connections to controllers and brokers, and of a client.
 
 Kafka's keys keep Kafka's meaning. A listener's own value overrides the node's:
 
