@@ -1,13 +1,9 @@
-"""Decides which errors stop a running node (shell).
+"""Keeps a node running after an unexpected error: logs the error, and restarts a failed task with backoff (shell).
 
-Only a `FatalError` does, and any error in a turn of the Raft node, whose state is then unknown. Everything else costs
-one request, one connection, or one attempt of a task:
-
-    a request        `Call.fail`, `Call.guard`    its sender gets UNKNOWN_SERVER_ERROR
-    a connection     `surviving`                  it is closed; whoever opened it connects again
-    a task           `keep_running`               it starts again after a pause
-
-Each of them logs the error with its stack through `survive`.
+Only a `FatalError` stops the node, or an error while the Raft node processes its events, after which its state is
+unknown. Any other error is logged with its stack by `survive`, and its effect is limited. A request gets
+UNKNOWN_SERVER_ERROR (`Call.fail`, `Call.guard`). A connection is closed, and whoever opened it reconnects
+(`surviving`). A task starts again after a pause (`keep_running`).
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Kafka's name of each API key, including unsupported APIs, for messages.
+"""Maps API keys to their names for error messages, including the APIs that Quorate does not support.
 
 Kafka's ApiKeys as of 4.4; a key never changes its meaning. No code decides anything by these names.
 """

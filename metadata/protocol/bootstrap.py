@@ -1,4 +1,5 @@
-"""DescribeBootstrap, with which a controller that has no log queries the state of its peers.
+"""Defines the DescribeBootstrap request and response, with which a controller that has no log yet queries the state
+of its peers while a quorum is bootstrapped.
 
 Kafka has no such API; its schema is in `own_schemas`.
 """

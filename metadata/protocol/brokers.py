@@ -1,4 +1,5 @@
-"""Requests of brokers and controllers: registration, heartbeats, ISR changes, directories.
+"""Defines the requests and responses for registering and unregistering brokers and controllers, and for broker
+heartbeats, AlterPartition, AllocateProducerIds and AssignReplicasToDirs.
 
 Plain values, the same for every version of an API. Names and meaning are those of Kafka's message
 definitions (KIP-500, KIP-631, KIP-858, KIP-903).

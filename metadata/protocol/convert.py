@@ -1,4 +1,5 @@
-"""The wire layout of each message version: its fields, their order and their types.
+"""Derives the wire layout of each Kafka message version (its fields, their order and their types) from the schemas
+of the kio library. The message encoders and decoders are generated from these layouts.
 
 kio's classes, generated from Kafka's own definitions, are the source: one per message and version, imported when
 that version is first used. A `StructPlan` pairs their fields with those of a value class by name; `reading` and

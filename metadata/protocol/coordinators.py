@@ -1,6 +1,5 @@
-"""Requests that producers and consumers send to any broker.
-
-They concern coordinators, producer ids and transactions (KIP-98, KIP-699, KIP-664, KIP-932).
+"""Defines the requests and responses of FindCoordinator, InitProducerId and ListTransactions (KIP-98, KIP-699,
+KIP-664, KIP-932).
 """
 
 from typing import ClassVar, Final

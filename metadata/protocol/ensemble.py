@@ -1,4 +1,8 @@
-"""The requests between the members of a ZooKeeper ensemble, which Kafka does not have (`own_schemas`)."""
+"""Defines two Quorate-only APIs between the servers (members) of a ZooKeeper ensemble.
+
+Forward passes client operations to the leader, and DescribeMember reports a server's identity and configuration.
+Their schemas are in `own_schemas`.
+"""
 
 from typing import ClassVar
 

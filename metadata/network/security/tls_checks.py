@@ -1,4 +1,5 @@
-"""Finds out whether a keystore and a truststore would work (shell).
+"""Checks whether TLS connections would work with a keystore and a truststore, either those in use or renewed ones,
+and finds the certificates at whose expiry they stop working (shell).
 
 The fields of the certificates are checked first, because they give the clearest reason. Then OpenSSL makes handshakes
 in memory, and last with the servers that the node connects to. All of it blocks, so a node calls it in a thread.
