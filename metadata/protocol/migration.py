@@ -1,4 +1,5 @@
-"""The request that controls the migration from ZooKeeper, which Kafka does not have (`own_schemas`).
+"""Defines the request and response of SteerMigration, a Quorate-only API (`own_schemas`) that starts, finalizes or
+rolls back the migration from ZooKeeper, or reports its status.
 
 Kafka's migration is controlled by restarts and by manual changes in ZooKeeper.
 """

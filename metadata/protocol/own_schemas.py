@@ -1,4 +1,5 @@
-"""Schemas that kio lacks, in kio's format: messages of Kafka 4.4, and Quorate's own.
+"""Defines the wire schemas that kio, the library of Kafka message schemas, lacks: those of some Kafka 4.4 messages,
+and of Quorate's own APIs. They are written in kio's format.
 
 Quorate's API keys lie far above Kafka's, and are advertised only where they work. Clients skip unknown keys.
 """

@@ -1,4 +1,4 @@
-"""The principal inside an envelope, as Kafka's default principal builder writes it: a version, then the data."""
+"""Encodes and decodes the client's principal in an Envelope request, as Kafka's default principal builder does."""
 
 import struct
 from functools import cache

@@ -1,4 +1,5 @@
-"""The Raft messages: votes, epochs, fetches of the log and its snapshots, and voter changes.
+"""Defines the requests and responses of the KRaft APIs: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch,
+FetchSnapshot, DescribeQuorum, and those that add, remove and update voters.
 
 Plain values, the same for every version of an API. Names and meaning are those of Kafka's message
 definitions (KIP-595, KIP-630, KIP-853); `convert` knows how each version encodes them. The topic of all of them is

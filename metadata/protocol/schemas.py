@@ -1,4 +1,4 @@
-"""Loads the schema of one message version, from kio or, if kio lacks it, from `own_schemas`."""
+"""Loads the wire schema of one Kafka message version from the kio library or, if kio lacks it, from `own_schemas`."""
 
 import importlib
 from collections.abc import Mapping

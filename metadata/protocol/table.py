@@ -1,4 +1,5 @@
-"""The table of supported APIs, and the functions that encode and decode their frames.
+"""Lists the supported Kafka APIs, and encodes and decodes their request and response frames. Also enforces each
+API's limit on list elements, and finds error codes and throttle times in responses.
 
 The table has each API's versions and required permission. It omits the old versions that KIP-896 dropped. A node
 advertises only the APIs that its service declares.
@@ -186,7 +187,7 @@ APIS: Final[Mapping[int, Api]] = {row.key: row for row in _ROWS}
 
 @attrs.frozen(kw_only=True)
 class RequestHeader:
-    """The request header. The client chooses `client_id`; nothing depends on it."""
+    """The request header. The client chooses `client_id` freely, so it proves nothing about the client."""
 
     api_key: int
     api_version: int
