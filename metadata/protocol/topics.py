@@ -1,4 +1,5 @@
-"""Requests about topics and their partitions. Plain values, the same for every version of an API.
+"""Defines the requests and responses of CreateTopics, DeleteTopics, CreatePartitions, DescribeTopicPartitions,
+ElectLeaders and the partition reassignment APIs. One class serves all versions of a message.
 
 Names and meaning are those of Kafka's message definitions. -1 for a count or a factor asks for the default of
 the cluster (KIP-464).

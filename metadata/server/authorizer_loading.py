@@ -1,4 +1,4 @@
-"""Loads the authorizer that a configuration names (shell: it imports the operator's code)."""
+"""Imports, creates and configures the custom Python authorizer that `authorizer.class.name` names (shell)."""
 
 import inspect
 

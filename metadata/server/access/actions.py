@@ -1,4 +1,5 @@
-"""Lists the authorization checks that the handler of each request may make (pure).
+"""Calls a custom authorizer with the actions that a request's handler may check, and records its decisions for that
+handler (pure). One function for each API derives those actions from the request.
 
 Handlers cannot block, so a custom authorizer decides these actions before the handler runs. An action that is
 missing here is denied, so add any new check of a handler here too.

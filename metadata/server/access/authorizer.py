@@ -1,4 +1,5 @@
-"""Authorization as in Kafka's StandardAuthorizer: super users, then ACLs (pure; KIP-11, KIP-290, KIP-801).
+"""Implements the built-in authorizer, which checks super users and then ACLs as Kafka's StandardAuthorizer does,
+and parses `super.users` and `authorizer.class.name` (pure; KIP-11, KIP-290, KIP-801).
 
 Until a node has loaded the metadata, it authorizes super users only: ACLs may be missing, or already deleted.
 """

@@ -1,4 +1,5 @@
-"""Warns of super users, ACLs, quotas and tokens that use release 0.1.0's spelling of a principal (shell).
+"""Warns of super users, ACLs, quotas and tokens that name a TLS client's principal as release 0.1.0 formatted it,
+where that differs from Kafka's spelling (shell).
 
 The new spelling is known only from the client's certificate, so each warning is logged at the first request that it
 concerns.

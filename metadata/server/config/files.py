@@ -1,4 +1,5 @@
-"""Reads settings files into text values by key (shell).
+"""Reads `.properties` and TOML configuration files into unvalidated text values by key, and escapes values for
+`.properties` files (shell).
 
 A file named *.toml is TOML, with nested tables joined by dots; every other one is read like java.util.Properties. A
 byte order mark determines the encoding; the default is UTF-8. Bytes that are invalid in it are allowed in comments
