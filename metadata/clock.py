@@ -1,4 +1,7 @@
-"""The two clocks of the shell, in milliseconds. Pure code gets their readings as arguments."""
+"""Reads the monotonic clock and the wall clock, in milliseconds (shell).
+
+Code that does no I/O gets these readings as arguments.
+"""
 
 import time
 

@@ -1,4 +1,5 @@
-"""The error classes, Kafka's error codes, and `check` for invariants (pure).
+"""Defines Kafka's error codes, the exceptions that controllers and brokers share, and `check` for invariants
+(pure).
 
 - `RequestRejected`: the request gets an error response with one of Kafka's codes.
 - `RemoteProtocolError`: the peer broke the protocol. Only its connection is closed.

@@ -1,4 +1,4 @@
-"""The base of every error that a user may see (pure).
+"""Defines `ExplainedError`, the base class of user-facing errors, and formats such errors as text and JSON (pure).
 
 An error gets its kind and its parts (what, where, why and remedy) where it is raised. Its text, its JSON, the
 command's exit code and the library's exception all follow from them. Every command imports this module, so it

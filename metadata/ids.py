@@ -1,4 +1,7 @@
-"""Basic types: ids, epochs, offsets, replica keys and endpoints (pure).
+"""Defines node ids, epochs, offsets, replica keys, endpoints and Kafka's reserved UUIDs (pure).
+
+It also generates, parses and formats UUIDs, validates cluster ids, and builds a quorum's name, which is its cluster
+id plus the id of its last disaster recovery, if any.
 
 The terms are KRaft's (KIP-595, KIP-853).
 """

@@ -1,4 +1,7 @@
-"""Encodes partitions and topics in Kafka's formats with byte templates, creating no object for each (pure).
+"""Speeds up the encoding of topics and partitions for Metadata responses and Kafka snapshots (pure).
+
+It copies bytes from the image's partition table into templates, and creates no object for a partition. A *row* is
+one partition in that table. Its *pattern* gives its leader and ISR as positions in its replica list.
 
 Kafka's numbers have a fixed width. So all rows with one pattern have the same layout: each byte of the result is either
 a constant, or a copy of one byte of the row. A *template* lists which, and `bytes.translate` does the copying:

@@ -1,4 +1,5 @@
-"""The changes between two images, which publishers act on.
+"""Defines `Changes`, which tells metadata publishers the topics, brokers and other entries that differ between two
+images.
 
 A delta gets its changes from the records. After a snapshot is loaded, `difference` computes them by comparing the two
 images, and skips shared parts.

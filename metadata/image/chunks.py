@@ -1,4 +1,6 @@
-"""Chunks: the partitions of a topic as release 0.2.0 packed them (pure).
+"""Encodes partitions in the legacy chunk format for the metadata digest, and reads snapshots in that format (pure).
+
+A *chunk* holds up to 64 consecutive partitions of a topic, as release 0.2.0 packed them.
 
 Two things still have this form. Digests hash it, because they are compared between releases. And snapshots in format 2
 store it; they are read, but no longer written. Numbers are big-endian:

@@ -1,4 +1,4 @@
-"""The image and the delta of broker and controller registrations."""
+"""Holds the broker and controller registrations of the metadata image, and replays the records that change them."""
 
 import enum
 import functools

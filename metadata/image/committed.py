@@ -1,4 +1,6 @@
-"""The image of the committed records, on controllers and brokers and in offline tools.
+"""Builds the metadata image from committed batches, on controllers and brokers and in offline tools.
+
+The records of a metadata transaction (KIP-868) stay invisible until it ends, and are dropped if it aborts.
 
 Followers and brokers replay committed batches. The active controller has replayed its own batches before appending
 them, so it reuses their images. Each reused batch, or run of replayed batches, gives one `CommittedStep`. A node

@@ -1,4 +1,8 @@
-"""The image and the delta of resource configs. Keys and values are not validated here."""
+"""Holds the dynamic configs of topics, brokers and other resources in the metadata image, and replays
+ConfigRecords.
+
+Keys and values are not validated here.
+"""
 
 from collections.abc import Iterator
 from typing import ClassVar, Final, TypeAlias

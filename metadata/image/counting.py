@@ -1,4 +1,6 @@
-"""Counts the traits of many partitions at once, with operations on bytes instead of a loop over the rows (pure).
+"""Counts replicas by broker, and partitions by state, for many rows of the image's partition table at once (pure).
+
+It uses operations on bytes instead of a loop over the rows.
 
 A trait is a property that the partition table counts, such as having no leader or an out-of-sync replica.
 

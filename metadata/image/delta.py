@@ -1,4 +1,4 @@
-"""Replays metadata records onto an image. `MetadataDelta` is the only interpreter of records.
+"""Replays metadata records onto an image, to produce the next image and the list of its changes.
 
 The active controller, its followers and the brokers all replay records here, so each record has one meaning. A delta
 collects changes in plain dicts and only reads its base image. `apply` then writes each changed entry once. Sub-deltas

@@ -1,4 +1,7 @@
-"""The ISRs that partitions had before a recovery shrank them to their leaders (pure).
+"""Holds the ISRs that partitions had before a quorum's disaster recovery shrank each ISR to its leader (pure).
+
+This part of the metadata image also tracks the followers that have yet to rejoin. The module replays and writes its
+records.
 
 `controller.handlers.former_isr` has the rules. Replay does not check that a partition exists, because the active
 controller removes the entries of a deleted topic afterwards, in slices.

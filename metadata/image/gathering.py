@@ -1,4 +1,8 @@
-"""Copies selected rows of the partition table to new pages, in the order that a reader requests (pure)."""
+"""Copies selected partitions out of the image's partition table, in a given order, so that they can be encoded in
+bulk (pure).
+
+The copies are *pages*: blocks of bounded size that have a row for each partition and are stored by column.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
