@@ -1,4 +1,4 @@
-"""The invariants of the table and its topics, as checks (pure).
+"""Checks that the image's partition table is well formed, and agrees with its topics and its cached counts (pure).
 
 The simulator and the tests call `check_state`. A node does not, because it makes an object for every partition. The
 checks read partitions as objects, and never ask a pattern for its traits, so that a mistake there cannot hide itself.

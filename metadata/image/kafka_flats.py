@@ -1,4 +1,6 @@
-"""Decodes common partition records from Kafka's record format directly into flat records (pure).
+"""Decodes common PartitionRecords and PartitionChangeRecords from Kafka's record format into plain tuples (pure).
+
+These tuples are called *flat records*, and are much cheaper than record objects.
 
 This is the inverse of `kafka_runs`, and a fast path that must give the same results as `records.kafka_records`.
 That module decodes all other values, so it alone rejects malformed ones. With the fast path, reading and replaying

@@ -1,4 +1,7 @@
-"""Decodes the topics of a Kafka snapshot directly into the columns of a partition table page (pure).
+"""Speeds up loading a snapshot that Kafka wrote, by decoding its partitions directly into the image's column layout
+(pure).
+
+The result is a *page*, a block of rows of the partition table, along with the topics and the other records read.
 
 Kafka writes each topic, and then its partitions from number 0 up. Its numbers have a fixed width, so all partitions
 whose lists have the same lengths share a *layout*. One regular expression checks a run of their entries, and one

@@ -1,4 +1,7 @@
-"""Encodes batches in Kafka's record format, converting partitions directly from runs of flat records (pure).
+"""Encodes metadata log batches in Kafka's record format, for the Kafka nodes that fetch them (pure).
+
+Partition records are converted directly from *runs*, which are sequences of records held as plain tuples.
+`RecentBatches` caches the records of the leader's latest large batches, so that they need not be decoded first.
 
 This fast path produces the same bytes as `records.kafka_format`, which defines the format and encodes all other
 records. Skipping the record objects makes fencing a broker about 1.5 times as fast. `kafka_flats` is the inverse.

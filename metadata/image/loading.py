@@ -1,4 +1,7 @@
-"""Reads a snapshot of any format, for controllers, brokers and offline tools (pure). `packed` describes them."""
+"""Loads a snapshot into a metadata image in short steps, for controllers, brokers and offline tools (pure).
+
+It detects the snapshot's format: plain records, Kafka's batches, or the compact formats of `packed` and `chunks`.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias

@@ -1,4 +1,7 @@
-"""Snapshot format 3: topics as pages of the table, and nothing that can be derived from them (pure).
+"""Writes and reads the topics of snapshot format 3, which stores partitions by column instead of as records (pure).
+
+A *page* is a block of partitions, one in each row. A *pattern* gives a leader and an ISR as positions in the
+replica list. `TopicsBuilder` rebuilds the topics image from the pages.
 
 Format 1 has a record for each topic and each partition. Format 3 has *blocks* in their place, each in an OpaqueRecord;
 all other records are the same. The first byte of a block is its kind, and numbers are big-endian:

@@ -1,4 +1,5 @@
-"""The state of one partition as an object, and how change records apply to it (pure).
+"""Defines `PartitionRegistration`, applies a PartitionChangeRecord to it, and converts it to a PartitionRecord
+(pure).
 
 The image itself stores partitions in a `table`.
 """

@@ -1,4 +1,7 @@
-"""Partition patterns: leader and ISR state as replica positions, which many partitions can share (pure).
+"""Defines *patterns*: a partition's leader, ISR and ELR as positions in its replica list, shared to save memory
+(pure).
+
+It also derives a pattern's *traits*, such as having no leader, and caches the pattern that follows a change.
 
 Replicas [7, 4, 9] with ISR [4, 9] and leader 4 have the pattern "ISR (1, 2), leader 1". So have replicas [2, 5, 3] with
 ISR [5, 3] and leader 5. A million partitions with three replicas share some dozens of patterns. What follows from a
