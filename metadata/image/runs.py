@@ -1,4 +1,7 @@
-"""Runs: the records of many partitions as plain tuples, and their bytes in the log (pure).
+"""Encodes and decodes the partition records of log batches in bulk, as plain tuples instead of objects (pure).
+
+It also converts between these tuples, called *flat records*, and record objects, and reads batches in Kafka's
+record format into the same form.
 
 A *run* is a sequence of flat records (see `layout`). Handlers make runs, the log stores their records like any others,
 and replay reads them back as runs, so that no object is ever made for a single partition.

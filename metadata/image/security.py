@@ -1,4 +1,4 @@
-"""The images and the deltas of ACLs, SCRAM credentials and delegation tokens."""
+"""Holds the ACLs, SCRAM credentials and delegation tokens of the metadata image, and replays their records."""
 
 import hmac
 import uuid

@@ -1,4 +1,4 @@
-"""The images and the deltas of feature levels, client quotas and the producer id allocator."""
+"""Holds the feature levels, client quotas and next producer id of the metadata image, and replays their records."""
 
 from collections.abc import Iterator
 from typing import ClassVar, Final, TypeAlias

@@ -1,4 +1,5 @@
-"""The table of all partitions (pure).
+"""Stores all partitions of a metadata image in a compact immutable table, with searches and copy-on-write edits
+(pure).
 
 A million partitions as objects would take a gigabyte, and keep the garbage collector busy. So each partition is a
 *row* of one table, and a topic is a name with row numbers. The table is split into *pages* of 128 rows, whatever their

@@ -1,4 +1,7 @@
-"""The image and the delta of topics. Their partitions are rows of one `table`."""
+"""Holds the topics of the metadata image, by name and by id, and replays topic and partition records.
+
+A topic stores only row numbers. The state of its partitions is in the image's shared partition table (`table`).
+"""
 
 import uuid
 from array import array

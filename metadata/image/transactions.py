@@ -1,6 +1,8 @@
-"""Metadata transactions: records that become visible together, over several batches (KIP-868).
+"""Splits log batches at the Begin, End and Abort records of metadata transactions (KIP-868), and checks their
+order.
 
-This is the only reader of their Begin, End and Abort records. Nodes and offline tools use it through `CommittedImage`.
+A transaction's records may span several batches, and become visible together. `CommittedImage` uses the parts to
+decide which records to publish and which to keep back.
 """
 
 from collections.abc import Iterator, Sequence
