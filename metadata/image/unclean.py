@@ -1,4 +1,5 @@
-"""Recognises unclean elections in the records of the log, so that every controller finds the same ones (pure).
+"""Detects unclean partition leader elections from PartitionChangeRecords, so that all controllers find the same
+ones (pure).
 
 An election is unclean if it gives a partition to a replica that may lack committed messages. Kafka counts every new
 leader that was neither in the ISR nor eligible. That includes a replica which joins the ISR in the record that ends its

@@ -1,4 +1,5 @@
-"""Converts a metadata image to records, and computes its digest.
+"""Converts a metadata image to the records of a snapshot, and computes the digest with which nodes' images are
+compared.
 
 Records are in the order of Kafka's snapshots, with metadata.version first and each type sorted, so equal images give
 the same records. Records are computed lazily, so that the caller can pause between steps.

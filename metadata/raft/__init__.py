@@ -1,1 +1,1 @@
-"""The replicated log: elections, replication, snapshots, disks."""
+"""The Raft implementation: elections, replication, voter changes, snapshots, and the storage of the log."""

@@ -1,6 +1,7 @@
-"""Looks up the append time of the batch before an offset (pure).
+"""Looks up and caches the append time of the log batch that ends at an offset (pure).
 
-`core.reverted_log` uses that time to detect reverted logs.
+`core.reverted_log` compares these times between replicas. They reveal different records at the same offset and
+epoch, which can occur after disks were restored from old copies.
 """
 
 from typing import Final

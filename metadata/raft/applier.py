@@ -1,4 +1,4 @@
-"""Brings a state machine up to the high watermark: a snapshot first, then the log (pure).
+"""Applies the committed Raft log to a state machine, after loading a snapshot if one is needed (pure).
 
 The work is done in slices of a few milliseconds, whatever the size of the state or of a batch.
 """

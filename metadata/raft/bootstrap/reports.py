@@ -1,4 +1,7 @@
-"""A controller's list of bootstrap voters, and the report about itself that it gives to its peers (pure)."""
+"""Parses quorate.bootstrap.voters, and defines the report that controllers exchange to bootstrap a quorum (pure).
+
+A report says whether a controller is empty, has the log of a quorum, or has evidence that the cluster is not new.
+"""
 
 import enum
 import uuid

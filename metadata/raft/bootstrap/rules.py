@@ -1,4 +1,8 @@
-"""The bootstrap rules that controllers and the members of a ZooKeeper ensemble have in common (pure)."""
+"""Decides whether a node with an empty directory may create a new quorum, and which quorum a majority of voters
+reports (pure).
+
+Controllers and the servers of a ZooKeeper ensemble share these bootstrap rules.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

@@ -1,4 +1,8 @@
-"""Reads the directory of a controller that may bootstrap, and formats it as the state machine has decided.
+"""Inspects and formats a controller's metadata directory during automatic bootstrap, which replaces `storage
+format`.
+
+It reports whether the directory is empty or shows traces of an earlier cluster. `machine` then decides whether to
+format it for a new quorum or an existing one.
 
 An empty controller stores its future directory id in the file `RESERVED_ID` before it tells a peer. It can then crash
 at any point, and still be the voter that the new quorum expects. The file is deleted before the controller first

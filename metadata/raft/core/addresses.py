@@ -1,4 +1,5 @@
-"""Chooses the address at which to reach each voter, and the address that this replica reports as leader (pure).
+"""Tracks and probes the addresses of voters, chooses which to connect to, and which to announce as the leader
+(pure).
 
 The log has an address of each voter. It can be wrong: operators correct `advertised.listeners`, move controllers while
 all are down, or change name resolution. A replica therefore tries, in this order: the address that responded last, the
