@@ -1,4 +1,4 @@
-"""The command tree: every group of commands, with its summary in the help.
+"""Defines the top-level `quorate` parser and its command groups, and runs a command line with it.
 
 A group's module is imported when it is called (`lazy`).
 """

@@ -1,4 +1,4 @@
-"""Accepts the command lines of similar tools: kafka-*.sh, etcdctl and kubectl, also pasted from web pages.
+"""Rewrites command lines in the style of kafka-*.sh, etcdctl or kubectl to Quorate's commands and options.
 
 `AliasGroup` is the class of every group of commands. It rewrites a command line to the form that the parser
 accepts: `topics --list`, `get topics`, `topics create orders`, `--bootstrap-server` before the

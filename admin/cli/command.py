@@ -1,4 +1,5 @@
-"""Commands that send requests to a cluster: their common options, event loop and client.
+"""Provides `@cluster_command`, which adds the connection options to a command, opens a client session from them,
+and runs the command in an event loop.
 
     @app.command("list")
     @cluster_command

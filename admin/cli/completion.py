@@ -1,4 +1,4 @@
-"""Shell completion of option values that are known without a cluster."""
+"""Completes topic config keys, entity types and record types in the shell, without contacting a cluster."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""Prints the impact of a destructive command before the command runs.
+"""Prints what a command would destroy: the full list for `--dry-run`, or the data-loss warnings before a real run.
 
 A failure to read the impact never stops a real run: a principal may be allowed to delete what it may not describe.
 """

@@ -1,4 +1,6 @@
-"""Options of several `quorate storage` commands: the cluster id and the initial voters."""
+"""Defines the `--cluster-id` and `--initial-controllers` options of `quorate storage`, and parses and checks the
+list of initial voters.
+"""
 
 from collections.abc import Sequence
 from typing import Annotated

@@ -1,4 +1,4 @@
-"""Commands that read a log from a directory or from a running cluster.
+"""Provides `@log_command`, which gives a command the metadata log of a data directory or of a running cluster.
 
     @app.command("ls")
     @log_command

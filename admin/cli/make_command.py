@@ -1,4 +1,5 @@
-"""Turns a function into a command: adds the common options, and prints its errors as JSON on request.
+"""Turns a function into a CLI command that has the common options and can print its errors as JSON. Also provides
+the confirmation prompt of destructive commands.
 
     @app.command("info")
     @offline_command

@@ -1,4 +1,6 @@
-"""The options that `brokers drain`, `partitions rebalance` and `topics alter --replication-factor` share."""
+"""Defines the reassignment options, such as the throttle, batch size and state file, that `brokers drain`,
+`partitions rebalance` and `topics alter --replication-factor` share.
+"""
 
 import pathlib
 from typing import Annotated

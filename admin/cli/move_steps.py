@@ -1,4 +1,8 @@
-"""The steps of a command that moves replicas: plan, confirm, run or cancel, and print the result."""
+"""Plans, confirms, runs, resumes or cancels a batched partition reassignment, and prints the result.
+
+This is the terminal code that `brokers drain`, `partitions rebalance` and `topics alter --replication-factor`
+share.
+"""
 
 import contextlib
 import pathlib

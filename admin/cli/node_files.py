@@ -1,4 +1,7 @@
-"""Reads a node's configuration file, of either role, for the commands."""
+"""Loads and validates a controller's or broker's configuration file for a command, and prints its warnings.
+
+It also builds the command line that is suggested to a user who typed `kafka-server-start.sh`.
+"""
 
 import contextlib
 import os

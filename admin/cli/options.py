@@ -1,4 +1,6 @@
-"""The options that many commands share, with their help."""
+"""Defines the CLI options and arguments that many commands share, such as `--bootstrap`, `--output` and
+`--timeout`, and creates command groups.
+"""
 
 import pathlib
 from typing import Annotated, Final

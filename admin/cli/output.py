@@ -1,4 +1,4 @@
-"""What commands print: text with aligned columns, or one JSON document (or one per line).
+"""Prints a command's result as text tables or JSON, and its warnings and progress bars.
 
 A command builds its document first and the text from the same values. With `--output json` the
 document is the only thing on stdout, also when the command fails: then it has an "error" member. Everything

@@ -1,4 +1,4 @@
-"""The options of commands that serve a web page. This module imports no web library."""
+"""Defines `--port` and `--no-browser` for commands that serve a web page. This module imports no web library."""
 
 from typing import Annotated
 

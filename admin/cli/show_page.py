@@ -1,4 +1,4 @@
-"""Serves the page of a command, says how to open it, and opens it in the browser."""
+"""Serves a command's local web page, such as the console, until Ctrl-C. Prints its address and opens a browser."""
 
 import os
 import sys

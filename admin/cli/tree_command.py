@@ -1,4 +1,5 @@
-"""Commands that read Kafka's znodes, from --dump FILE or from --zookeeper HOST:PORT,…/CHROOT.
+"""Provides `@tree_command`, which loads Kafka's znodes for a command, from --dump FILE or from --zookeeper
+HOST:PORT,…/CHROOT.
 
     @tree_command
     def plan(printer: Printer, tree: LoadedTree, ...) -> None:

@@ -1,4 +1,4 @@
-"""`--zookeeper`: the option that names an ensemble."""
+"""Defines the `--zookeeper` option, which takes a ZooKeeper connection string."""
 
 from typing import Annotated
 
