@@ -1,4 +1,6 @@
-"""Lists the brokers of a running cluster, and routes requests around slow ones."""
+"""Lists the registered brokers of a running cluster, and keeps the admin client from forwarding controller requests
+through given brokers, such as those being demoted.
+"""
 
 from collections.abc import Collection, Mapping
 from typing import Final

@@ -1,4 +1,5 @@
-"""Finds the topics that would lose messages through a config change.
+"""Reads a cluster's topic and broker configs to warn which topics would lose messages through a config change, such
+as a shorter retention.
 
 The brokers themselves are asked for their defaults. A controller does not know their static configuration, and the
 synonyms in Kafka's description of a topic can omit `log.retention.hours`.

@@ -1,4 +1,6 @@
-"""Determines which changes to a topic's effective configs delete messages (pure)."""
+"""Computes a topic's effective configs before and after a change, and describes the differences that can delete
+messages: in retention, cleanup policy, unclean leader election or tiered storage (pure).
+"""
 
 import math
 from collections.abc import Iterable, Iterator, Mapping

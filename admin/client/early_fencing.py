@@ -1,4 +1,7 @@
-"""Explains for each broker whether early fencing is available (pure)."""
+"""Works out, for display, whether each broker can be fenced early, and explains why not (pure).
+
+Early fencing means that the controller fences a crashed broker before its session times out.
+"""
 
 from collections.abc import Iterable, Mapping
 

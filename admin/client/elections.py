@@ -1,4 +1,4 @@
-"""Requests leader elections for any number of partitions.
+"""Sends ElectLeaders requests for preferred or unclean elections in any number of partitions.
 
 Both Quorate and Kafka controllers limit the changes that one request may make. After a broker restart, a large
 cluster needs more elections than that, so they are then requested in batches.

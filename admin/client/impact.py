@@ -1,4 +1,9 @@
-"""Reads what a command would destroy. `cli/impact.py` prints it, and `config_impact.py` has the rules for configs."""
+"""Queries the cluster to predict what a command would destroy, for `--dry-run` and for warnings before a real run.
+
+It covers deleting topics, adding partitions, unregistering a broker, electing partition leaders, changing SCRAM
+credentials and expiring a delegation token. `config_impact.py` covers config changes, and `cli/impact.py` prints
+the result.
+"""
 
 import uuid
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""Reads the topics and partitions of a running cluster, as its active controller has them."""
+"""Reads a cluster's topics and partitions with Metadata requests to the node that it names as the controller."""
 
 from collections.abc import Iterable, Mapping
 

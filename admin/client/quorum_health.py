@@ -1,4 +1,8 @@
-"""The status of a quorum at one moment, its problems and their remedy. `quorum_view` asks the nodes for it."""
+"""Models the status of a quorum's voters and observers, and derives the problems and the remedy that `quorate
+quorum status` reports, such as lag, a slow disk or a lost majority.
+
+It sends no requests: `quorum_view` collects the status.
+"""
 
 import enum
 import uuid

@@ -1,4 +1,5 @@
-"""The quorum's status: the leader's report on its followers, and each voter's own response.
+"""Collects the status for `quorate quorum status`: sends DescribeQuorum to the leader, and probes each voter for
+its reachability, identity and disk flush times.
 
 Only the leader knows the lag of the others. But it may not have noticed yet that a voter is down, and there may be no
 leader. So every voter is asked too, and every one is listed, with the reason if it does not respond. A voter that
