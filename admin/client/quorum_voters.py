@@ -1,4 +1,5 @@
-"""Changes of the voter set from the command line: plan the steps, carry them out, wait until they are committed.
+"""Plans, checks and sends the voter changes of `quorate quorum add-controller`, `remove-controller` and
+`replace-controller`. Also checks that a controller has stopped before it is unregistered.
 
 The leader checks each change (`metadata.raft.core.membership`). If it cannot make one at the moment, it returns
 REQUEST_TIMED_OUT, and the command retries until its own timeout. After a lost response the command describes the quorum

@@ -1,4 +1,5 @@
-"""Checks that running brokers apply their dynamic configs, for `quorum status` and `reassign execute`.
+"""Checks that running brokers apply their dynamic configs, for `quorum status` and before reassignments. Also finds
+brokers that still have the log cleanup delays that `migrate offline prepare` configured.
 
 A KRaft broker rejects all dynamic configs if one is too far from its static configuration (`kafka_disks`), and says
 so only in its own log. It then applies its static retention, and as a leader makes its followers delete too.

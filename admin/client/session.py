@@ -1,4 +1,5 @@
-"""A session with a running cluster, made from plain values.
+"""Opens the admin client's session with a cluster, which sends requests to any node, to the active controller, or
+to several nodes at once.
 
 async with open_session(parse_servers(["localhost:9092"]), reporter=CollectedWarnings()) as session:
     cluster_id = await session.cluster_id()
@@ -75,7 +76,11 @@ class Session(Access):
         return response
 
     async def write(self, request: Any) -> Any:
-        """Sends a request to the active controller, directly or through a broker, and returns its response."""
+        """Sends a request to the active controller, directly or through a broker, and returns its response.
+
+        Reads use this too if they should see the latest changes, because other nodes may lag. That is no guarantee
+        through a Kafka broker, which answers reads such as Metadata itself.
+        """
         return await self.client.call_controller(request, self.timeout_ms)
 
 

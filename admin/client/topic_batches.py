@@ -1,4 +1,6 @@
-"""Divides a read of many topics into requests whose work does not grow with the cluster (pure)."""
+"""Splits any sequence, such as topic names or broker ids, into slices of bounded size, so that the admin client can
+request them in batches (pure).
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, TypeVar
@@ -9,6 +11,6 @@ _Item = TypeVar("_Item")
 
 
 def in_parts(items: Sequence[_Item], size: int = ITEMS_PER_READ) -> Iterator[Sequence[_Item]]:
-    """Yields the items of each request."""
+    """Yields consecutive slices of at most `size` items."""
     for first in range(0, len(items), size):
         yield items[first : first + size]

@@ -1,4 +1,6 @@
-"""The options of commands that use a ZooKeeper ensemble: its addresses, `--command-config FILE` and the timeout."""
+"""Builds a command's ZooKeeper client settings from a connection string, a settings file and a timeout, and
+validates the connection string.
+"""
 
 import pathlib
 

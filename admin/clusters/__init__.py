@@ -1,1 +1,3 @@
-"""Local clusters, for development and demonstrations."""
+"""Configures and launches local Quorate, Kafka and ZooKeeper clusters, for development, demos, tests and migration
+rehearsals.
+"""

@@ -1,4 +1,4 @@
-"""Certificates for a cluster on loopback."""
+"""Generates a throwaway CA and the nodes' TLS certificate for a local cluster, as for `quorate dev --secure`."""
 
 import datetime
 import ipaddress

@@ -1,4 +1,5 @@
-"""The directory of a cluster on loopback: node configurations, data, logs, and a file that describes the cluster.
+"""Creates or reloads the directory of a local cluster, as for `quorate dev`: reserves ports, writes each node's
+configuration, and formats its storage.
 
     cluster.json            cluster id; written last, so its presence means that every node has been formatted
     controller-1.toml       an ordinary configuration; all but id, port and directory may be changed

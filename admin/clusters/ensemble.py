@@ -1,4 +1,5 @@
-"""A ZooKeeper ensemble on loopback: each member is `quorate zookeeper start` in a process of its own (shell).
+"""Configures, starts, watches and stops a local ZooKeeper ensemble, optionally behind fault-injecting proxies
+(shell). Each server, or member, is a `quorate zookeeper start` process.
 
     zookeeper-1.cfg          that member's zoo.cfg; all but ports and dataDir may be changed
     zookeeper-1/             its dataDir, with myid
@@ -96,7 +97,10 @@ def plan_members(
 
 
 def write_members(members: Sequence[MemberFiles], settings: Mapping[str, str] | None = None) -> None:
-    """Writes each member's zoo.cfg and myid, unless it has a zoo.cfg already. `settings` adds keys to zoo.cfg."""
+    """Writes the zoo.cfg of each new member, with `settings` added, and its myid unless it is standalone.
+
+    In an existing zoo.cfg, only dataDir is updated.
+    """
     servers = {
         # Nothing listens on the port for elections.
         f"server.{member.id}": f"{LOOPBACK}:{member.quorum_port}:{member.quorum_port + 1};{member.address}"

@@ -1,4 +1,4 @@
-"""Locates Apache Kafka's classes: in an unpacked distribution, or with Maven.
+"""Finds Java, and builds Apache Kafka's class path from an unpacked distribution or by downloading it with Maven.
 
 Maven runs with the user's own settings: mirrors, proxies and the local repository are as configured there, and this
 file has no address. The class path is cached as a list of paths, one file per version.
