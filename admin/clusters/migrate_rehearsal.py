@@ -1,4 +1,5 @@
-"""Rehearses a migration and its rollback on a copy of the znode tree, with an in-process controller (shell).
+"""Rehearses a live ZooKeeper-to-KRaft migration and its rollback on a copy of the znode tree, with an in-process
+controller (shell).
 
 The controller is complete, with a directory, a port and the migration driver, and gets ordinary requests. Only
 ZooKeeper is replaced by an embedded tree with the copied data. Nothing is written to the source.

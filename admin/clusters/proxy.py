@@ -1,4 +1,5 @@
-"""A TCP proxy in front of each voter, which delays, stalls, drops and resets traffic (shell).
+"""Injects network faults into a local cluster: a TCP proxy in front of each voter delays, stalls, drops and resets
+traffic (shell).
 
 Voters listen on a hidden port and advertise their proxy's. The client id of the first request identifies the
 caller, so each direction between two parties can fail alone. The rule for (A, B) covers A's requests to B and A's

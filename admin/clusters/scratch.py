@@ -1,4 +1,4 @@
-"""The temporary directory of a local cluster (shell)."""
+"""Creates a local cluster's temporary directory, and removes it afterwards unless an error refers to it (shell)."""
 
 import contextlib
 import pathlib

@@ -1,4 +1,5 @@
-"""The folder `security/` of a local cluster with TLS, SASL and ACLs. Only its owner can read it.
+"""Generates the certificates, passwords, and node and client settings of a local cluster with TLS, SASL and ACLs.
+The files are in its folder `security/`, which only the owner can read.
 
     ca.pem                  the authority that clients trust
     node.pem                certificate and key of all nodes

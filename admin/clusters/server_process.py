@@ -1,4 +1,5 @@
-"""Runs a Quorate, Kafka or ZooKeeper server as a child process with its own directory (shell).
+"""Runs a Quorate, Kafka or ZooKeeper server as a child process with its own directory, and builds its basic
+configuration (shell).
 
 The demos with Kafka, the tests' clusters and the benchmarks all start their servers with it.
 """

@@ -1,4 +1,5 @@
-"""Runs a cluster in ZooKeeper mode on loopback: Quorate's ZooKeeper members and brokers, each in a process.
+"""Configures and runs a local cluster in ZooKeeper mode, for `quorate dev --zookeeper`: Quorate's ZooKeeper servers
+and brokers, each in a process.
 
     zookeeper.json           ZooKeeper's ports; written last, so its presence means that all files are there
     zookeeper*               the files of its members; see `ensemble`

@@ -1,4 +1,6 @@
-"""`quorate brokers drain`: moves all replicas off brokers, and confirms that they are empty."""
+"""`quorate brokers drain`: reassigns all replicas off brokers, and confirms that they are empty. It can first
+cordon the brokers, so that they get no new replicas.
+"""
 
 import sys
 from collections.abc import Mapping, Sequence
