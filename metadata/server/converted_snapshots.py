@@ -1,4 +1,6 @@
-"""Serves converted snapshots: Kafka's record format for Kafka brokers, and format 1 for earlier releases (shell).
+"""Serves FetchSnapshot to replicas that cannot read the stored metadata snapshot, by converting and caching it
+(shell). Kafka nodes get Kafka's record format, and earlier Quorate releases get format 1, the original format of
+plain records.
 
 The first request converts the stored snapshot into an unnamed temporary file in the metadata directory, so a crash
 leaves nothing to clean up. Conversion is deterministic, so the file can be evicted and rebuilt, and a returning

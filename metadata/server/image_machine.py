@@ -1,4 +1,8 @@
-"""The base of the controller's and the broker's state machines, whose state is a metadata image (pure)."""
+"""Defines the base class of the controller's and the broker's Raft state machines (pure).
+
+It loads a snapshot into a metadata image, provides the image's records for a new snapshot, and chooses a snapshot
+format that the cluster's Quorate nodes can read.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,4 +1,8 @@
-"""Validates a node's settings against each other: role, quorum, directory, listeners and listener security."""
+"""Validates a node's settings against each other: its role, bootstrap servers, metadata directory, listeners and
+their security, authorizer, topic defaults and per-host connection limits.
+
+It also derives omitted settings, such as `metadata.log.dir` and `advertised.listeners`, from the others.
+"""
 
 import re
 from collections.abc import Collection, Iterable, Mapping

@@ -1,4 +1,5 @@
-"""Config providers: values that come from another file or from the environment (shell; KIP-297, KIP-421).
+"""Resolves `${provider:path:key}` placeholders in a configuration with Kafka's file, directory and environment
+config providers (shell; KIP-297, KIP-421).
 
     config.providers = file,env
     config.providers.file.class = org.apache.kafka.common.config.provider.FileConfigProvider

@@ -1,4 +1,6 @@
-"""The settings that a Raft node needs, whatever its log holds and whichever file they were read from."""
+"""Defines `QuorumSettings`: the node id, bootstrap servers, timeouts, and snapshot and retention limits from which
+the Raft node of a controller, a broker or a ZooKeeper server is built.
+"""
 
 import pathlib
 

@@ -1,4 +1,5 @@
-"""Declares configuration keys, and converts their text values to typed ones.
+"""Provides the framework for a node's configuration: helpers that declare keys, overrides from environment
+variables, conversion of text to typed values, and error reporting.
 
 `files` reads a file, and the environment overrides it (`QUORATE_NODE_ID`). A `Setting` declares one key: its name,
 type, default, allowed values, unit and description. Most keys are Kafka's, and take these from Kafka's definitions

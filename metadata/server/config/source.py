@@ -1,4 +1,6 @@
-"""Detects changes in a running node's configuration file and in the files of its config providers (shell)."""
+"""Rereads a running node's configuration file and the files of its config providers, to get their current values
+and to list the changed keys that need a restart (shell).
+"""
 
 import contextlib
 import os

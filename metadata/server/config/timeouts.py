@@ -1,4 +1,6 @@
-"""Checks a node's timeouts against each other. Valid values with which no quorum works get a warning."""
+"""Warns of configured timeouts and intervals that are valid, but with which a quorum may not work. Also derives the
+maximum wait of a Raft Fetch from the timeouts.
+"""
 
 from typing import Final
 
