@@ -1,4 +1,5 @@
-"""Loads and renews a node's certificates, and warns of their problems and their expiry (shell).
+"""Loads a node's TLS keystores and truststores, reloads them when they change, and warns of certificate problems
+and expiry (shell).
 
 One task reads the stores every second, in a thread, whether they come from files or from config providers. It also
 reports changes that do not take effect: edits of the configuration file, and dynamic broker configs.

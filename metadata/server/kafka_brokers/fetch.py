@@ -1,5 +1,5 @@
-"""Converts the Fetch and FetchSnapshot requests of Kafka brokers, and the Raft core's responses to them (pure).
-Responses use Kafka's record format, with unchanged offsets.
+"""Converts the metadata Fetch and FetchSnapshot requests of Kafka brokers for the Raft core, and converts its
+responses back (pure). Log batches are re-encoded in Kafka's record format, with unchanged offsets, and cached.
 
 A broker fetches topic id `AAAAAAAAAAAAAAAAAAAAAQ` (Fetch) or topic `__cluster_metadata` (FetchSnapshot). Its request
 becomes the same flat message that Quorate's observers send, so the core needs no changes; only the response differs.

@@ -1,4 +1,6 @@
-"""Snapshots in Kafka's format, for Kafka brokers that are too far behind (shell)."""
+"""Converts Quorate's stored metadata snapshots to Kafka's record format, for Kafka brokers and controllers that
+send FetchSnapshot (shell).
+"""
 
 from collections.abc import Iterable, Iterator
 from functools import partial

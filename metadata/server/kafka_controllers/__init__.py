@@ -1,4 +1,5 @@
-"""Follows a quorum of Apache Kafka controllers, as a standby or as one of its voters.
+"""Lets a Quorate controller replicate from a quorum of Apache Kafka controllers, as a non-voting observer (a
+standby) or as one of its voters.
 
 Both kinds of controller speak KRaft, so the Raft core does not know who is who. Only the record format differs:
 

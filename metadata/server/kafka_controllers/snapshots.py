@@ -1,4 +1,5 @@
-"""Stores a Kafka snapshot in format 1 while its chunks arrive (pure).
+"""Converts a snapshot that is being fetched from a Kafka controller, chunk by chunk, to Quorate's snapshot format
+1, the format of plain records (pure).
 
 The snapshot gets Quorate's header and footer. Its data batches are wrapped unchanged, like those of the log, and
 are not decoded until the snapshot is loaded. So Kafka nodes get their own bytes back. And a node that cannot decode

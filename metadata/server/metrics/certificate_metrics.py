@@ -1,4 +1,6 @@
-"""The metrics of a node's certificates (shell). A node without TLS has none."""
+"""Declares and samples the metrics of a node's TLS certificates: when they expire, and whether a renewal was
+rejected (shell). A node without TLS has none.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Final, Protocol

@@ -1,4 +1,5 @@
-"""The declaration of a metric, and its samples (pure). `page` formats them for Prometheus.
+"""Defines the types and helpers with which gauges, counters, state sets and histograms are declared and sampled
+(pure). The module `page` formats the samples for Prometheus.
 
 A `Family` is declared once, at the top of the module that reads its values. docs/metrics.md and the HELP lines of a
 scrape come from these declarations. Names follow Prometheus: base units, and `_total` for counters.

@@ -1,4 +1,5 @@
-"""The metrics of the image that a node serves (pure).
+"""Declares and samples the metrics of a node's metadata image: its offset, timestamp and metadata.version, and the
+numbers of topics, partitions, brokers and controllers (pure).
 
 The image keeps the counts of topics and partitions, so a scrape does not visit them. Kafka's names are those of
 `KafkaController` and `broker-metadata-metrics`.

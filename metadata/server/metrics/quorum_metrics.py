@@ -1,4 +1,5 @@
-"""The metrics of a replica's core: its role, its elections, its log and its followers (pure).
+"""Declares and samples a node's Raft metrics: its role, epoch and elections, the offsets of its log and snapshot
+and, on the leader, the lag of voters and observers (pure).
 
 Kafka's names, in the declarations, are those of `raft-metrics` (KIP-595, KIP-853).
 """
