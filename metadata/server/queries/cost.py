@@ -1,4 +1,5 @@
-"""Estimates the cost of a read request before it runs (pure).
+"""Estimates the CPU cost of a read request, such as Metadata or DescribeConfigs, which decides whether it runs on
+the event loop or in a worker thread (pure).
 
 The unit is the work of encoding one partition in Metadata without a byte template, about ten microseconds. The
 estimate counts the request's elements and the parts of the image that the response visits. Computing it takes

@@ -1,4 +1,5 @@
-"""The response to Metadata: the nodes, and the requested topics or all topics (pure).
+"""Builds the response to Metadata: the nodes, and the requested topics or all topics. Also determines which missing
+topics the client may have created automatically (pure).
 
 As in Kafka, a partition whose leader the client cannot reach has an error and no leader, but still its epoch, replicas
 and ISR. A topic that is requested twice is listed once.

@@ -1,7 +1,8 @@
-"""The client's view of a partition: its leader and its offline replicas (pure).
+"""Determines, for Metadata and DescribeTopicPartitions responses, whether a client can reach a partition's leader
+and which replicas are offline (pure).
 
-Created once per response: the state of a broker or a log directory is looked up once for all partitions of the
-response, and a cluster has far fewer of those than partitions.
+Each response has its own `PartitionView`, which looks up the state of a broker or log directory once for all
+partitions.
 """
 
 import uuid

@@ -1,4 +1,5 @@
-"""Schedules reads: slow ones run in a worker thread, one at a time, and quick ones on the event loop (shell).
+"""Schedules read requests, such as Metadata: quick ones run on the event loop, and slow ones run in a worker
+thread, one at a time, with a cache for their responses (shell).
 
 Metadata of all partitions of a large cluster takes seconds. In the event loop it would cause election timeouts, and a
 leader would be deposed because a client listed topics. An image is immutable, so a thread can read it while the node
