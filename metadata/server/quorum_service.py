@@ -1,4 +1,8 @@
-"""Serves the Raft requests and DescribeQuorum, which every quorum server offers whatever its log holds (shell)."""
+"""Provides a server's Raft request handler, builds its DescribeQuorum response, and reports its disk speed for
+`quorate quorum status` (shell).
+
+None of these depends on whether the log holds Kafka metadata or znodes.
+"""
 
 from collections.abc import Callable, Iterable
 

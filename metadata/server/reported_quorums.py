@@ -1,4 +1,5 @@
-"""Checks that the configured servers belong to one quorum (pure).
+"""Compares the DescribeQuorum responses of several controllers, to detect and describe separate quorums within one
+cluster (pure).
 
 Controllers that were each formatted as their own quorum, with the same cluster id, look like one cluster to a client
 that asks only one of them; a broker would join the first that responds. So all are sent DescribeQuorum, and the

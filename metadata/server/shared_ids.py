@@ -1,4 +1,5 @@
-"""Detects node ids that a controller and a broker use at the same time (pure).
+"""Detects node ids that a controller and a broker use at the same time, describes these conflicts, and encodes them
+as a read-only config that admin commands read (pure).
 
 Controllers and brokers share one range of ids: both are replicas of the metadata log, and a broker does not follow
 a leader that has its own id. While that controller leads, the broker is fenced and its partitions have no leader.

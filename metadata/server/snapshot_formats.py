@@ -1,4 +1,9 @@
-"""Converts a snapshot to format 1, batch by batch and without an image (pure; see `image.packed`)."""
+"""Detects the format of a stored metadata snapshot, and converts it to format 1, batch by batch and without
+building an image (pure).
+
+Format 1 has plain records, and every release reads it. The input may have topics packed into blocks (formats 2 and
+3, see `image.packed`), or wrapped Kafka batches.
+"""
 
 from collections.abc import Iterable, Iterator
 from itertools import chain, groupby, islice

@@ -1,4 +1,5 @@
-"""The steps that start a node: open its directory, bind its sockets, and build its Raft node and listeners (shell).
+"""Provides the steps that start a node: opening its directory, binding its sockets, and building its Raft node and
+listeners. Also restarts a node whose log a quorum recovery has replaced (shell).
 
 Controllers and brokers differ only in their state machines, and in whether their logs must be durable.
 """

@@ -1,4 +1,5 @@
-"""Distinguishes Kafka voters from Quorate voters, and so determines whether a quorum is *mixed* (pure).
+"""Determines whether each voter is an Apache Kafka controller or a Quorate controller, and so whether the quorum
+may be *mixed*, with voters of both kinds (pure).
 
 The record format in which a replica fetches is the best evidence, because it belongs to one directory. A
 registration belongs to a node id, so it describes a replaced voter until the new one has registered.

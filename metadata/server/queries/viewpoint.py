@@ -1,4 +1,5 @@
-"""The client's view of the cluster: its nodes, and their endpoints (pure).
+"""Chooses the brokers, controllers and endpoints that Metadata, DescribeCluster and similar responses show to a
+client. They depend on its viewpoint: the node and the listener that it is connected to (pure).
 
 A client has connected to one listener and must be able to reach every returned node through the listener of the same
 name. At a broker it sees the unfenced brokers with that listener (Kafka's rule), and the responding broker as the
