@@ -431,7 +431,7 @@ class ForwardingBroker:
 
 def too_large(error: TooLongToWrite) -> tuple[ErrorCode, str]:
     """Returns the error code and message that replace a response which exceeds the size limit."""
-    return ErrorCode.invalid_request, f"The response is too large: {error}. Ask for less."
+    return ErrorCode.invalid_request, f"The response is too large: {error}. Split the request."
 
 
 def forwarded_configs(call: Call) -> tuple[tuple[str, str], ...]:
@@ -490,9 +490,7 @@ def respond_to_read(call: Call, read: Callable[[Call], Any]) -> None:
 
 
 def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> EnvelopeRequest:
-    """Wraps a call in an envelope for forwarding (KIP-590). `forwarded_by` is this broker, if it has no metadata
-    image.
-    """
+    """Wraps a call in an envelope (KIP-590). Only a broker without a metadata image passes the second argument."""
     *new, former = all_spellings(call.principal)
     envelope = EnvelopeRequest(
         request_data=call.frame,

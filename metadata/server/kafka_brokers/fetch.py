@@ -2,7 +2,7 @@
 responses back (pure). Log batches are re-encoded in Kafka's record format, with unchanged offsets, and cached.
 
 A broker fetches topic id `AAAAAAAAAAAAAAAAAAAAAQ` (Fetch) or topic `__cluster_metadata` (FetchSnapshot). Its request
-becomes the same flat message that Quorate's observers send, so the core needs no changes; only the response differs.
+becomes the same Raft message that Quorate's observers send, so the core needs no changes; only the response differs.
 Batches are converted whole, one for one: a broker rejects a batch that starts before its fetch offset, and split
 batches would change offsets.
 
