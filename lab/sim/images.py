@@ -1,8 +1,10 @@
-"""Invariants of metadata images, checked against an independent replay of the committed log.
+"""Checks the metadata images of simulated controllers and brokers against an independent replay of the committed
+log.
 
-Every image that a controller commits or a broker publishes must equal the reference at its offset. A broker
-must publish in order, without gaps or repeats. A watcher per broker applies only the deltas and must arrive
-at the same topics. The table of each image must keep its own invariants (`image.invariants`).
+Each image must equal the reference at its offset and satisfy `image.invariants`. A broker must publish images in
+order, without gaps or repeats, and its deltas alone must yield the same topics. This module also checks partition
+leaders against their ISRs and read-your-writes at brokers, and collects the clients' changes from the log for the
+linearizability checker.
 """
 
 import uuid

@@ -1,4 +1,6 @@
-"""The kinds of simulated worlds, by name."""
+"""Maps each value of the simulator's `--kind` option to the function that generates that kind's cluster, workload
+and faults from a seed.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Final

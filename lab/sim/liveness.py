@@ -1,4 +1,5 @@
-"""The liveness checks of a whole cluster, after the last fault.
+"""Checks that a simulated cluster of controllers, brokers and clients recovers after the last fault, and that its
+final state and client history are correct.
 
 Clients must be served and live brokers unfenced. A dead broker must be fenced, even if the leader crashes
 with it, and must lose every partition that it leads. Finally all images must be equal and

@@ -1,4 +1,5 @@
-"""A simulated ZooKeeper client, which checks everything that it receives against the reference tree.
+"""Simulates a ZooKeeper client that sends random requests, and checks the responses and watch events against a
+sequential model of the znode tree (`safety_checks`).
 
 As real clients do, it pings after a third of its timeout, gives a connection up after two thirds of silence, resumes
 its session at any member, and sets its watches again. Sometimes it closes its session, or forgets it. Its `Workload`

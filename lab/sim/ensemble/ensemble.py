@@ -1,4 +1,6 @@
-"""The members, clients and invariants of one simulated ensemble, and its liveness check after healing."""
+"""Assembles the servers, clients and invariant checks of a simulated ZooKeeper ensemble. After the faults end, it
+checks that each client can write, and that dead clients' sessions and empty containers are removed.
+"""
 
 import random
 from collections import Counter

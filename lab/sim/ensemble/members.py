@@ -1,4 +1,7 @@
-"""Runs the production `Member` on a simulated node. With `work_ms`, its work keeps the node busy."""
+"""Runs Quorate's production ZooKeeper server (`Member`) on a simulated node. It forwards requests to the leader
+over the simulated network, reports applied transactions to the invariant checks, and charges simulated CPU time if
+`work_ms` is set.
+"""
 
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,4 +1,6 @@
-"""The TCP connections of simulated clients to members."""
+"""Simulates the TCP connection between a ZooKeeper client and a server, with delays, retransmissions, limited
+bandwidth, backpressure and resets.
+"""
 
 import random
 from collections import deque

@@ -1,4 +1,6 @@
-"""The requests of simulated ZooKeeper clients: few paths, so that they contend."""
+"""Generates and encodes the random requests of simulated ZooKeeper clients. They use only a few paths, so that the
+clients conflict.
+"""
 
 import random
 from collections.abc import Sequence

@@ -1,6 +1,8 @@
-"""The safety invariants of an ensemble. A reference tree executes the clients' requests one by one, in log order.
+"""Checks the safety invariants of a simulated ZooKeeper ensemble against a reference tree, which executes the
+clients' writes one by one in log order.
 
-It has no overlay, no leader and no network. Each record, each member's tree and each response is compared with it.
+The reference has no uncommitted state, leader or network. The committed records, the servers' trees and sessions,
+and the clients' reads are compared with it.
 """
 
 from bisect import bisect_right

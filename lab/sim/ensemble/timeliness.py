@@ -1,4 +1,6 @@
-"""The latency invariants of an ensemble under load and without faults: no client may starve another."""
+"""Checks that an overloaded but fault-free simulated ZooKeeper ensemble starves no client. Responses, watch events,
+replication and the expiry of dead sessions must meet time limits, and live clients must keep their sessions.
+"""
 
 from collections import Counter
 from typing import Final

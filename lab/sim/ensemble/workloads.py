@@ -1,4 +1,6 @@
-"""The client workloads of an overloaded ensemble: requests, link bandwidth and ping interval."""
+"""Chooses each simulated ZooKeeper client's workload for overload tests: ordinary requests, write bursts, long
+reads, a slow link, or idling with rare pings.
+"""
 
 import random
 from collections.abc import Callable, Sequence

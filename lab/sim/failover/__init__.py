@@ -1,4 +1,5 @@
-"""Simulated clusters in which the controller can fence brokers early.
+"""Simulates early fencing, in which the controller detects a crashed broker and fences it before its session
+expires.
 
 worlds.py      the options of this kind of simulation
 hosts.py       the brokers' connections and ports as a controller sees them, and the invariants of an early fence

@@ -1,4 +1,5 @@
-"""The connections and ports of simulated brokers, and the invariants of an early fence.
+"""Simulates the closed connections and port probes from which a controller detects a crashed broker, and checks
+that each early fence (one before the broker's session expires) is safe.
 
 When a process is killed, its kernel closes the connections and refuses new ones. When a host loses power, the
 controller notices nothing: the connections stay open, and probes time out. The invariants compare each early fence

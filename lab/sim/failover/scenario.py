@@ -1,4 +1,7 @@
-"""A replicated topic, correlated faults of its brokers, and the final check that a failover is fast."""
+"""Runs the simulator's scenario for fencing crashed brokers before their sessions expire. It creates a replicated
+topic, expands its ISRs, and injects overlapping broker kills, power losses and disconnects. Finally it checks that
+a killed broker is fenced within 500 ms.
+"""
 
 import random
 from functools import partial

@@ -1,4 +1,6 @@
-"""The options of a simulation with early fencing."""
+"""Generates, from a seed, the cluster size and fault rates of a simulation in which the controller fences crashed
+brokers before their sessions expire.
+"""
 
 import random
 
