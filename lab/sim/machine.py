@@ -1,4 +1,5 @@
-"""The state machine interface, and the small key-value store that bare quorums use for speed.
+"""Defines the interface of the state machines that run on simulated Raft nodes, and a small key-value state machine
+that replaces the controller in Raft-only simulations.
 
 Values are unique within a run, which identifies each write. Keys are few, so snapshots drop overwritten
 values as real ones do.

@@ -1,4 +1,5 @@
-"""Invariants of voter changes, checked from the logs on disk (KIP-853; Ongaro's thesis, chapter 4).
+"""Tracks a simulated quorum's voter sets, and checks that voter changes are safe (KIP-853; Ongaro's thesis, chapter
+4). It also tells fault injection which disk losses and voter changes would leave a majority intact.
 
 A voter set takes effect when it is appended. At that moment:
 

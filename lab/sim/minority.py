@@ -1,4 +1,5 @@
-"""The invariant that a healthy majority keeps serving while one fault persists.
+"""Runs the simulation phase that checks that a healthy majority of voters keeps serving while one fault persists,
+such as a one-way firewall, low disk space, slow DNS or a dead leader. It also generates the options for such runs.
 
 The faults of `nemesis` all end, so a cluster that merely waits them out would pass. This phase begins after they have.
 """

@@ -1,4 +1,5 @@
-"""Address faults: voters move, advertise a wrong address, or are cloned.
+"""Injects address faults into a simulated quorum: voters restart at new addresses or advertise a wrong one, or a
+second process starts on a copy of a voter's disk.
 
 A node listens on one port. A move updates the bootstrap servers in every configuration, but a node reads
 those only at startup, and the log keeps the old endpoints. Observers are restarted when all voters move at

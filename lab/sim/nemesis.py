@@ -1,4 +1,6 @@
-"""Fault injection at random times: crashes, pauses, partitions, resets, shutdowns and lost disks.
+"""Injects the simulator's faults at random times: crashes, pauses, shutdowns, resignations, network partitions,
+connection resets, and full, corrupt, lost or restored disks. It also schedules voter changes, address changes and,
+in Raft-only simulations, client writes.
 
 Faults are temporary. `heal` ends them all for the liveness phase.
 """

@@ -165,7 +165,7 @@ class Network:
         self._schedule.at(arrival_ms, partial(self._transfer, call, response, size))
 
     def _transfer(self, call: Call, response: Response | None, remaining_bytes: int) -> None:
-        """Carries the next part of a response, of which `left` bytes have not arrived."""
+        """Carries the next part of a response, of which `remaining_bytes` have not arrived."""
         link = call.target.id, call.source.id
         rate = self.narrow.get(link)
         if call.over or rate is None or remaining_bytes * 1000 <= rate * _PART_MS:

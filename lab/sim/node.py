@@ -1,4 +1,5 @@
-"""A simulated process: it starts, crashes and pauses, and runs a `SimReplica` while it is up.
+"""Simulates a node's process and drifting clock. The node starts, crashes and pauses, keeps its disk across
+restarts, and runs the production Raft replica while it is up.
 
 Its state machine comes from `machine`, `controllers` or `brokers`. The invariants are checked after every step.
 """

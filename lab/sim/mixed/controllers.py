@@ -1,4 +1,9 @@
-"""The controllers of a mixed quorum: Quorate controllers, and simulated Kafka controllers."""
+"""Defines the two kinds of simulated controllers for a quorum that mixes Quorate and Apache Kafka voters.
+
+`MixedController` is a Quorate controller that tracks which replicas fetch in Kafka's record format, and registers
+the running controllers. `KafkaController` runs the same code, changed to imitate Kafka: it detects a failed leader
+only by timeout, writes records in Kafka's order, and does not finish its predecessor's partition changes.
+"""
 
 import uuid
 from collections.abc import Sequence

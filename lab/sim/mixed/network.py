@@ -1,4 +1,5 @@
-"""The network of a mixed quorum. It converts each message that a simulated Kafka node sends or receives.
+"""Simulates the Raft network between Quorate and Apache Kafka nodes. It imitates Kafka's protocol differences, such
+as missing pre-vote support, and converts the messages that a simulated Kafka node sends or receives.
 
 Such a message loses Quorate's extra fields, and its batches travel in Kafka's record format. The responses of
 Quorate nodes pass through the same functions as on a real connection.

@@ -1,4 +1,6 @@
-"""The invariants of a mixed quorum: Quorate must not crash a Kafka controller, or leave it metadata to repair."""
+"""Checks, in simulated quorums of Quorate and Kafka controllers, that Quorate sends no Raft message that would
+crash a Kafka node, and that no committed image has a fenced broker as a partition leader.
+"""
 
 from typing import Any, Final
 

@@ -1,4 +1,6 @@
-"""A fault that makes Quorate voters decline leadership, and accept it again, at random times."""
+"""Injects a simulator fault in which random Quorate controllers start and stop declining the quorum's leadership,
+as they do when their configuration conflicts with the other voters'.
+"""
 
 import random
 from typing import TYPE_CHECKING

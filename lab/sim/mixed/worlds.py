@@ -1,4 +1,6 @@
-"""The options of mixed quorums."""
+"""Generates, from a seed, the cluster and fault options for two kinds of simulation: quorums that mix Quorate and
+Kafka controllers, and quorums whose voters have different configurations.
+"""
 
 import random
 
