@@ -1,4 +1,5 @@
-"""The options of a simulation, generated from its seed (swarm testing).
+"""Defines a simulation's options (cluster size, workload, limits and fault rates), and generates them from a seed
+for each kind of simulation (swarm testing). It also applies and prints the `--without` and `--set` overrides.
 
 A fault that is always on hides the bugs that need its absence. Each seed therefore selects which faults occur
 and how often.

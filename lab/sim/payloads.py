@@ -1,4 +1,5 @@
-"""Envelope payloads without serialization, and the read request of simulated clients.
+"""Provides request helpers for the simulator: a store for the payloads of Envelope requests that brokers forward, a
+simulator-only request that reads a topic, and a function that extracts a response's error code.
 
 An envelope carries only its payload's index. Encoding would dominate the run time, and
 `tests/metadata/protocol` covers it.

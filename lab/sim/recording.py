@@ -1,4 +1,5 @@
-"""A recording of a run for display: trace lines, messages and node states over time.
+"""Records a simulation for later display: trace lines, messages, network partitions and the nodes' Raft states over
+time.
 
 The data is plain lists and numbers, ready for JSON. Repeated values are stored once in a `Pool` and
 referenced by index.

@@ -1,4 +1,5 @@
-"""The production `Replica` on a simulated clock, disk and network: the counterpart of `RaftNode`.
+"""Runs the production Raft `Replica` on a simulated clock, disk and network, as `RaftNode` does on real ones. It
+schedules timers, flushes and snapshot writes, and injects disk stalls and fsync failures.
 
 A turn is one iteration of the replica's event loop, and takes no simulated time. With time limits of 0 each turn
 makes one step of each kind of work, so events arrive between any two steps. Some turns are delayed, as on a busy

@@ -1,4 +1,5 @@
-"""A second quorum, formatted by mistake with the same cluster id and node ids.
+"""Simulates a second quorum that was formatted by mistake with the same cluster id and node ids as the quorum under
+test.
 
 It has its own records and epochs. Every node lists both quorums as bootstrap servers, yet neither quorum may
 affect the other.

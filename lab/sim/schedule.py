@@ -1,4 +1,6 @@
-"""Virtual time: one priority queue, whole milliseconds, ties broken by the seed or by order of arrival."""
+"""Implements the simulator's event queue and virtual clock, in whole milliseconds. Events of the same millisecond
+run in insertion order or in a seeded random order.
+"""
 
 import heapq
 import random

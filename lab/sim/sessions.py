@@ -1,4 +1,5 @@
-"""The clients of a whole cluster. Each sends one request at a time and records the result.
+"""Simulates admin clients that create, delete, grow, configure and read topics, one request at a time. It records
+their history, and checks it against the committed log and for linearizability.
 
 They contend for a few topics, through controllers or brokers. After a timeout or a broken connection the
 outcome is unknown, and the client often retries.

@@ -1,4 +1,4 @@
-"""Name lookups that take longer than the connection timeout, as when the first name server is down.
+"""Simulates DNS lookups that take longer than the connection timeout, as when the first name server is down.
 
 Each process has the production `AddressCache`. A connection lasts until one of its two processes exits.
 """

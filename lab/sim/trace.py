@@ -1,4 +1,6 @@
-"""The trace of a run: one readable line per event, and a hash that tests determinism."""
+"""Formats a simulation's events as readable trace lines. It can print them, hash them to test determinism, and pass
+them with messages and node states to a `Recording` for display.
+"""
 
 import hashlib
 from collections.abc import Callable, Iterable

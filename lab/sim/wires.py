@@ -1,4 +1,5 @@
-"""Connections outside Raft: from brokers to controllers, and from clients to both.
+"""Simulates the connections for requests outside Raft: from brokers to controllers, from clients to both, and
+between the nodes of a quorum.
 
 They behave like TCP over `network`: nothing is duplicated, lost packets are retransmitted, and repeated loss
 breaks the connection. A request can therefore take effect long after its sender timed out.
