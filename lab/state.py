@@ -1,4 +1,6 @@
-"""The lab's state: everything that determines what the page shows, and its encoding as one short string."""
+"""Defines the state of the lab's web page (lesson, step, seed, options, user actions and time), and encodes,
+decodes and validates it as a short string that can be shared in a URL.
+"""
 
 import base64
 import importlib.metadata

@@ -1,6 +1,7 @@
-"""Waiting, shielding and cancellation for callers under either asyncio or trio (shell).
+"""Lets the library's async API run under either asyncio or trio (shell).
 
-Everything else runs in a `LoopThread`, whatever the caller is.
+It identifies the calling task, awaits results from the library's background thread (`LoopThread`), shields work
+from cancellation, and cancels a caller's block when its lock's lease ends.
 """
 
 import asyncio
@@ -155,7 +156,7 @@ def _threadsafe_scheduler() -> Callable[[Callable[[], object]], None]:
 
 
 class _TrioWatch(trio.abc.Instrument):
-    """Cancels a scope when an `Lease` ends, by checking before each batch of trio tasks.
+    """Cancels a scope when a `Lease` ends, by checking before each batch of trio tasks.
 
     A cancel scope's own deadline would be outdated whenever the caller has blocked its loop, and would cancel a
     holder whose checks all succeeded.

@@ -1,4 +1,5 @@
-"""One simulation: nodes, clients and faults generated from a seed.
+"""Builds and runs one deterministic simulation (`World`), whose nodes, clients and faults are generated from a
+seed.
 
 In the safety phase faults occur, and the invariants must hold after every event. In the liveness phase all
 faults end. Within a time limit the cluster must then elect a leader, acknowledge a write and converge.

@@ -1,1 +1,3 @@
-"""The client of a running cluster that the feed and the commands share: its settings, and the reader of the log."""
+"""Contains the cluster client code that the metadata change feed and the CLI share: client settings, requests to
+single nodes, leader discovery, and reading the metadata log.
+"""

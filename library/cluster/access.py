@@ -1,4 +1,7 @@
-"""The settings and credentials with which a client connects to a running cluster."""
+"""Defines `ClientSettings`, a parsed client configuration that builds TLS and SASL credentials, and `Access`, which
+bundles the bootstrap servers, client, credentials and timeouts that a command or a metadata feed uses to reach a
+cluster.
+"""
 
 import logging
 from typing import TYPE_CHECKING

@@ -1,4 +1,6 @@
-"""Finds the quorum's leader through any broker or controller."""
+"""Finds the metadata quorum's leader by sending DescribeQuorum through any broker or controller. It retries during
+an election, and reports a cluster that is in ZooKeeper mode.
+"""
 
 from typing import Final
 

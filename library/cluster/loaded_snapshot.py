@@ -1,4 +1,6 @@
-"""A snapshot in memory, from a leader or from a file."""
+"""Defines the data class for a complete metadata snapshot in memory: its id and record batches, fetched from the
+quorum's leader or read from a file.
+"""
 
 import attrs
 

@@ -1,4 +1,6 @@
-"""The identity that distinguishes logs with the same offsets and epochs (pure)."""
+"""Defines and compares the ids of a metadata log, so that a reader notices when the same offsets and epochs belong
+to another cluster's log, or to a recovered or reformatted one (pure).
+"""
 
 import uuid
 

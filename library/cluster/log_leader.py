@@ -1,4 +1,5 @@
-"""Fetches the metadata log from a quorum's leader, hiding the differences between Quorate and Kafka leaders.
+"""Implements a client for the metadata quorum's leader, Quorate's or Kafka's. It finds the leader, fetches
+committed batches and snapshots, and asks the voters whether a majority is still in the leader's epoch.
 
 Kafka's log has another topic name, topic id and batch format. Its leader also sends uncommitted records.
 """

@@ -1,4 +1,6 @@
-"""Requests to one particular node, each with its own connection. `cluster_client` finds the right node."""
+"""Sends Kafka protocol requests to one node at a given address, over a new connection and without retries.
+`cluster_client` is for requests that must find the right node.
+"""
 
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,4 +1,6 @@
-"""The state of lock attempts, which callers share with the Coordinator's thread (shell).
+"""Tracks each attempt to acquire a ZooKeeper lock, from waiting through holding to release, and the unfinished
+attempts that a `Coordinator` or `Election` interrupts when it closes. Application threads share this state with the
+Coordinator's background thread (shell).
 
 Any thread, a signal handler and the garbage collector may use these classes, so they have no mutex (`pending.py`).
 """

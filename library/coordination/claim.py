@@ -1,4 +1,5 @@
-"""The ZooKeeper side of a lock attempt: it queues, repeatedly confirms that it holds the lock, and leaves (shell).
+"""Performs the ZooKeeper requests of one lock attempt, called a claim: it creates its znode in the lock's queue,
+waits to be first, repeatedly confirms that it still holds the lock, and deletes the znode (shell).
 
 A proof is a time at which the session is known to have been alive (`proofs.py`). With a session timeout of T, a
 claim requests one every T/12. Creating the znode gives the first proof, so a lock can be used after a short wait

@@ -1,4 +1,7 @@
-"""The caller's wait for a closing `Coordinator` (shell). `Holder.close` does the closing, which may outlast it."""
+"""Makes the caller that closes a `Coordinator` (the ZooKeeper lock client) wait, blocking or async, for lock
+holders to finish and for the connection to close (shell). `Holder.close` does the closing, which may outlast the
+wait.
+"""
 
 from collections.abc import Iterator
 from typing import Final
