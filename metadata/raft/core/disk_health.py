@@ -1,4 +1,4 @@
-"""Moves the leadership away from a voter whose disk is almost full, or whose flush is overdue.
+"""Moves the Raft leadership away from a voter whose disk is almost full, or whose log flush has stalled.
 
 The followers of a leader with a stalled disk still form a majority, so its writes go on. But it counts for nothing, and
 the next restart of a follower would stop the quorum without a visible reason.

@@ -1,4 +1,4 @@
-"""Detects a second process with this replica's identity: a copied directory, started beside the original.
+"""Detects two processes that run on copies of one voter's directory, and keeps the later one out of the quorum.
 
 Raft counts a replica once: it votes once in an epoch, and its acknowledged records are on its disk. A cloned machine
 breaks both: each process can vote, and a majority may depend on a disk that the next majority does not include. A lock

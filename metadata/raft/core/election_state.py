@@ -1,4 +1,7 @@
-"""The content of the quorum-state file: the election state, and the directory's history as a voter (pure)."""
+"""Defines the content of the quorum-state file: the epoch, its leader and this replica's vote (pure).
+
+The file also records whether this directory was ever a voter, and the ids that reveal a repeated format or restore.
+"""
 
 import uuid
 from typing import Final

@@ -1,4 +1,7 @@
-"""Log replication, the follower's side (KIP-595; Raft paper 5.3).
+"""Implements the follower's side of log replication, also for observers (KIP-595; Raft paper 5.3).
+
+It also follows the leader's high watermark, and schedules an early election if failed fetches suggest that the
+leader is down.
 
 In the Raft paper the leader pushes records. Here the follower pulls them, in a loop:
 
