@@ -1,4 +1,4 @@
-"""Hands the leadership over to the voters that this replica prefers to itself.
+"""Hands the Raft leadership to another voter when this one should not be the active controller.
 
 The state machine names those voters, for example because of configuration drift. This replica still fetches, votes and
 stands for election, because it may be the only one with the last commit. If it wins, it stays inactive, replicates to

@@ -1,4 +1,5 @@
-"""The history id, which distinguishes two logs that started from identical directories.
+"""Derives and compares *history ids*, which keep replicas from mixing two Raft logs that began from identical
+directories.
 
 Two restores of one backup with one list of voters give equal directories, since voters that are restored separately
 must form one quorum. So do two formats or two imports. Their logs then have other records at equal offsets and epochs.

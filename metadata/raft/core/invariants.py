@@ -1,4 +1,4 @@
-"""The invariants of a replica's state (`check_state`) and of a step (`check_step`).
+"""Checks Raft's invariants on one replica's state (`check_state`) and across one step (`check_step`), for tests.
 
 After logcabin's RaftConsensusInvariants. Tests run both after every step; the simulator adds the invariants of a whole
 cluster (one leader per epoch, equal committed records). Each function checks one invariant, and for each there is a bug

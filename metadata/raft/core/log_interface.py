@@ -1,4 +1,4 @@
-"""The interface of a log, for the node and the simulator.
+"""Defines the storage interface of the Raft log and its snapshots, with its result types and errors.
 
 Two implementations share one contract suite (`tests/contracts`): `memory.MemoryLog`, which can simulate a crash and
 then loses unflushed data, and `segments.SegmentedLog` on files. All methods are synchronous. Only `flush` may be called

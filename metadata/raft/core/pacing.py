@@ -1,4 +1,6 @@
-"""Paces a leader's responses to observers: one per commit while commits are rare, one per interval otherwise.
+"""Decides when a Raft leader delays its Fetch responses to observers, so that each carries many commits.
+
+An observer gets one response per commit while commits are rare, and otherwise one per *step* of `STEP_MS`.
 
 A response for each commit and observer would be 100,000 responses a second with a hundred brokers and a thousand
 commits. Never delayed are: voters, errors, an observer that is catching up, and a Fetch that waits no longer than a

@@ -1,4 +1,5 @@
-"""Linearizable reads by read index (Ongaro's thesis, 6.4).
+"""Serves linearizable reads by having a majority confirm the Raft leadership first (read index; Ongaro's thesis,
+6.4).
 
 A deposed leader that does not know its successor would return stale data. So before a read is served, a majority
 must confirm this epoch in response to a request sent after the read arrived. One round of BeginQuorumEpoch

@@ -1,4 +1,8 @@
-"""The recovery id: identifies the log of a quorum that was recovered without a majority of the old voters.
+"""Keeps the replicas from before and after a disaster recovery apart, by comparing *recovery ids*.
+
+A quorum gets a new recovery id when an operator recovers it without a majority of the old voters. This module
+rejects requests from other clusters and logs, decides which of two quorums is the newer one, and builds the first
+batch of a recovered log.
 
 Two logs of one cluster with different recovery ids may disagree about acknowledged records, and Raft's rules do not
 hold between them. Replicas therefore include the recovery id in the name of their quorum (`ids.quorum_name`). Requests
