@@ -1,4 +1,5 @@
-"""Detects a reverted log: voters that have returned to older copies of their disks.
+"""Detects that voters were restarted on older copies of their disks, and stops replication between the conflicting
+logs.
 
 Such voters count their epochs and offsets again, with the same recovery id and history id. A replica that kept its disk
 then has other records at equal offsets and epochs, and Raft's log matching no longer holds. So it is checked:

@@ -1,4 +1,5 @@
-"""Fetching snapshots, and deleting old log and snapshots (KIP-630).
+"""Implements both sides of FetchSnapshot in the Raft core, registers new snapshots, and trims the log behind them
+(KIP-630).
 
 A replica that is too far behind fetches a snapshot from the leader in chunks, by position, and sends no Fetch
 meanwhile. Then its log restarts at the snapshot's end. `snapshot_writer` creates this node's own

@@ -1,4 +1,6 @@
-"""The state of one replica's Raft core, which the rule modules read and write (pure).
+"""Defines the configuration and the mutable state of one replica's Raft algorithm (pure).
+
+The *rule modules* of this package, such as `elections` and `replication`, read and write that state.
 
 The methods here are queries, and the few changes that several rule modules share. `become` is the only place that
 changes the role after the start. Every rule module may add to `effects`; it lists the other fields that it writes.

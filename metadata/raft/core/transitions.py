@@ -1,4 +1,4 @@
-"""The table of role transitions. A pair that is not in it raises and changes nothing.
+"""Lists the allowed changes of a replica's Raft role, by current role and reason. Any other change raises an error.
 
 The roles are KRaft's (KIP-595, KIP-996). `invariants` has the rules of epochs (never decreasing, one leader and one
 vote per epoch). The diagram in the docs is generated from this table.
