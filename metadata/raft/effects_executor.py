@@ -1,4 +1,7 @@
-"""Executes the Raft core's effects in order, on the log and through an `EffectHandler` (pure).
+"""Executes the disk writes, messages and commit notifications that a step of the Raft core has requested (pure).
+
+It does so through the log and an `EffectHandler`, and reads the records or the snapshot chunk for each fetch
+response.
 
 Safety depends on the order, which is that of the fields of `Effects`. Any exception here makes the process exit:
 the core has already changed its state, and a core that is ahead of its disk must never send again.

@@ -1,4 +1,4 @@
-"""A faster codec for a follower's Fetch requests and their responses (pure; KIP-595).
+"""Encodes and decodes Raft Fetch requests and responses with byte templates, on followers and on the leader (pure).
 
 In steady state successive requests differ in four numbers, and successive responses in their high watermark and
 batches. The general codec builds and parses a dozen objects for each. So a frame of the general codec becomes a

@@ -1,4 +1,7 @@
-"""Limits on a replica's work in one turn, which is one pass of its loop (pure).
+"""Defines how much time, and how many records and bytes, a Raft replica may spend on one pass of its event loop
+(pure).
+
+Such a pass is called a *turn*. One more setting lets an observer survive a record that it cannot replay.
 
 Nodes use the defaults, and the simulator uses small random values.
 """

@@ -1,4 +1,4 @@
-"""Compares the free space of the metadata disk with two thresholds.
+"""Tracks whether the metadata disk is short of free space, and rejects snapshots that would use too much of it.
 
 Below the floor (`quorate.free.space.floor.bytes`), a node still replicates, but as the leader it rejects most client
 writes. Below the much smaller reserve, it stops fetching. Equal disks fill up together, so the space between the two

@@ -1,4 +1,4 @@
-"""A histogram that one thread writes and another may read (pure)."""
+"""A thread-readable histogram with fixed buckets, for Prometheus metrics such as the flush latency (pure)."""
 
 from bisect import bisect_left
 from collections.abc import Sequence

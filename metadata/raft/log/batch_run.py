@@ -1,7 +1,8 @@
-"""Contiguous batches in memory (pure).
+"""Keeps consecutive record batches in memory, and reads, truncates and evicts them by offset (pure).
 
-The whole content of `MemoryLog`, and the newest batches of `SegmentedLog`: followers nearly always fetch those. If the
-leader reads them from its files instead, a single client's writes take three to six times as long.
+`MemoryLog` stores its whole log this way. `SegmentedLog` caches its newest batches here, because followers nearly
+always fetch those. If the leader reads them from its files instead, a single client's writes take three to six
+times as long.
 """
 
 from bisect import bisect_left, bisect_right

@@ -1,4 +1,7 @@
-"""The metadata directory: formatting it, opening it for a node, describing it (`quorate storage`).
+"""Formats a node's metadata directory, opens and recovers it at startup, and describes it for `quorate storage
+info`.
+
+It also deletes an observer's log after a disaster recovery has replaced the quorum's.
 
 `storage format` writes, in this order: the bootstrap records, the 0-0 snapshot with the first voters, quorum-state, and
 last meta.properties. A crash in between leaves a directory that can be formatted again. A replaced disk gets another

@@ -1,4 +1,5 @@
-"""The reasons why a node does not start on a directory, or `storage format` does not write to it.
+"""Defines the errors for a metadata directory that a node refuses to start on, or that `storage format` refuses to
+write.
 
 Each has its own exception, whose text says what, where, why and what to do. None is ever skipped or repaired silently:
 a replica with an uncertain disk could vote twice, or lose acknowledged records.
