@@ -1,4 +1,7 @@
-"""A thread-readable histogram with fixed buckets, for Prometheus metrics such as the flush latency (pure)."""
+"""A histogram with fixed buckets, for Prometheus metrics such as the flush latency (pure).
+
+One thread may write it while another reads it.
+"""
 
 from bisect import bisect_left
 from collections.abc import Sequence
