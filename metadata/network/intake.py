@@ -55,7 +55,7 @@ class Intake:
         self._max_received_bytes = max(MAX_RECEIVED_BYTES, 4 * frame_bytes)
 
     def fits_this_turn(self, frame_bytes: int) -> bool:
-        """Whether a request above `SMALL_REQUEST_BYTES` is decoded now."""
+        """Counts a request above `SMALL_REQUEST_BYTES` against this turn. Returns False if it must wait instead."""
         if frame_bytes > LARGE_REQUEST_BYTES or self._turn_bytes >= TURN_BYTES:
             return False
         self._turn_bytes += frame_bytes

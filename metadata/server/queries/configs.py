@@ -113,7 +113,7 @@ class _Describer:
         if self._count > MAX_DISTINCT_CONFIGS:
             raise RequestRejected(
                 ErrorCode.invalid_request,
-                f"The response would have over {MAX_DISTINCT_CONFIGS} configs. Request fewer resources or keys at a time.",
+                f"The response would have over {MAX_DISTINCT_CONFIGS} configs. Request fewer resources or keys.",
             )
         try:
             configs = self._configs(resource)
