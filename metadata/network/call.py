@@ -311,7 +311,7 @@ class Call:
             return f"{type(self.request).__name__} of {len(self.frame)} bytes"
         return repr(self.request)[:500]
 
-    def is_within_limits(self) -> bool:
+    def enforce_element_limit(self) -> bool:
         """Rejects the request if it has more list elements than its API allows. Returns True if it may be handled."""
         try:
             check_elements(self.api_key, self.elements)
@@ -531,7 +531,7 @@ def handle_envelope(
 
     def open_with(decode: Decode) -> None:
         inner = open_envelope(outer, served, required_offset, decode) if outer.connected() else None
-        if inner is not None and inner.is_within_limits():
+        if inner is not None and inner.enforce_element_limit():
             handle(inner)
 
     frame = outer.request.request_data

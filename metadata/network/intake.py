@@ -54,7 +54,7 @@ class Intake:
         self._received_bytes = 0
         self._max_received_bytes = max(MAX_RECEIVED_BYTES, 4 * frame_bytes)
 
-    def fits_this_turn(self, frame_bytes: int) -> bool:
+    def try_charge_this_turn(self, frame_bytes: int) -> bool:
         """Counts a request above `SMALL_REQUEST_BYTES` against this turn. Returns False if it must wait instead."""
         if frame_bytes > LARGE_REQUEST_BYTES or self._turn_bytes >= TURN_BYTES:
             return False

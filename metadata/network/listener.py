@@ -428,7 +428,9 @@ class _Connection:
             )
             is_busy = self._pending or self.unread_bytes
             waits = had_its_share or self._muted_until_ms or (is_busy and self._is_backlogged)
-            if waits or (len(frame) > SMALL_REQUEST_BYTES and not self._intake.fits_this_turn(len(frame))):
+            if waits or (
+                len(frame) > SMALL_REQUEST_BYTES and not self._intake.try_charge_this_turn(len(frame))
+            ):
                 self._deferred_frame = frame
                 return
             self._handle_frame(frame, self._decode)
@@ -513,7 +515,7 @@ class _Connection:
         elif call.api_key in self._identified_for or self._identify(call):
             self._pending.append(call)
             try:
-                if call.is_within_limits():
+                if call.enforce_element_limit():
                     self._service.handle(call)
             except RemoteProtocolError:
                 raise

@@ -193,12 +193,12 @@ async def test_incomplete_requests_share_one_limit_of_bytes(monkeypatch: pytest.
 async def test_one_turn_decodes_a_limited_number_of_bytes() -> None:
     shared = intake.Intake(frame_bytes=2**20)
 
-    fitting = sum(shared.fits_this_turn(sizes.LARGE_REQUEST_BYTES) for _ in range(100))
+    fitting = sum(shared.try_charge_this_turn(sizes.LARGE_REQUEST_BYTES) for _ in range(100))
     await shared.next_turn()
 
     assert fitting == intake.TURN_BYTES // sizes.LARGE_REQUEST_BYTES
-    assert shared.fits_this_turn(sizes.LARGE_REQUEST_BYTES)
-    assert not shared.fits_this_turn(sizes.LARGE_REQUEST_BYTES + 1)
+    assert shared.try_charge_this_turn(sizes.LARGE_REQUEST_BYTES)
+    assert not shared.try_charge_this_turn(sizes.LARGE_REQUEST_BYTES + 1)
 
 
 async def test_full_garbage_collections_wait_while_a_huge_request_is_in_progress() -> None:
