@@ -18,7 +18,7 @@ PART_OF = {
     "effects": "effects",
     "log": "log",
     "fresh": "log",
-    "known": "addresses",
+    "addresses": "addresses",
     "search": "duplicate",
 }
 """The field that a local variable is a part of."""
