@@ -52,19 +52,19 @@ class Forwarder:
     def __init__(
         self,
         senders: Sequence[Sender],
-        forwarded_by: Callable[[Call], ForwardingBroker | None] = lambda _: None,
+        zk_mode_broker: Callable[[Call], ForwardingBroker | None] = lambda _: None,
         *,
         await_commit: Callable[[], None] = lambda: None,
         max_frame_bytes: int = Limits().frame_bytes,
     ) -> None:
         """`senders`: one for each channel (`forwarding_channels`).
-        `forwarded_by`: what the controller needs to serve reads for this broker, if this broker has no image.
+        `zk_mode_broker`: what the controller needs to serve reads for this broker, if this broker has no image.
         `await_commit` is called for each write: its response will wait for this broker's image.
         `max_frame_bytes`: the controllers' limit, taken to be this broker's."""
         self._max_frame_bytes = max_frame_bytes
         self._await_commit = await_commit
         self._senders = senders
-        self._forwarded_by = forwarded_by
+        self._zk_mode_broker = zk_mode_broker
         forwarder = Forwarding(len(senders))
         self._driver: StepDriver[Event, Effect] = StepDriver(
             step=forwarder.step,
@@ -88,7 +88,7 @@ class Forwarder:
         """Forwards a client's request to the active controller."""
         is_read = APIS[call.api_key].reads
         unsent_ms = unsent_timeout_ms(timeout_of(call.request))
-        envelope = envelope_of(call, self._forwarded_by(call))
+        envelope = envelope_of(call, self._zk_mode_broker(call))
         size = len(call.frame) + len(envelope.request_principal or b"") + len(envelope.broker_configs)
         size += len(envelope.listener_name) + len(envelope.new_spelling)
         if size + _ENVELOPE_BYTES > self._max_frame_bytes:

@@ -389,7 +389,7 @@ class ControllerServer:
     # ---- reads ---------------------------------------------------------------------------------------
 
     def _read(self, call: Call) -> None:
-        if call.forwarded_by is not None and self._machine.image.migration is MigrationState.PRE_MIGRATION:
+        if call.zk_mode_broker is not None and self._machine.image.migration is MigrationState.PRE_MIGRATION:
             # Brokers in ZooKeeper mode forward reads to the active controller, which may not have the copy yet.
             call.reject(ErrorCode.not_controller)
             return
@@ -431,11 +431,11 @@ class ControllerServer:
         return "this controller has not caught up with the quorum since its start"
 
     def _viewpoint(self, call: Call) -> Viewpoint:
-        if call.forwarded_by is not None:
+        if call.zk_mode_broker is not None:
             return AtBroker(
                 cluster_id=self._cluster_id,
-                node_id=call.forwarded_by.broker_id,
-                listener_name=call.forwarded_by.listener_name,
+                node_id=call.zk_mode_broker.broker_id,
+                listener_name=call.zk_mode_broker.listener_name,
             )
         leader = self._node.active_controller
         if self._machine.caught_up_image is None:

@@ -99,11 +99,11 @@ class ZooKeeperControllerServer:
         self._reads.serve(call, image, lambda name: self._auto_create(name, call, submit))
 
     def _viewpoint(self, call: Call) -> AtBroker:
-        forwarded_by = call.forwarded_by
+        zk_mode_broker = call.zk_mode_broker
         return AtBroker(
             cluster_id=self._cluster_id,
-            node_id=self._config.node_id if forwarded_by is None else forwarded_by.broker_id,
-            listener_name=call.listener_name if forwarded_by is None else forwarded_by.listener_name,
+            node_id=self._config.node_id if zk_mode_broker is None else zk_mode_broker.broker_id,
+            listener_name=call.listener_name if zk_mode_broker is None else zk_mode_broker.listener_name,
         )
 
     def _auto_create(self, name: str, call: Call, submit: Submit) -> None:

@@ -101,7 +101,6 @@ class Call:
         "data",
         "elements",
         "forwarded",
-        "forwarded_by",
         "frame",
         "listener_name",
         "on_gone",
@@ -114,6 +113,7 @@ class Call:
         "unsent_error",
         "uses_workers",
         "verdicts",
+        "zk_mode_broker",
     )
 
     raft_message: Any
@@ -134,7 +134,7 @@ class Call:
     """When the request arrived, by the monotonic clock."""
     forwarded: bool
     """Whether a broker forwarded the request."""
-    forwarded_by: "ForwardingBroker | None"
+    zk_mode_broker: "ForwardingBroker | None"
     """The forwarding broker, but only if it has no metadata image (ZooKeeper mode). See `forwarded` for other
     brokers.
     """
@@ -163,7 +163,7 @@ class Call:
         connection_id: int,
         received_ms: int,
         forwarded: bool = False,
-        forwarded_by: "ForwardingBroker | None" = None,
+        zk_mode_broker: "ForwardingBroker | None" = None,
         decode: Decode = decode_request,
         connected: Callable[[], bool] = lambda: True,
         uses_workers: bool = False,
@@ -193,7 +193,7 @@ class Call:
         self.connected = connected
         self.received_ms = received_ms
         self.forwarded = forwarded
-        self.forwarded_by = forwarded_by
+        self.zk_mode_broker = zk_mode_broker
 
         self.uses_workers = uses_workers
         self.own_tags = own_tags
@@ -436,7 +436,7 @@ def too_large(error: TooLongToWrite) -> tuple[ErrorCode, str]:
 
 def forwarded_configs(call: Call) -> tuple[tuple[str, str], ...]:
     """The configs of the forwarding broker: the response may depend on them."""
-    return () if call.forwarded_by is None else tuple(sorted(call.forwarded_by.configs.items()))
+    return () if call.zk_mode_broker is None else tuple(sorted(call.zk_mode_broker.configs.items()))
 
 
 class Service(Protocol):
@@ -489,7 +489,7 @@ def respond_to_read(call: Call, read: Callable[[Call], Any]) -> None:
         call.respond(response)
 
 
-def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> EnvelopeRequest:
+def envelope_of(call: Call, zk_mode_broker: ForwardingBroker | None = None) -> EnvelopeRequest:
     """Wraps a call in an envelope (KIP-590). Only a broker without a metadata image passes the second argument."""
     *new, former = all_spellings(call.principal)
     envelope = EnvelopeRequest(
@@ -498,13 +498,13 @@ def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> Env
         new_spelling="".join(new).encode(),
         client_host_address=_address_bytes(call.client_host),
     )
-    if forwarded_by is None:
+    if zk_mode_broker is None:
         return envelope
     return attrs.evolve(
         envelope,
-        broker_id=forwarded_by.broker_id,
-        listener_name=forwarded_by.listener_name,
-        broker_configs=json.dumps(dict(forwarded_by.configs)).encode() if forwarded_by.configs else b"",
+        broker_id=zk_mode_broker.broker_id,
+        listener_name=zk_mode_broker.listener_name,
+        broker_configs=json.dumps(dict(zk_mode_broker.configs)).encode() if zk_mode_broker.configs else b"",
     )
 
 
@@ -587,7 +587,7 @@ def _inner_call(outer: Call, served: Set[int], required_offset: Callable[[], int
             connected=outer.connected,
             received_ms=outer.received_ms,
             forwarded=True,
-            forwarded_by=_forwarding_broker(request),
+            zk_mode_broker=_forwarding_broker(request),
             decode=decode,
             uses_workers=outer.uses_workers,
         )
@@ -595,7 +595,7 @@ def _inner_call(outer: Call, served: Set[int], required_offset: Callable[[], int
         raise RequestRejected(ErrorCode.unsupported_version, str(error)) from None
     inner.own_tags = outer.own_tags or inner.client_id == COMMAND_CLIENT_ID
     api = APIS[inner.api_key]
-    if not api.forwardable and not (api.reads and inner.forwarded_by is not None):
+    if not api.forwardable and not (api.reads and inner.zk_mode_broker is not None):
         raise RequestRejected(ErrorCode.invalid_request, f"{APIS[inner.api_key].name} is never forwarded")
     if inner.api_key not in served:
         raise RequestRejected(

@@ -104,7 +104,7 @@ class RequestAuthorizer:
                 "No Authorizer is configured, so ACLs would protect nothing. Set authorizer.class.name on all nodes.",
             )
             return False
-        required = self._required if call.forwarded_by is None else self._at_brokers
+        required = self._required if call.zk_mode_broker is None else self._at_brokers
         operation = required[call.api_key]
         if call.verdicts is None and not self._authorizer.is_super_user(call.principal):
             if self._image() is None and self._needs_metadata(call, operation):

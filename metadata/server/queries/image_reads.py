@@ -165,8 +165,8 @@ class ImageReads:
 
     def _describe_configs(self, call: Call, image: MetadataImage) -> Any:
         node = self._context.describing
-        if call.forwarded_by is not None:
-            node = node.on_behalf_of(call.forwarded_by.broker_id, call.forwarded_by.configs)
+        if call.zk_mode_broker is not None:
+            node = node.on_behalf_of(call.zk_mode_broker.broker_id, call.zk_mode_broker.configs)
         return describe_configs_response(image, call.request, node, self._context.authorizer.permits(call))
 
     def _describe_tokens(self, call: Call, image: MetadataImage) -> Any:
