@@ -1,4 +1,6 @@
-"""The library's exceptions. The classes are stable, but the messages may change."""
+"""Defines the exceptions of the public Python API, and converts internal errors to them. The classes are stable,
+but the messages may change.
+"""
 
 from typing import Final
 

@@ -1,4 +1,5 @@
-"""`Coordinator`: the entry point for locks and elections (shell).
+"""Defines `Coordinator`, the public client for distributed locks and leader elections on a ZooKeeper ensemble. It
+validates arguments, opens and closes the connection, and creates `Lock`, `Election` and `Leaders` objects (shell).
 
 the caller's thread or task              the Coordinator's thread
 Lock, Election ─▶ Ticket ── Attempt ──▶ Holder ─▶ Claim ─▶ Contender ─▶ ensemble

@@ -1,4 +1,6 @@
-"""Tracks the time until which a holder may use its lock, for any thread (shell)."""
+"""Tracks the time until which the holder of a ZooKeeper lock may safely use it, and why that time has ended. Each
+confirmation of the session extends it. Any thread may check it or wait for its end (shell).
+"""
 
 import math
 import os

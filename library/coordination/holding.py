@@ -1,4 +1,6 @@
-"""The part of a `Coordinator` that runs in its thread: it takes locks, keeps them, and releases them (shell)."""
+"""Implements the background thread's side of `Coordinator`, the ZooKeeper lock client. It connects, runs a task for
+each attempt that acquires, holds and releases a lock, and waits for the lock holders before it disconnects (shell).
+"""
 
 import contextlib
 import math

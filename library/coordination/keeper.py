@@ -1,4 +1,5 @@
-"""Extends the deadlines of all locks of a session (shell).
+"""Renews the client-side deadlines until which a ZooKeeper session's locks may be used, and detects and logs lost
+locks (shell).
 
 Each proof (a confirmation that the session is alive) extends all deadlines in one step. With busy threads, every
 turn of the event loop waits for the GIL, so one turn per lock would take longer than a proof lasts.

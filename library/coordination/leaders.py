@@ -1,4 +1,6 @@
-"""`Leaders`: observes the leader of an election without being a candidate (shell)."""
+"""Defines `Leaders`, the public iterator that watches who leads an application's election, or holds a lock, in
+ZooKeeper, without competing (shell).
+"""
 
 from functools import partial
 from typing import Self

@@ -1,4 +1,6 @@
-"""`Lock`, which acquires a lock once, and `Election`, which acquires it repeatedly (shell)."""
+"""Defines two public classes on top of a ZooKeeper lock: `Lock`, a context manager that acquires it once, and
+`Election`, an iterable that acquires it again for each period of leadership (shell).
+"""
 
 import contextlib
 from collections.abc import AsyncIterator, Iterator

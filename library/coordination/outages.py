@@ -1,4 +1,6 @@
-"""Logs the outages of a `Coordinator` that last long enough to cost a lock (shell)."""
+"""Logs warnings while the lock client (`Coordinator`) is disconnected from ZooKeeper for long enough to lose its
+locks, and when it reconnects (shell).
+"""
 
 from typing import Final
 

@@ -1,4 +1,6 @@
-"""A client of an ensemble, and what all its locks share (shell)."""
+"""Wraps the ZooKeeper connection that the locks of one `Coordinator` share. It retries transient errors, switches
+away from unresponsive servers, limits concurrent requests, and rate-limits warnings (shell).
+"""
 
 import math
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,5 @@
-"""Counts the running `Tenure.shield` calls of one tenure, in any task or thread (shell).
+"""Tracks the work that a lock holder has protected from cancellation with `Tenure.shield`, so that the ZooKeeper
+lock is not released before that work finishes (shell). Each such call is a step, and may run in any task or thread.
 
 It has no mutex (`pending.py`). A step is counted before it reads `accepts_steps`, and a holder that leaves clears that
 flag before it reads the count. So either the step is refused, or the lock is kept for it.

@@ -1,4 +1,6 @@
-"""`Tenure`: a lock as its holder sees it (shell)."""
+"""Defines `Tenure`, the public handle for one period of holding a ZooKeeper lock or leading an election. It
+provides the fencing token, reports the loss of the lock, and shields work from cancellation (shell).
+"""
 
 import contextlib
 import threading

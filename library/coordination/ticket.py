@@ -1,4 +1,9 @@
-"""One attempt on a lock, in the caller's own thread or task (shell). `holding.py` has the other side."""
+"""Implements the application's side of acquiring, holding and releasing a ZooKeeper lock (shell).
+
+`Ticket` is one attempt: it waits for the lock, guards the `with` block and its shielded work, raises `LockLost`,
+and releases the lock. `Candidate` makes another attempt if the lock was lost before the caller could use it.
+`holding.py` has the background thread's side.
+"""
 
 import asyncio
 import contextlib

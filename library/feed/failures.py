@@ -1,4 +1,5 @@
-"""Translates the failures of the log's reader to the library's exceptions.
+"""Classifies the errors that the metadata change feed meets while it reads the metadata log, and translates them to
+the library's public exceptions.
 
 The text of a failure to decode or replay a record may quote its values, and so a secret. It is never passed on.
 """

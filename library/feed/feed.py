@@ -1,4 +1,5 @@
-"""`Feed`: the entry point for following a cluster's metadata (shell).
+"""Defines `Feed`, the public blocking and async iterator over a Kafka cluster's metadata changes. It reads the
+metadata log in a background thread, and can resume from a stored position (shell).
 
 the caller's thread or task      the Feed's thread
 Feed ── "update 7, please" ──▶ Subscription ◀─ Follower ◀─ Source ◀─ LiveLog ◀─ the quorum's leader
