@@ -1,4 +1,6 @@
-"""Closes open connections at interpreter exit, and rejects processes patched by gevent or eventlet (shell)."""
+"""Closes the library's open `Coordinator` and `Feed` connections at interpreter exit or after an uncaught exception
+in the main thread, and rejects processes patched by gevent or eventlet (shell).
+"""
 
 import atexit
 import contextlib

@@ -1,4 +1,5 @@
-"""A connection that lives in a thread of its own, on trio (shell).
+"""Runs the connection of a `Coordinator` or `Feed` on a trio event loop in a background thread, and lets other
+threads submit, await and cancel jobs there (shell).
 
 This is how one implementation serves blocking code, asyncio and trio: each of them submits jobs, and waits in its own
 way. A caller that blocks its event loop therefore delays no heartbeat.

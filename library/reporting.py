@@ -1,4 +1,6 @@
-"""How an operation tells its caller of warnings and of progress, without knowing where they are shown."""
+"""Defines the callbacks and the `Reporter` interface through which library and CLI operations report warnings and
+progress, and a reporter that only collects warnings.
+"""
 
 import contextlib
 from collections.abc import Callable, Iterable, Iterator

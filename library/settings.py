@@ -1,4 +1,6 @@
-"""Validates the arguments that all of the library's connections share: timeouts and `config` (shell)."""
+"""Validates the timeout arguments of `Coordinator` and `Feed`, converts their `config` argument (a mapping or a
+file) to raw settings, and defines the library's logger (shell).
+"""
 
 import logging
 import os

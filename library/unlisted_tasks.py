@@ -1,4 +1,5 @@
-"""Hides shielded work, and the tasks that it starts, from `asyncio.all_tasks` (shell).
+"""Hides the work that a lock holder protects with `Tenure.shield`, and the tasks that it starts, from
+`asyncio.all_tasks`, so that a shutdown does not cancel them (shell).
 
 The end of `asyncio.run` cancels every listed task, as many shutdown routines do. A cancelled `to_thread` looks finished
 while its thread keeps running, so its lock would be released too early.

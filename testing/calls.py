@@ -1,4 +1,6 @@
-"""Helpers for test clusters and ensembles: their error type, their directory, and calls into their thread."""
+"""Provides the helpers that `quorate.testing` clusters and ZooKeeper ensembles share: `ClusterError`, blocking
+calls into their background thread, an empty data directory, and the conversion of settings to strings.
+"""
 
 import contextlib
 import os

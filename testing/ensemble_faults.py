@@ -1,4 +1,7 @@
-"""The trio side of a test ensemble: its processes, the proxies between them, and the faults that are in force."""
+"""Starts the server processes and proxies of a `quorate.testing` ZooKeeper ensemble, and injects its faults: it
+kills, stops, restarts, pauses and partitions servers, and expires client sessions. This is the async code behind
+`LocalEnsemble`.
+"""
 
 import contextlib
 import pathlib

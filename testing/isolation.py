@@ -1,4 +1,6 @@
-"""Keeps a cluster apart from the program under test: its own thread, event loop and log."""
+"""Isolates a `quorate.testing` cluster from the program under test. It runs the cluster on a trio event loop in a
+separate thread, redirects its log output to a file, and undoes its `gc.freeze()` afterwards.
+"""
 
 import contextlib
 import gc

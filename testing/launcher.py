@@ -1,4 +1,6 @@
-"""The trio side of a test cluster: lays it out, starts its nodes, and waits until they agree."""
+"""Creates the files of a `quorate.testing` cluster, starts and kills its controllers and brokers, and waits until
+it has an active controller and ready brokers. This is the async code behind `LocalCluster`.
+"""
 
 import contextlib
 import pathlib

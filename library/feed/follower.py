@@ -1,4 +1,6 @@
-"""Turns the log into updates (shell).
+"""Runs the main loop of the metadata change feed: it replays the metadata log's snapshots and batches, and delivers
+an `Update` for each change. It resumes from a stored position, and resynchronizes if the log was compacted or
+replaced (shell).
 
     start ──────────────┐
     stored position ─▶ replay up to it ─▶ "resume" ─▶ "change", "progress", …

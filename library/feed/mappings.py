@@ -1,4 +1,6 @@
-"""Mappings that create their values on access (pure). One object per partition could take a gigabyte."""
+"""Provides the read-only mappings of the metadata feed's views and updates, which create their values on access
+(pure). One object per partition could take a gigabyte.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sized
 from itertools import islice

@@ -1,4 +1,5 @@
-"""A feed's position in one history of a cluster's metadata log, and its text format (pure).
+"""Defines, formats and parses the position from which a metadata change feed resumes: an offset and epoch, with the
+ids that identify the metadata log (pure).
 
 Programs store the text, so every later release must read it:
 

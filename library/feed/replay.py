@@ -1,4 +1,5 @@
-"""Replays a log into an image that has no secrets (pure).
+"""Replays metadata snapshots and batches into a `MetadataImage` for the change feed, and removes secrets such as
+sensitive configurations (pure).
 
 Secrets are dropped before they enter the image, so nothing that a feed hands out can lead to one.
 """

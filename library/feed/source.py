@@ -1,4 +1,6 @@
-"""Reads the metadata log through failovers and outages, and detects when its history is replaced (shell)."""
+"""Reads the metadata log for the change feed, retrying through failovers and outages. It leaves deposed leaders,
+records when it was last caught up, and detects that the log was restored or belongs to another cluster (shell).
+"""
 
 import contextlib
 from typing import Final, NoReturn

@@ -1,4 +1,6 @@
-"""What runs in the thread of a `Feed`: the connection, the follower, and the update that waits for its reader (shell).
+"""Implements the background thread's side of the metadata change feed (`Feed`). It connects, checks that the log
+can be read, runs the task that follows the log, and hands updates or errors to the application one at a time
+(shell).
 
 Importing this module loads Kafka's protocol, which takes long. So `feed.py` imports it only in that thread.
 """

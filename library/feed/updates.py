@@ -1,4 +1,5 @@
-"""Makes an `Update` by comparing two images (pure).
+"""Builds the metadata feed's `Update` by comparing two metadata images. The update lists the created, changed and
+deleted topics, partitions, brokers, configurations, ACLs and quotas (pure).
 
 The deltas of a batch only say where to look. So a record that writes the value which was there is no change, and the
 cost of an update grows with the batch, not with the cluster.

@@ -1,4 +1,6 @@
-"""The values that a `Feed` returns (pure). All are immutable, so threads may share them."""
+"""Defines the public data classes that the metadata change feed returns: `Update`, `Changes`, `View`, `Topic`,
+`Partition`, `Broker` and `Acl` (pure). All are immutable, so threads may share them.
+"""
 
 from collections.abc import Mapping
 from typing import Generic, Literal, TypeAlias, TypeVar

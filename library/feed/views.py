@@ -1,4 +1,6 @@
-"""The public `View` of a `MetadataImage` (pure). Making one takes constant time, and copies nothing."""
+"""Exposes an internal `MetadataImage` as the metadata feed's public `View`: lazy, read-only mappings of topics,
+partitions, brokers, configurations, ACLs and quotas (pure). Creating a view takes constant time and copies nothing.
+"""
 
 import enum
 from collections.abc import Mapping
