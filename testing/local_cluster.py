@@ -1,4 +1,7 @@
-"""`cluster()`, and the object that a test gets from it. Every call blocks; the nodes run in another thread."""
+"""Defines `quorate.testing.cluster()`, which runs a local cluster for an application's tests, and `LocalCluster`,
+which provides client settings and kills, stops, restarts or pauses nodes. Calls block; the nodes run in another
+thread or as processes.
+"""
 
 import contextlib
 import os

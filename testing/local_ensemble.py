@@ -1,4 +1,7 @@
-"""`ensemble()`, and the object that a test gets from it. Every call blocks; each member is a process."""
+"""Defines `quorate.testing.ensemble()`, which runs a local ZooKeeper ensemble for an application's tests, and
+`LocalEnsemble`, which kills, restarts, pauses or partitions servers and expires sessions. Calls block; each server
+is a process.
+"""
 
 import contextlib
 import os

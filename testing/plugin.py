@@ -1,4 +1,5 @@
-"""The pytest plugin. It imports a cluster's code only when a test uses a fixture.
+"""Implements the pytest plugin that provides the `quorate_cluster` and `quorate_ensemble` fixtures and their
+markers. It imports a cluster's code only when a test uses a fixture.
 
 It imports pytest only when pytest calls it, so `cluster()` works without pytest. PYTEST_DONT_REWRITE, as the package.
 """

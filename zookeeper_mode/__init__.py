@@ -1,4 +1,5 @@
-"""Clusters without a quorum: brokers elect a controller in ZooKeeper. To be deleted when ZooKeeper support ends.
+"""Implements ZooKeeper mode, in which the metadata is stored in ZooKeeper and the brokers elect one of themselves
+as the controller. To be deleted when ZooKeeper support ends.
 
     client -> broker -> Envelope, reads too -> the broker that is the controller
                                                  | request + image -> the quorum's handlers -> records

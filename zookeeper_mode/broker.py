@@ -1,4 +1,7 @@
-"""The process of a broker in ZooKeeper mode: session, registration, controller, listeners (shell)."""
+"""Assembles, starts and stops a broker in ZooKeeper mode: its ZooKeeper session and registration, embedded
+controller, request forwarding, listeners, metrics and health checks, and during a migration its registration with
+the KRaft quorum (shell).
+"""
 
 import random
 import uuid

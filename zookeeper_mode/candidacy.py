@@ -1,4 +1,5 @@
-"""A broker's entry in the queue of candidates for controller election (shell).
+"""Keeps a broker in ZooKeeper mode in the queue of controller candidates, which are ephemeral sequential znodes,
+and reports when it is first and may try to create `/controller` (shell).
 
 The first one leads for as long as it is connected. It needs no deadline, unlike the holder of a lock: each of its
 writes checks `/controller_epoch` in the same multi.

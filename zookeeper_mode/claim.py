@@ -1,4 +1,5 @@
-"""Controller election in ZooKeeper (shell).
+"""Makes a broker in ZooKeeper mode the controller by creating `/controller`, which is called a claim, and resigns
+by deleting that znode (shell).
 
 As in Kafka, one multi creates the ephemeral `/controller` and increments `/controller_epoch`, if its version is still
 the one that was read.

@@ -1,4 +1,5 @@
-"""The controller in ZooKeeper mode: candidacy, election, serving, resignation (shell).
+"""Runs a broker's controller role in ZooKeeper mode. It runs for election, loads the metadata from ZooKeeper,
+serves forwarded requests, writes their changes to znodes, and reloads or resigns when necessary (shell).
 
     queue ──first──▶ claim ──▶ load metadata ──▶ repair ──▶ serve ──▶ resign ──▶ queue
                        ▲             ▲                        │

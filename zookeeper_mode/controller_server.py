@@ -1,4 +1,5 @@
-"""Request handling of the controller in ZooKeeper mode (shell).
+"""Serves forwarded read requests at the controller in ZooKeeper mode, auto-creates missing topics, and prepares
+write requests for the controller's state machine, the core (shell).
 
 Brokers have no image, and forward all requests in Envelopes (`request.ForwardingBroker`). Changes go to the core. Reads
 are served from its image on behalf of the forwarding broker, once this broker is confirmed to be the controller.

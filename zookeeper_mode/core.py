@@ -1,5 +1,5 @@
-"""The controller's state machine in ZooKeeper mode: the handlers of a KRaft controller, on an image read from
-znodes (pure).
+"""Implements the controller's state machine in ZooKeeper mode. It queues requests and broker changes, and runs the
+KRaft controller's handlers on them in batches, called turns, against an image read from znodes (pure).
 
     submitted ─▶ queue ──turn──▶ handler(context) ─▶ records ─▶ replay on the newest image ─▶ steps ─▶ writes to znodes
                                                      response ─▶ waits ──written──▶ sent
