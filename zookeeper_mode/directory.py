@@ -1,4 +1,5 @@
-"""The metadata log directory of a broker in ZooKeeper mode: only meta.properties, until KRaft mode (shell).
+"""Prepares `metadata.log.dir` when a broker starts in ZooKeeper mode: creates or verifies `meta.properties`, and
+deletes any metadata log left from an earlier run in KRaft mode (shell).
 
 As in Kafka, the broker writes `meta.properties` itself, because the cluster id comes from ZooKeeper. The directory id
 stays the same when the broker moves to the quorum.

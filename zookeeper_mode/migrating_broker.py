@@ -1,4 +1,5 @@
-"""Registers a broker in ZooKeeper mode with the KRaft quorum during a migration (shell; KIP-866).
+"""Polls the KRaft quorum for its active controller during a migration, and registers a broker in ZooKeeper mode
+with that controller (shell; KIP-866).
 
 It registers as a migrating ZK broker, and supports only the metadata.version that equals its
 inter.broker.protocol.version: so the quorum rejects brokers that could not read what it writes to ZooKeeper. It sends

@@ -1,4 +1,5 @@
-"""Settings and checks shared by the broker and controller configurations in ZooKeeper mode (pure).
+"""Detects whether a configuration selects ZooKeeper mode, and parses and validates the settings that its broker and
+controller share: `zookeeper.connect`, the broker id, the protocol version, listeners and migration (pure).
 
 Such a node has no process.roles, no metadata log and, except in a migration, no controller quorum. Every node is a
 broker, and may be elected controller.

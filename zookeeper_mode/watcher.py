@@ -1,4 +1,5 @@
-"""Watches ZooKeeper for writes by other clients while this broker is the controller (shell).
+"""Watches ZooKeeper while this broker is the controller: for brokers that join or leave, for the loss of
+`/controller`, and for metadata that other clients write. It also deletes old change notifications (shell).
 
 Changes of live brokers are applied one by one. Others are rare, since brokers of Quorate forward changes to the
 controller: foreign topics, deletion markers, and config or ACL notifications cause a full reload. A tool's write
