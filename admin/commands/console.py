@@ -1,4 +1,6 @@
-"""`quorate console`: a cluster and its history in the browser."""
+"""`quorate console`: serves a local web UI that shows a cluster's metadata and its history, from a running cluster,
+metadata directories or backups.
+"""
 
 import pathlib
 from collections.abc import Sequence

@@ -1,4 +1,6 @@
-"""`quorate dev`: runs a cluster of ordinary nodes on loopback, for development."""
+"""`quorate dev`: runs a local development cluster until it is stopped, with a controller quorum or in ZooKeeper
+mode.
+"""
 
 import pathlib
 import random

@@ -1,4 +1,6 @@
-"""`quorate lab`: lessons on consensus in a browser. The simulator and the web libraries are imported on use."""
+"""`quorate lab`: serves interactive consensus lessons in a browser, or exports them as static pages. The simulator
+and the web libraries are imported on use.
+"""
 
 import pathlib
 import sys

@@ -1,4 +1,6 @@
-"""`quorate log`: dump or export a directory's records, follow a log as it grows, verify and compare directories."""
+"""`quorate log`: dumps, tails, verifies, compares and exports the Raft log of a metadata quorum or ZooKeeper
+ensemble.
+"""
 
 import difflib
 import pathlib

@@ -1,4 +1,6 @@
-"""`quorate brokers`: list, describe, demote, drain, wait, unregister."""
+"""Implements `quorate brokers list`, `describe` and `unregister`, and adds `demote`, `drain` and `wait` from their
+own modules to the group.
+"""
 
 import contextlib
 from collections import Counter

@@ -1,4 +1,6 @@
-"""`quorate brokers wait`: waits during a rolling restart until the next broker can be stopped."""
+"""`quorate brokers wait`: waits during a rolling restart until the restarted broker is back and all replicas are in
+sync, so that the next one can be stopped. With `--elect`, it then runs preferred leader elections for that broker.
+"""
 
 from functools import partial
 from typing import Annotated

@@ -1,4 +1,4 @@
-"""`quorate migrate`: migration from ZooKeeper, and rollback."""
+"""Lists the subcommands of `quorate migrate`, which migrate a cluster from ZooKeeper to KRaft, or roll it back."""
 
 from quorate.admin.cli.lazy import Entry, lazy_group
 
