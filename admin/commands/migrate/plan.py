@@ -1,4 +1,6 @@
-"""`quorate migrate plan`: what a migration would do. It only reads."""
+"""`quorate migrate plan`: reads Kafka's znodes and the given configuration files, and reports what a live or
+offline ZooKeeper-to-KRaft migration would copy, and what blocks it. It changes nothing.
+"""
 
 import os
 import pathlib

@@ -1,4 +1,6 @@
-"""`quorate migrate rehearse`: migration and rollback on a copy. Nothing else is changed."""
+"""`quorate migrate rehearse`: runs a live ZooKeeper-to-KRaft migration and its rollback on a copy of the znodes,
+and prints the result. The source is not changed.
+"""
 
 from functools import partial
 from typing import Annotated

@@ -1,4 +1,5 @@
-"""`quorate migrate status|run|finalize|rollback`: the steps of a migration, as requests to the active controller.
+"""`quorate migrate status|run|finalize|rollback`: sends the steps of a live ZooKeeper-to-KRaft migration to the
+active controller, and prints their progress.
 
 The controller decides and acts. A command sends a request, and by default waits for its completion. It can be
 stopped and repeated at any time: the request is in the cluster's log.

@@ -1,4 +1,8 @@
-"""`quorate migrate offline convert`: converts the metadata of a stopped cluster for its new controllers."""
+"""`quorate migrate offline convert`: converts a stopped Kafka cluster's ZooKeeper metadata for KRaft controllers.
+
+It writes a metadata backup, the controllers' configurations, and a manifest that describes the cluster to the later
+steps. It also takes over /controller in ZooKeeper, so that the old cluster does not serve again by mistake.
+"""
 
 import contextlib
 import os

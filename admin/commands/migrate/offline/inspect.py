@@ -1,4 +1,6 @@
-"""`quorate migrate offline inspect`: writes an inventory of a broker's log directories."""
+"""`quorate migrate offline inspect`: scans a Kafka broker's log directories, and writes their replicas and stray
+directories to an inventory file, which `convert`, `verify` or `revert` reads.
+"""
 
 import os
 import pathlib

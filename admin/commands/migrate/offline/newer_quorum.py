@@ -1,4 +1,5 @@
-"""Compares the backup of `revert` with the controllers that this host can see, running or stopped.
+"""Refuses a rollback to ZooKeeper (`quorate migrate offline revert`) if its metadata backup lacks changes that the
+controllers have. It reads the running controllers, or else their directories on this host.
 
 The brokers' disks show only the changes that a broker has fetched. A password that was revoked, or a retention that was
 raised, while the brokers were stopped is known to the controllers alone.

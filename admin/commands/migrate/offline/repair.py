@@ -1,4 +1,6 @@
-"""`quorate migrate offline repair`: restores replicas after a broker was started before `prepare`."""
+"""`quorate migrate offline repair`: restores the replicas that lost messages because a broker was started in KRaft
+mode before `prepare` had converted its disks. It uses stray directories and other brokers' copies.
+"""
 
 import os
 import pathlib

@@ -1,4 +1,6 @@
-"""`quorate migrate offline revert`: parses the options, and reverts either a broker's disks or ZooKeeper."""
+"""`quorate migrate offline revert`: rolls an offline migration back to ZooKeeper. This module parses the options,
+and dispatches to the rollback of one broker's disks or of the metadata in ZooKeeper.
+"""
 
 import os
 import pathlib

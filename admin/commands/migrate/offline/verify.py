@@ -1,4 +1,9 @@
-"""`quorate migrate offline verify`: compares the started cluster with the manifest. It only reads."""
+"""`quorate migrate offline verify`: checks that a cluster has kept its topics, offsets, configs, ACLs, users and
+quotas after its first start in KRaft mode.
+
+It compares the cluster with the manifest, in which `convert` recorded the state before the migration. It only
+reads.
+"""
 
 import pathlib
 import shlex
