@@ -1,4 +1,6 @@
-"""`quorate migrate verify`: compares ZooKeeper and the log, and records the evidence."""
+"""`quorate migrate verify`: compares the metadata in ZooKeeper with the KRaft metadata log during a live migration.
+It prints the differences, and can save the full result as JSON.
+"""
 
 import enum
 import json

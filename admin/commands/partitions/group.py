@@ -1,7 +1,8 @@
-"""`quorate partitions`: rebalance, reassign (generate, execute, verify, cancel, list), elect-leaders.
+"""Implements `quorate partitions reassign` (generate, execute, verify, cancel, list) and `elect-leaders`, and adds
+`rebalance` and `recover` from their own modules to the group.
 
-Options and files are those of kafka-reassign-partitions and kafka-leader-election. All requests go to the active
-controller, since a node that lags would report a reassignment as complete that has only begun.
+Options and files are those of kafka-reassign-partitions and kafka-leader-election. Reassignments are read from the
+active controller, since a node that lags would report one as complete that has only begun.
 """
 
 import enum

@@ -1,4 +1,8 @@
-"""`quorate partitions recover`: elects leaders for the partitions that a live recovery keeps offline."""
+"""`quorate partitions recover`: elects leaders for partitions that stay offline after a lost controller quorum was
+recovered while the brokers kept running.
+
+It compares the logs of each partition's former ISR, and elects the longest after confirmation.
+"""
 
 from typing import Annotated
 

@@ -1,4 +1,6 @@
-"""`quorate quorum`: the quorum's status, the check of a new controller, and changes of the voters."""
+"""Lists the subcommands of `quorate quorum`, which show the quorum's status, check a new controller or a disaster
+recovery, and change the voters.
+"""
 
 from quorate.admin.cli.lazy import Entry, lazy_group
 

@@ -1,4 +1,7 @@
-"""`quorate quorum check-controller`: checks whether a Quorate controller can join a quorum of Kafka controllers."""
+"""`quorate quorum check-controller`: checks whether a Quorate controller can join a quorum of Kafka controllers.
+
+With `--write-from`, it first generates the controller's configuration from that of a Kafka controller.
+"""
 
 import contextlib
 import os

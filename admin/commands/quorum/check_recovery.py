@@ -1,4 +1,6 @@
-"""`quorate quorum check-recovery`: checks that a recovery or restore is finished, or waits until it is."""
+"""`quorate quorum check-recovery`: checks that the voters, brokers and partitions are healthy again after `storage
+recover` or `storage restore` has rebuilt a quorum, or waits until they are.
+"""
 
 import functools
 import math

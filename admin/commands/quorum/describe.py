@@ -1,4 +1,4 @@
-"""`quorate quorum describe`: the leader's report, in the form of kafka-metadata-quorum."""
+"""`quorate quorum describe`: prints the quorum leader's DescribeQuorum response, as kafka-metadata-quorum does."""
 
 from typing import Annotated, Any
 

@@ -1,4 +1,6 @@
-"""`quorate quorum add-controller`, `remove-controller`, `replace-controller` and `unregister-controller`."""
+"""Adds, removes and replaces voters, and unregisters a removed controller: `quorate quorum add-controller`,
+`remove-controller`, `replace-controller` and `unregister-controller`.
+"""
 
 import uuid
 from typing import Annotated
