@@ -1,4 +1,4 @@
-"""`quorate snapshot`: back up the metadata of a cluster, or the tree of an ensemble, and verify such files."""
+"""`quorate snapshot`: saves, rotates and verifies backups of a cluster's metadata or a ZooKeeper ensemble's znodes."""
 
 import pathlib
 from collections.abc import Callable

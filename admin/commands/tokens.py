@@ -1,4 +1,4 @@
-"""`quorate tokens`: delegation tokens; the options are those of kafka-delegation-tokens."""
+"""`quorate tokens`: creates, renews, expires and describes delegation tokens, as kafka-delegation-tokens does."""
 
 import base64
 import binascii

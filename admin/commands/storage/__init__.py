@@ -1,4 +1,4 @@
-"""`quorate storage`: metadata directories of stopped nodes; the options are those of kafka-storage.
+"""Lists the subcommands of `quorate storage`, which format and inspect metadata directories as kafka-storage does.
 
 Beyond Kafka's tool: recovery without a majority, restore from a backup, import from and export to Apache Kafka's
 controllers.

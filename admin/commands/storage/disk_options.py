@@ -1,4 +1,8 @@
-"""The options of `storage recover` and `storage restore` that describe the Kafka brokers' disks."""
+"""Defines and reads the options that tell `storage recover` and `storage restore` about the Kafka brokers.
+
+They say which brokers are lost, unreachable or still running, and name the inventories: the files in which `storage
+inspect` lists each broker's replicas.
+"""
 
 import pathlib
 from collections.abc import Sequence

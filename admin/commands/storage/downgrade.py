@@ -1,4 +1,6 @@
-"""`quorate storage downgrade`: prepares a stopped node's directory for an earlier release."""
+"""`quorate storage downgrade`: rewrites a stopped node's snapshots and metadata log in the format of an earlier
+Quorate release, and reports the records that this release could not replay.
+"""
 
 import pathlib
 from collections.abc import Iterable, Sequence

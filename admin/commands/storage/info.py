@@ -1,4 +1,4 @@
-"""`quorate storage info`: a directory's identity and contents."""
+"""`quorate storage info`: prints a metadata directory's ids, quorum state, voters, log offsets and snapshots."""
 
 import os
 import pathlib

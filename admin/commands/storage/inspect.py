@@ -1,4 +1,6 @@
-"""`quorate storage inspect`: writes an inventory of a Kafka broker's disks, for `recover` and `restore`."""
+"""`quorate storage inspect`: writes an inventory file that lists the replicas on a stopped Kafka broker's disks.
+`storage recover` and `storage restore` read it when they rebuild a lost quorum.
+"""
 
 import contextlib
 import os

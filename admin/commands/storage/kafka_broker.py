@@ -1,4 +1,4 @@
-"""The output of `quorate storage format` for a broker of Apache Kafka."""
+"""Prints the result of `quorate storage format --kafka-broker`, which formats a Kafka broker's log directories."""
 
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories.kafka_storage import FormattedBroker

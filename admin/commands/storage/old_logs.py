@@ -1,4 +1,8 @@
-"""`quorate storage set-aside`, `join` and `forget-successor`: retire a stopped node's old log, or reinstate it."""
+"""Implements three `quorate storage` commands for a stopped node's old metadata log, as after a disaster recovery.
+
+`set-aside` moves the log into a hidden folder. `join` also formats a controller to join the recovered quorum.
+`forget-successor` lets a node serve its old log again after it has detected a recovered quorum, its successor.
+"""
 
 import contextlib
 import enum

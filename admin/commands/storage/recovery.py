@@ -1,4 +1,6 @@
-"""`quorate storage recover` and `restore`: a new quorum from the remaining directories, or from a backup."""
+"""`quorate storage recover` and `restore`: rebuild a controller quorum or ZooKeeper ensemble that has lost its
+majority, from surviving metadata directories or from a backup, and print the operator's next steps.
+"""
 
 import pathlib
 import random
