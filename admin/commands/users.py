@@ -1,4 +1,4 @@
-"""`quorate users`: SCRAM credentials; the options are those of kafka-configs."""
+"""`quorate users`: lists, creates, alters and deletes SCRAM credentials; the options are those of kafka-configs."""
 
 import pathlib
 import sys

@@ -1,1 +1,3 @@
-"""`quorate console`: the history of a metadata log in memory, and the views that its page requests."""
+"""Implements the web UI of `quorate console`: keeps a metadata log's history in memory, serves views of it, and
+applies the changes that a user requests.
+"""

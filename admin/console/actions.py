@@ -1,4 +1,5 @@
-"""Applies the changes that a user requests in the console.
+"""Previews and applies the changes that a user submits in the web console: to topics, configs, partition leaders
+and reassignments.
 
 Each runs a `quorate` command, so it has the same checks, dry run and messages as the command line.
 """

@@ -1,4 +1,6 @@
-"""`quorate topics describe`: partitions, replicas and configs."""
+"""`quorate topics describe`: prints topics' partitions, leaders, ISRs and config overrides, with the filters of
+kafka-topics, such as for under-replicated partitions.
+"""
 
 import uuid
 from collections.abc import Callable, Mapping, Sequence

@@ -1,4 +1,6 @@
-"""`quorate zookeeper`: run a ZooKeeper server; browse, dump and load an ensemble."""
+"""Lists the subcommands of `quorate zookeeper`: run a server, import Apache ZooKeeper's data, browse, dump and load
+znodes, run a command under a lock, and run a demo.
+"""
 
 from quorate.admin.cli.lazy import Entry, lazy_group
 

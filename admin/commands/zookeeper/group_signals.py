@@ -1,4 +1,5 @@
-"""Tells a signal sent to the whole process group, such as Ctrl-C, from one sent to this process (shell).
+"""Tells `quorate zookeeper lock` whether a signal went to the whole process group, as Ctrl-C does, or only to this
+process, so that the command under the lock does not get it twice (shell).
 
 A command in the same group has already received a group signal, and many programs skip their cleanup on a second
 SIGINT or SIGTERM. No system call tells the two kinds apart, so a helper process, the witness, waits in the group

@@ -1,4 +1,5 @@
-"""The guard: the parent of a command under a lock, which stops it if the lock holder stops responding (shell).
+"""Implements the guard, a watchdog process that runs the command of `quorate zookeeper lock`. It kills the command
+and its descendants if the lock-holding process stops confirming the lock (shell).
 
 It is a process in a session of its own, so it also acts when the holder or the holder's process group is killed or
 stopped. The command stays in that group, as under flock(1): the terminal and the shell treat both as one job.

@@ -1,4 +1,5 @@
-"""The lock holder's side of running a command under a `guard` process (shell).
+"""Starts the watchdog process (`guard`) that runs the command of `quorate zookeeper lock`, extends its deadlines,
+forwards signals to the command, and waits for its exit. This runs in the process that holds the lock (shell).
 
 The holder adopts orphans too. So if the guard is killed, the holder ends what the command has started.
 """

@@ -1,4 +1,6 @@
-"""`quorate zookeeper import`: makes a member's directory from the files of an Apache ZooKeeper server."""
+"""`quorate zookeeper import`: converts an Apache ZooKeeper server's snapshot and transaction logs into the data
+directory of a Quorate ZooKeeper server.
+"""
 
 import pathlib
 from functools import partial

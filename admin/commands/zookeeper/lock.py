@@ -1,4 +1,5 @@
-"""`quorate zookeeper lock`: runs a command while it holds a lock.
+"""`quorate zookeeper lock`: acquires a ZooKeeper lock, runs a command under it, and stops the command if the lock
+may be lost.
 
 The holder proves again and again that it has the lock (`library.coordination.proofs`). If a check that was sent at time
 S succeeds, the session lives until S + 2T/3, where T is its timeout (`ensemble.leases`). The command must be gone by

@@ -1,4 +1,6 @@
-"""Describes the information that is lost when a znode tree is dumped or loaded (pure)."""
+"""Builds the warnings of `quorate zookeeper dump` and `load` about what they do not preserve, such as ACLs,
+ephemeral owners, sequence counters and zxids (pure).
+"""
 
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final

@@ -1,4 +1,4 @@
-"""`quorate zookeeper start`: a member of a ZooKeeper ensemble, or a standalone server."""
+"""`quorate zookeeper start`: runs Quorate's ZooKeeper-compatible server, in an ensemble or standalone."""
 
 import os
 import pathlib

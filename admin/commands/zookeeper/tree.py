@@ -1,4 +1,7 @@
-"""`quorate zookeeper dump`, `load`, `ls` and `get`, and the option that names an ensemble."""
+"""`quorate zookeeper dump`, `load`, `ls` and `get`: copy a znode tree to or from a file, and print znodes.
+
+They connect to a running ensemble. All but `load` can read a server's data directory or a backup instead.
+"""
 
 import base64
 import gzip
