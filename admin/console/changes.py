@@ -1,4 +1,5 @@
-"""Finds the differences between two cluster states, and describes them for the console (pure).
+"""Compares the cluster's metadata at two offsets, and describes each changed topic, partition, broker, config or
+other item for the web console, with a severity (pure).
 
 Each is stored as a small `Change`, and described only when the page shows it.
 """

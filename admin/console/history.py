@@ -1,4 +1,5 @@
-"""Replays a metadata log and keeps the state after each change, within a memory budget (pure).
+"""Replays a metadata log for the web console, and keeps the cluster's state after each change, within a memory
+budget. Past states are looked up by offset or time (pure).
 
 States share all that did not change, so no view of the past needs a replay.
 One thread may add batches while others read a `Window`.

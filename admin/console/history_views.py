@@ -1,4 +1,6 @@
-"""The views over time: the list of changes, two moments compared, the timeline, the elections (pure)."""
+"""Builds the web console's JSON views of metadata history: the filtered list of changes, a diff of two moments, a
+timeline of partition health, and the quorum's leader elections (pure).
+"""
 
 import itertools
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,6 @@
-"""Measures the memory that one immutable value does not share with another (pure)."""
+"""Estimates the bytes that one immutable Python object graph does not share with another, so that the web console
+can keep its past metadata images within a memory budget (pure).
+"""
 
 import enum
 import gc

@@ -1,4 +1,6 @@
-"""A request from the console's page: its parameters, and the history that it refers to (pure)."""
+"""Parses the query parameters of a web console request, finds the cluster state at the requested offset or time,
+and paginates result lists (pure).
+"""
 
 import functools
 from collections.abc import Mapping, Sequence

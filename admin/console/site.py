@@ -1,4 +1,6 @@
-"""The HTTP routes of the console, which serve views of its log sources."""
+"""Defines the web console's HTTP routes: its status, the views of current and past metadata, and, if changes are
+allowed, their preview and execution.
+"""
 
 import pathlib
 from collections.abc import Callable, Sequence

@@ -1,4 +1,7 @@
-"""Feeds a history from a running cluster or from a directory. Replay runs in a thread, so the page stays live."""
+"""Reads the metadata log of a running cluster, a directory or a backup into the web console's in-memory history.
+
+For a running cluster, it also samples the quorum's status. Replay runs in a thread, so the page stays responsive.
+"""
 
 import abc
 import pathlib

@@ -1,4 +1,6 @@
-"""The cluster at one offset: its image, and health counts that are updated with each change (pure)."""
+"""Holds the web console's cluster state at one offset: the metadata image, the quorum, and incrementally updated
+counts of unhealthy partitions and of each broker's leaders and replicas (pure).
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator

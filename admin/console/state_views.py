@@ -1,4 +1,6 @@
-"""The views of one moment: the overview, topics, and the searchable tables (pure)."""
+"""Builds the web console's JSON views of the cluster at one offset: the overview, a topic's details, and searchable
+tables of topics, brokers, configs, ACLs, users, quotas and features (pure).
+"""
 
 import heapq
 import itertools

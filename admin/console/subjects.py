@@ -1,4 +1,5 @@
-"""Gives each kind of metadata (topics, brokers, ACLs and so on) a display name and readable fields (pure).
+"""Gives each kind of metadata (topics, brokers, ACLs and so on) a display name and readable fields for the web
+console (pure).
 
 The tables show these fields, and a change is the difference between the fields at two offsets.
 """

@@ -1,4 +1,5 @@
-"""Translates the variables of Apache Kafka's image into a controller's configuration (pure).
+"""Translates the KAFKA_* environment variables of Apache Kafka's container image into a Quorate controller's
+configuration (pure).
 
 The result is validated like a file, which rejects combined roles and Kafka's unsupported security keys. This module
 rejects what that validation cannot see: security variables that name no Kafka key.

@@ -1,4 +1,5 @@
-"""Prepares a command line for the container image (shell).
+"""Prepares a container's start: chooses between a controller and a ZooKeeper server, configures it from environment
+variables, writes myid, and refuses unsafe setups, such as a volume with Kafka's data (shell).
 
 If a command names one of the two standard configuration files and that file is not mounted, the environment variables
 take its place. No file is generated, so the root file system may be read-only, passwords stay off the disk, and an

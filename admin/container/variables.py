@@ -1,4 +1,6 @@
-"""The rules that the translations of Kafka's and ZooKeeper's variables share (pure)."""
+"""Provides helpers for a container's KAFKA_* and ZOO_* environment variables: drops those that Kubernetes sets for
+Services, decodes `.properties` escapes, and builds the error for a rejected variable (pure).
+"""
 
 import re
 from collections.abc import Mapping

@@ -1,4 +1,6 @@
-"""Translates the variables of ZooKeeper's official image into the keys of a zoo.cfg (pure)."""
+"""Translates the ZOO_* environment variables of ZooKeeper's official container image into zoo.cfg keys and a myid,
+and rejects variables that would be unsafe to ignore (pure).
+"""
 
 import re
 from collections.abc import Iterator, Mapping
