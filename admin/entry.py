@@ -1,4 +1,5 @@
-"""The entry point of the `quorate` command: --version, exceptions, exit codes.
+"""Implements `main` of the `quorate` command: handles --version and --debug, sets up the process, runs the command,
+and turns an exception into an error message and an exit code.
 
 Imports very little, so that `quorate --version` is fast and works in a broken installation.
 """

@@ -1,4 +1,6 @@
-"""Kafka's Java client, which writes orders and creates topics during `quorate demo --kafka` (shell)."""
+"""Runs a Java Kafka client that produces messages and creates topics during `quorate demo --kafka`, and checks from
+its output that no acknowledged write was lost or duplicated (shell).
+"""
 
 import pathlib
 import re

@@ -1,4 +1,6 @@
-"""The report of `quorate migrate demo` as text and as one self-contained HTML page (pure)."""
+"""Collects the steps of `quorate migrate demo`, and renders them as one self-contained HTML report. Also formats
+its comparisons of ZooKeeper and the quorum as text tables (pure).
+"""
 
 import html
 import re

@@ -1,4 +1,6 @@
-"""The parts of the migration demo: configurations, processes, a continuous client, the comparison (shell)."""
+"""Runs the local cluster of `quorate migrate demo`: starts and reconfigures its nodes, writes sample metadata,
+requests migration steps, and compares ZooKeeper with the metadata log (shell).
+"""
 
 import contextlib
 import json
