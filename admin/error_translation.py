@@ -1,4 +1,6 @@
-"""Converts any exception to an `ExplainedError`. Unknown exceptions are reported as bugs."""
+"""Converts any exception to an `ExplainedError`, which tells the user what failed, why and what to do. Operating
+system errors get a remedy, and unknown exceptions are reported as bugs.
+"""
 
 import errno
 import sys

@@ -1,4 +1,6 @@
-"""The errors that operations raise: a class for each kind of `ExplainedError`."""
+"""Defines the exceptions of the admin commands, such as a refusal, a usage error or a timeout. Each is an
+`ExplainedError`, whose kind determines the exit code.
+"""
 
 import contextlib
 from collections.abc import Iterator

@@ -1,4 +1,5 @@
-"""The format of a node's own log: text, or one JSON object per line; to stderr by default.
+"""Configures a node's application logging with structlog: levels by logger, and text or JSON lines, to stderr by
+default.
 
 An entry has a limit in bytes, and formatting it never raises. `log_sink` does the same for writing it.
 """

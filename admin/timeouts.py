@@ -1,4 +1,4 @@
-"""How long a client waits for a cluster or an ensemble."""
+"""Chooses an admin client's timeout: the command line's, else the settings file's, else the default."""
 
 from typing import Final
 

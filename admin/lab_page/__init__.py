@@ -1,1 +1,1 @@
-"""The page of `quorate lab`: its site, its export, and its scripts."""
+"""Implements the web UI of `quorate lab`, the interactive consensus lessons: its routes, static export and scripts."""

@@ -1,4 +1,6 @@
-"""Loads a user's scenario: a Python file with a function `scenario(run)`, or with a whole `LESSON`."""
+"""Loads and test-runs a user's consensus simulation for `quorate lab --scenario`: a Python file with a function
+`scenario(run)`, or with a whole `LESSON`.
+"""
 
 import contextlib
 import inspect

@@ -1,4 +1,8 @@
-"""The lab's page, served or exported. The browser holds the state, so windows are independent of each other."""
+"""Defines the HTTP routes of `quorate lab`, which list the consensus lessons and replay their simulations, and
+exports the lessons as static HTML.
+
+The browser holds the state, so windows are independent of each other.
+"""
 
 import pathlib
 from collections.abc import Iterator, Sequence

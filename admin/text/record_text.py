@@ -1,4 +1,5 @@
-"""Formats records as text and as JSON, with the type and field names that kafka-dump-log prints.
+"""Formats metadata log records and batch headers as text and as JSON, with the type and field names that
+kafka-dump-log prints.
 
 Fields that a record does not change are omitted. Secrets are redacted, so that the output exposes no credentials.
 The records of a ZooKeeper member are shown as operations on paths; `reveal` adds their data and secrets.

@@ -1,4 +1,5 @@
-"""Parses SCRAM credentials in options, such as `SCRAM-SHA-256=[iterations=8192,password=secret]` (pure).
+"""Parses SCRAM credentials in options, such as `SCRAM-SHA-256=[iterations=8192,password=secret]` (pure). Also warns
+about suspicious passwords, and salts and hashes them.
 
 Kafka has two such formats. For kafka-configs (`user_credentials`) all that follows `password=` is the password. For
 kafka-storage (`scram_text`) values come in any order, and enclosing quotation marks are removed.

@@ -1,4 +1,4 @@
-"""A table of results, and its form as plain text."""
+"""Holds a table of command output, and formats it as plain text with aligned columns."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final

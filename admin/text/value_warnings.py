@@ -1,4 +1,5 @@
-"""Warnings about values that are valid, also for Kafka's tools, but will never match anything (pure).
+"""Warns about ACL, quota, user and config arguments that are valid but probably mistaken, such as an ACL principal
+or host that matches no client, or a config value with leftover quotation marks (pure).
 
 Each function yields sentences that say how the value was read, and what to write if something else was intended. The
 request is sent anyway.

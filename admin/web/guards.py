@@ -1,4 +1,6 @@
-"""Protects a local web page from other websites and from other users of the machine."""
+"""Protects a local web page from other websites and from other users of the machine: checks the Host and Origin
+headers and the access token, and adds security headers to responses.
+"""
 
 import hmac
 from collections.abc import Collection

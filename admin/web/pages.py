@@ -1,4 +1,6 @@
-"""Templates and static files, for a served page and for a page that is exported as one file."""
+"""Renders the Jinja templates of the console and the lab, finds their static files, and exports a page as one
+self-contained HTML file.
+"""
 
 import base64
 import json

@@ -1,4 +1,6 @@
-"""Serves a site on loopback and hands its token to the browser."""
+"""Runs the loopback HTTP server of the console or the lab, generates its access token, and writes the private files
+that pass the token to the browser.
+"""
 
 import contextlib
 import os
