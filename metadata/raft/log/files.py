@@ -1,4 +1,7 @@
-"""The log's only access to the operating system, so that tests can simulate a failing disk.
+"""Defines the file system interface of the log, its real implementation, and helpers such as atomic file
+replacement.
+
+Tests substitute the interface to simulate a failing disk. A background thread frees large deleted files gradually.
 
 `Files` and `File` are the interface of a directory and an open file; `RealFiles` implements it. Calls mirror the
 system's: a write may be short, an error is an `OSError`. The helpers below add complete writes, complete reads, and the

@@ -1,4 +1,4 @@
-"""The metadata of a log in memory: ends, epochs, voters, snapshots (pure).
+"""Tracks a Raft log's start and end offsets, leader epochs, voter records and snapshots in memory (pure).
 
 Both log implementations keep one, and recovery creates one. A log has the same summary before and after a restart.
 Therefore epochs are reported as recovery can read them: an epoch that started before the log start is reported from the

@@ -1,4 +1,5 @@
-"""The identity of a directory: `meta.properties`, and the lock against a second process.
+"""Reads, writes and validates a metadata directory's `meta.properties`, and locks the directory against a second
+process.
 
 `storage format` writes `meta.properties` last, so a directory that has it is complete. Its `quorate.format=1` keeps
 Kafka's programs from using Quorate's directories, and vice versa.

@@ -1,4 +1,5 @@
-"""File names in a metadata directory, and Quorate's own formats: the prefix before a batch, the flushed mark.
+"""Names the files of a metadata directory, and encodes the prefix of each stored batch and the `flushed` offset
+file.
 
     meta.properties                                 identity, written last by `storage format`
     .lock                                           held by a running node; contains its process id

@@ -1,4 +1,6 @@
-"""The disk space reserve for a controlled shutdown when the file system is full."""
+"""Keeps a preallocated file, and deletes it when the disk is full, so that the node can still store records and
+votes.
+"""
 
 import contextlib
 import errno

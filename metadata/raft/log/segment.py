@@ -1,4 +1,4 @@
-"""One segment file: its end, its index, and its truncation."""
+"""Manages one segment file of the log: appends, preallocation, reads through a sparse offset index, and truncation."""
 
 from array import array
 from bisect import bisect_right
