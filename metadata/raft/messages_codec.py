@@ -1,4 +1,4 @@
-"""Converts between the core's flat messages and Kafka's nested ones (pure; KIP-595, KIP-630, KIP-853).
+"""Converts the Raft core's requests and responses to and from Kafka's protocol messages (pure; KIP-595, 630, 853).
 
 Kafka's requests have several topics and partitions; here exactly one exists, and all others are rejected. Only the
 structure of requests is checked here; the core validates their content. A log that was recovered without a majority has

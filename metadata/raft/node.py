@@ -1,4 +1,5 @@
-"""RaftNode: runs a `Replica` on trio, with its tasks, wake-ups and flushes (shell).
+"""Runs a Raft `Replica` on trio: its event loop, timers, log flushes, snapshot writing and periodic disk checks
+(shell).
 
 A *turn* is one pass of the replica's loop. One task runs the turns; all others put events into its inbox and wake
 that task. An idle node runs a turn on the caller's stack instead, which saves a task switch for each step of a

@@ -1,4 +1,5 @@
-"""SegmentedLog: the metadata log on files.
+"""Stores the Raft log in segment files: appends, flushes, reads, truncation, snapshots and the deletion of old
+data.
 
 Files `<base offset>.log`, each a sequence of (prefix, batch); see `layout`. Disk space is allocated ahead in steps, so
 that a full disk is detected between batches and not inside one. The newest batches are also kept in memory, because

@@ -1,4 +1,4 @@
-"""Snapshots as files: written to a temporary file, fsynced, renamed; read and fetched in chunks.
+"""Writes, validates and reads snapshot files, both this node's own and those fetched from the leader in chunks.
 
 Only a complete, durable snapshot has a name `<offset>-<epoch>.checkpoint`. `*.part` files are unfinished; they are
 removed at a restart.

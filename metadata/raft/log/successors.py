@@ -1,4 +1,7 @@
-"""Remembers the successors that a node has seen: quorums that replaced its own in a recovery or restore (shell).
+"""Records on disk that a node has met a *successor*: a quorum that replaced its own in a recovery or restore
+(shell).
+
+`quorate storage forget-successor` deletes that file.
 
 Safety rule, for controllers and for the members of an ensemble: a node that has seen a successor does not serve,
 even with a majority, after a restart, or when the successor stops responding. Otherwise: two of three voters return
