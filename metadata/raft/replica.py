@@ -1,4 +1,8 @@
-"""Connects the Raft core with its log and its state machine (pure). Start reading at `Replica.turn`."""
+"""Drives one Raft replica: feeds events to the algorithm, executes its I/O, and applies committed records (pure).
+
+It also appends the state machine's proposals, serves linearizable reads, triggers snapshots and retention, watches
+the free disk space, and answers status queries. Start reading at `Replica.turn`.
+"""
 
 import uuid
 from abc import ABC, abstractmethod

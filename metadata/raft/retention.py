@@ -1,4 +1,5 @@
-"""Retention of log and snapshots (pure; metadata.max.retention.bytes and .ms).
+"""Chooses the snapshots and log to delete, by metadata.max.retention.bytes and .ms or for lack of disk space
+(pure).
 
 As in Kafka the oldest snapshots go first, and the log then starts at the end of the oldest remaining one. The newest
 snapshot and the records after it are always kept, whatever the limits. This module only proposes; the core knows which

@@ -1,4 +1,7 @@
-"""Serves Raft's requests: passes each call of a listener to the node, and sends the node's response (shell).
+"""Serves incoming Raft requests, such as Vote and Fetch, by passing them to the Raft node and sending its response
+(shell).
+
+It also adds the replica's identity to ApiVersions, and adapts responses to what Kafka controllers tolerate.
 
 A `Listener` with a `RaftService` is all that a replica needs to be reached by its peers. A server with more APIs keeps
 one inside its own service, and calls `handle` for Raft's requests.

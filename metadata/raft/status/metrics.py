@@ -1,4 +1,6 @@
-"""The values of a replica's metrics, read from its core at one moment (pure)."""
+"""Collects a Raft replica's metrics: its role, epoch and log offsets and, on the leader, each follower's lag
+(pure).
+"""
 
 import heapq
 from collections import Counter

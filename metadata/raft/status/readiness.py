@@ -1,4 +1,7 @@
-"""The checks of a controller's /readyz (pure).
+"""Checks a controller's readiness for /readyz: contact with a leader, voter status, metadata lag and disk health
+(pure).
+
+It also tells whether a follower is so far behind that its clients should use another node.
 
 A ready controller counts towards the majority, so a rolling restart may go on to the next one.
 """
