@@ -1,4 +1,4 @@
-"""Record batches: the unit that is appended, replicated, checked and recovered as a whole.
+"""Encodes, decodes and validates Quorate's record batches, the unit in which the log is stored and replicated.
 
 The leader seals a batch once, and its bytes never change. The disk, the network and every replica have the same bytes,
 so every reader checks the leader's CRC.

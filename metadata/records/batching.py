@@ -1,4 +1,5 @@
-"""Splits records into batches, by count and by bytes (pure). Every writer of snapshots and logs uses it.
+"""Splits records into log or snapshot batches by count and by bytes, and estimates their size in Kafka's format
+(pure).
 
 A batch must fit `MAX_BATCH_BYTES` both as CBOR and in Kafka's record format, because Kafka brokers get each batch
 converted as a whole. The size in Kafka's format is an upper bound. It follows from the CBOR size; only large

@@ -1,4 +1,6 @@
-"""Converts records to rows and back, with two functions generated for every record class and version.
+"""Converts metadata records to and from *rows*, the lists of field values that are stored as CBOR.
+
+It generates two functions for each record class and version.
 
 A row is what CBOR holds: `[type, version, field, field, …]`, a struct is a row without the first two. Rows that come
 in are tuples, rows that go out are lists. Both functions check every value, so every encoded row can be decoded. They

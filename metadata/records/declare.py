@@ -1,4 +1,5 @@
-"""The building blocks of record declarations: field types, versions and tags.
+"""Defines the base classes of log records, and the helpers that declare each field's type, version, tag and
+secrecy.
 
 A record is declared once, as a value class. Each field's attrs metadata holds a `Declared`: Kafka's type, the first
 version with the field, its tag, a description, and whether it is a secret. The CBOR rows (`cbor_rows`), Kafka's format

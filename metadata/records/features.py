@@ -1,4 +1,7 @@
-"""Feature levels: the changes of each metadata.version, the supported levels, and their record versions.
+"""Lists the levels of metadata.version and the other features: which are supported, and their defaults and record
+versions.
+
+It also parses level names such as `3.9-IV0`, and builds the feature records of a new cluster.
 
 A cluster finalizes one level per feature, and every node must support it. metadata.version decides which
 records and record versions may be written; the version is stored with each record, so readers do not need

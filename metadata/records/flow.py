@@ -1,4 +1,4 @@
-"""Records that change no metadata of their own: no-ops, transactions (KIP-868), the migration state (KIP-866)."""
+"""Declares NoOpRecord, the markers of metadata transactions (KIP-868), and ZkMigrationStateRecord (KIP-866)."""
 
 import enum
 from typing import ClassVar

@@ -1,4 +1,6 @@
-"""Encodes and decodes Kafka record batches: magic 2, uncompressed, one offset per record.
+"""Encodes and decodes the record batches of Kafka's metadata log: magic 2, uncompressed, one offset per record.
+
+It also finds the next intact batch in damaged data, and checks that a Kafka snapshot is complete.
 
 `kafka_records` handles their entries.
 """
