@@ -1,4 +1,7 @@
-"""Wraps every call that differs between Linux and macOS, with fallbacks that give the same guarantees (shell).
+"""Wraps operating system calls that differ between Linux and macOS, with fallbacks where a system lacks one
+(shell).
+
+They cover file flushes and locks, sockets, clocks, memory allocation, and the supervision of child processes.
 
 A function is looked up where it is called: builds of Python for one system differ too. conda-forge's for Linux has no
 `os.memfd_create`. Other modules use only what POSIX and both systems have; `tests/platforms` checks that.

@@ -1,4 +1,5 @@
-"""The decorator for value classes that are instantiated on every write.
+"""Defines `value_class`, an attrs decorator for immutable objects on hot paths that skips the run-time cost of
+freezing.
 
 Type checkers see `attrs.frozen`, so nothing assigns to a field. When running, the instances are plain: attrs sets each
 field of a frozen instance through a function call, which makes a single client's writes take 1.1 to 1.2 times as long.

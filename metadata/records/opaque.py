@@ -1,4 +1,8 @@
-"""The record in which a state machine other than Kafka's metadata stores its own data."""
+"""Declares `OpaqueRecord`, which carries bytes that the log does not interpret.
+
+State machines other than Kafka's metadata, such as the ZooKeeper tree, store their changes in it. Compact metadata
+snapshots use it for their blocks of partitions.
+"""
 
 from typing import ClassVar
 

@@ -1,4 +1,7 @@
-"""The records of a recovery without a majority of the old quorum (`quorate storage recover|restore`).
+"""Declares the records of a disaster recovery without a majority of the old quorum (`quorate storage
+recover|restore`).
+
+They hold its audit entry, the work that it has left for the controllers, and the ISRs from before it.
 
 Kafka has no such records, so Kafka's record format has a NoOp at their offsets (`DataRecord.in_kafka`).
 """
