@@ -160,8 +160,8 @@ def _operations(
                     raise Unwritable(
                         ErrorCode.invalid_request,
                         f"{shortened(op.path)} would have {op_bytes(op)} bytes, but ZooKeeper accepts at most "
-                        f"{znode_bytes} in one znode, which holds all replicas of a topic. Make it smaller, or move "
-                        "to a quorum",
+                        f"{znode_bytes} in one znode, which holds all replicas of a topic. Use fewer partitions "
+                        "or replicas or a smaller value, or migrate to a KRaft quorum",
                     )
                 changed = states.pop(op.path, None) if isinstance(op, SetData) else None
                 ops.append(op if changed is None else _conditional(op, changed[0]))

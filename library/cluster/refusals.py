@@ -29,7 +29,7 @@ class NoQuorum(LogRefused):
 class NotAuthorized(LogRefused):
     """The client's principal is not allowed to read the metadata log."""
 
-    library_remedy = "have an administrator allow it these two operations"
+    library_remedy = "have an administrator allow this client's principal these two operations"
 
     def __init__(self, where: str) -> None:
         super().__init__(
@@ -50,7 +50,8 @@ class LeaderAddressUnknown(LogRefused):
         super().__init__(
             "The leader is unreachable.",
             why=f"controller {leader_id} is the leader, and its address is unknown",
-            remedy="Kafka reports it since release 3.9; with older releases, read a node's files with --directory",
+            remedy="Kafka reports the address since release 3.9; "
+            "with older releases, read a node's files with --directory",
         )
 
 
@@ -61,5 +62,5 @@ class LogDiverges(LogRefused):
         super().__init__(
             "The log diverges from what was read before.",
             why=f"it diverges at offset {offset}",
-            remedy="read it again from the beginning",
+            remedy="read the metadata log again from the beginning",
         )

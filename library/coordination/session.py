@@ -37,7 +37,8 @@ class TokensWentBack(ZooKeeperError):
         super().__init__(ErrorCode.RUNTIME_INCONSISTENCY)
         self.what, self.why = "Fencing tokens would go back.", why
         self.remedy = (
-            "check the servers; if they have started with empty data, reset the stored tokens, and restart"
+            "check the servers; if they have started with empty data, reset the fencing tokens that your "
+            "application has stored, and restart the application"
         )
 
 
