@@ -91,7 +91,7 @@ class Follower:
 
     async def _is_whole_log_read(self) -> bool:
         """Whether the high watermark is the quorum's current one. A deposed leader's may be far behind."""
-        if await self._source.is_leader_confirmed():
+        if await self._source.confirm_or_forget_leader():
             return True
         await trio.sleep(_POLL_INTERVAL_S)
         return False

@@ -90,7 +90,7 @@ class Source:
         self._round_began_at = None
         return None
 
-    async def is_leader_confirmed(self) -> bool:
+    async def confirm_or_forget_leader(self) -> bool:
         """Returns whether a majority of the voters confirms the leader. If not, the next read looks for another."""
         leader = self._log.leader
         if leader is None:
@@ -112,7 +112,7 @@ class Source:
             if has_fetched and self._log.position == before:
                 fetched_at = self._last_round_began_at
                 leader = self._log.leader
-                if await self.is_leader_confirmed():
+                if await self.confirm_or_forget_leader():
                     if self._log.position == before:
                         self.complete_at = fetched_at
                 elif leader is not None:

@@ -52,7 +52,7 @@ class MixedController(SimController):
             )
         return super().take_turn(log_end, now_ms)
 
-    def may_fetch(self, replica: ReplicaKey) -> bool:
+    def admit_fetch(self, replica: ReplicaKey) -> bool:
         """Records a Fetch in Kafka's record format, and returns whether it is passed on to Raft."""
         self._fetch_in_kafka_format.add(replica)
         return self.on_kafka_format_fetch(replica) is None

@@ -83,7 +83,7 @@ class MixedNetwork(Network):
             return PeerFailure.UNSUPPORTED
         is_fetch = isinstance(call.request, messages.FetchRequest | messages.FetchSnapshotRequest)
         if is_fetch and call.source.is_kafka and isinstance(target.machine, MixedController):
-            return None if target.machine.may_fetch(call.source.key) else PeerFailure.RESET
+            return None if target.machine.admit_fetch(call.source.key) else PeerFailure.RESET
         return None
 
     def ask(self, target: "SimNode", request: Request, callback: Callable[[Response], None]) -> None:
