@@ -117,7 +117,7 @@ def rotate(
         spared = (
             f"kept {plural(len(cleanup.spared), 'more file')} that the new backup does not supersede, up to "
             f"{cleanup.spared[0]}: of another cluster id, with a longer log, over twice its size, "
-            "confirmed unlike it, or unreadable"
+            "confirmed by a majority while the new backup is not, or unreadable"
         )
         printer.warn([spared])
     printer.show(
@@ -171,7 +171,7 @@ def _warnings(state: ReadState) -> list[str]:
         )
     if state.may_have_uncommitted:
         warnings.append(
-            "a directory does not show what is committed, so the last records of this backup may not be"
+            "a directory does not show what is committed, so the last records of this backup may not be committed"
         )
     return warnings
 

@@ -33,7 +33,7 @@ def import_(
             "--directory",
             "-d",
             metavar="DIRECTORY",
-            help="Without ZOO_CFG: a standalone server's data directory.",
+            help="Without ZOO_CFG: the standalone server's data directory to import into.",
         ),
     ] = None,
     source: Annotated[
@@ -91,7 +91,7 @@ def _config(
         return MemberConfig(directory=directory)
     raise WrongUsage(
         "Give either ZOO_CFG, with any -D, or --directory.",
-        remedy="Name the member as for `quorate zookeeper start`.",
+        remedy="Name the destination with the zoo.cfg or --directory that `quorate zookeeper start` will use.",
     )
 
 

@@ -76,7 +76,8 @@ def _next_step(reversal: Reversal, config: pathlib.Path, dry_run: bool) -> str:
     if not reversal.has_reported:
         return (
             f"revert the other brokers. Run {other_step} if you have not yet. If the claim waits for this broker, run "
-            "this command again with --zookeeper and --zookeeper-config, or add its new --inventory to the other. "
+            "this command again with --zookeeper and --zookeeper-config, or inspect this broker again, and add "
+            "the new --inventory to the `revert --manifest` command. "
             f"Only then {start}"
         )
     if reversal.claim is None:

@@ -64,5 +64,6 @@ def undelete(
             where=incomplete[0].path,
             why="Kafka has deleted the files, or this replica was behind and has skipped them",
             remedy="if another broker has the partition whole, move this directory out of log.dirs, put a copy of that "
-            "one in its place, and run this command again. Otherwise the snapshot of the disks has the messages",
+            "broker's replica in its place, and run this command again. "
+            "Otherwise restore the messages from a snapshot of the disks",
         )
