@@ -1,7 +1,4 @@
-"""Runs Raft leader elections: the timers, pre-votes, Vote, BeginQuorumEpoch and EndQuorumEpoch (KIP-595, KIP-996).
-
-It also chooses a replica's role at startup, and makes a leader resign if no majority fetches from it. `resignation`
-carries out that step. See the Raft paper, 5.2 and 5.4.
+"""Runs Raft leader elections: timers, Vote, BeginQuorumEpoch and EndQuorumEpoch (KIP-595, KIP-996; paper 5.2, 5.4).
 
 A leaderless voter runs `_ask_for_pre_votes`, `_become_candidate` and `_maybe_become_leader`. Peers decide in
 `_grants_pre_vote` and `_grants_vote`. The winner announces itself with BeginQuorumEpoch, because followers must know
