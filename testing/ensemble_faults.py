@@ -67,7 +67,7 @@ class Faults:
         self._paused.discard(member.files.id)
 
     async def cut(self, member: MemberProcess) -> None:
-        if member.files.hidden_port is None:
+        if member.files.port_behind_proxy is None:
             raise Refused(
                 "Only a proxy can cut a link: create the ensemble with proxies=True and several members."
             )

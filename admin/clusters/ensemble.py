@@ -46,7 +46,7 @@ class MemberFiles:
     """The client port."""
     quorum_port: int | None = None
     """The port to which the other members connect, or None for a standalone server."""
-    hidden_port: int | None = None
+    port_behind_proxy: int | None = None
     """The port on which the member listens for its peers if a proxy occupies `quorum_port`."""
 
     @property
@@ -76,11 +76,11 @@ def member_files(
     number: int,
     port: int,
     quorum_port: int | None = None,
-    hidden_port: int | None = None,
+    port_behind_proxy: int | None = None,
 ) -> MemberFiles:
     data = directory / ("zookeeper" if quorum_port is None else f"zookeeper-{number}")
     return MemberFiles(
-        id=NodeId(number), data=data, port=port, quorum_port=quorum_port, hidden_port=hidden_port
+        id=NodeId(number), data=data, port=port, quorum_port=quorum_port, port_behind_proxy=port_behind_proxy
     )
 
 
@@ -118,8 +118,8 @@ def write_members(members: Sequence[MemberFiles], settings: Mapping[str, str] | 
             (member.data / "myid").write_text(f"{member.id}\n")
         else:
             values |= {"clientPortAddress": LOOPBACK, "clientPort": str(member.port)}
-        if member.hidden_port is not None:
-            values["quorate.quorum.listen.address"] = f"{LOOPBACK}:{member.hidden_port}"
+        if member.port_behind_proxy is not None:
+            values["quorate.quorum.listen.address"] = f"{LOOPBACK}:{member.port_behind_proxy}"
         member.config.write_text(properties_text({**values, **servers, **(settings or {})}))
 
 
@@ -238,12 +238,12 @@ def party_of(client_id: str) -> Party:
 
 @contextlib.asynccontextmanager
 async def running_proxies(members: Sequence[MemberFiles], rng: random.Random) -> AsyncIterator[Network]:
-    """Runs a proxy in front of each member that has a `hidden_port`, and yields their network."""
+    """Runs a proxy in front of each member that has a `port_behind_proxy`, and yields their network."""
     network = Network(rng, party_of)
     async with background_tasks() as nursery:
         for member in members:
-            if member.hidden_port is not None:
+            if member.port_behind_proxy is not None:
                 await nursery.start(
-                    network.serve, Party(str(member.id)), member.quorum_port, member.hidden_port
+                    network.serve, Party(str(member.id)), member.quorum_port, member.port_behind_proxy
                 )
         yield network

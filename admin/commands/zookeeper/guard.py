@@ -222,7 +222,7 @@ def guard(connection: socket.socket) -> int:
     holder.send_line(ENDED if descendants.code is None else EXITED)
     grace_s = holder.sigkill_at - holder.sigterm_at
     has_exited = descendants.code is not None and descendants.code < _SIGNALLED
-    has_leftovers = has_exited and not _all_finish(descendants, holder, min(grace_s, _FINISH_S))
+    has_leftovers = has_exited and not _wait_for_descendants(descendants, holder, min(grace_s, _FINISH_S))
     descendants.end(min(holder.sigkill_at, system.elapsed_s() + grace_s), holder.has_lock)
     if has_leftovers:
         _print_error(
@@ -232,7 +232,7 @@ def guard(connection: socket.socket) -> int:
     return 1 if descendants.code is None else descendants.code
 
 
-def _all_finish(descendants: Descendants, holder: _Holder, within_s: float) -> bool:
+def _wait_for_descendants(descendants: Descendants, holder: _Holder, within_s: float) -> bool:
     """Waits for the descendants to exit. Returns whether all did so in time, and while the lock was held."""
     until = system.elapsed_s() + within_s
     while descendants.reap() or descendants.find():

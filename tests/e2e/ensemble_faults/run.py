@@ -211,7 +211,7 @@ class _Nemesis:
         ports, whom = None, "of members and clients"
         if self._plan.children or self._rng.random() < 0.5:
             files = [process.files for process in processes.values()]
-            ports = [port for member in files for port in (member.quorum_port, member.hidden_port)]
+            ports = [port for member in files for port in (member.quorum_port, member.port_behind_proxy)]
             whom = "between members"
         if kind == OUTAGE:
             self._note(kind, f"{whom}, for {OUTAGE_FACTOR * seconds:.0f} s")
