@@ -54,7 +54,7 @@ def unwrapped(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
     rest = iter(batches)
     header = next(rest)
     composer = _composer_for(header)
-    yield composer.same_header(header)
+    yield composer.copy_header(header)
     records = chain.from_iterable(_read_lazily(batch) for batch in rest if not batch.is_control)
     yield from composer.data(encode_run(entry) if isinstance(entry, Run) else entry for entry in records)
     yield composer.footer()
@@ -89,7 +89,7 @@ def in_format_1(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
         return
     composer = _composer_for(first[0])
     content = PackedContent(stored_format(first))
-    yield composer.same_header(first[0])
+    yield composer.copy_header(first[0])
     records = content.read(chain(first[1:], rest))
     yield from composer.data(encode_run(entry) if isinstance(entry, Run) else entry for entry in records)
     if content.footer is not None:

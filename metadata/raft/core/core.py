@@ -282,7 +282,7 @@ class RaftCore(CoreState):
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_epoch(self, token, request, now_ms)
             case FetchRequest():
-                if not reverted_log.intercepts(self, event, request, now_ms):
+                if not reverted_log.reject_if_conflicting(self, event, request, now_ms):
                     read_index.on_fetch(self, request, now_ms)
                     replication.on_fetch(self, token, request, now_ms)
                     participants.on_fetch(self, request)

@@ -373,7 +373,7 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
         return _respond_to_vote(core, token, error=ErrorCode.fenced_leader_epoch)
     if request.epoch > core.election.epoch:
         _to_unattached(core, Why.HIGHER_EPOCH, request.epoch, now_ms)
-    _doubt_arriving_response(core, now_ms)
+    _cancel_fetch_timeout_extension(core, now_ms)
     decide = _grants_pre_vote if request.pre_vote else _grants_vote
     granted = core.may_vote and decide(core, request, now_ms)
     kind = "pre-vote" if request.pre_vote else "vote"
@@ -384,7 +384,7 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
     return _respond_to_vote(core, token, granted=granted)
 
 
-def _doubt_arriving_response(core: CoreState, now_ms: int) -> None:
+def _cancel_fetch_timeout_extension(core: CoreState, now_ms: int) -> None:
     """Stops a partly received response from extending the fetch timeout, since another voter has lost the leader."""
     role = core.role
     if isinstance(role, Follower) and role.arriving_ms is not None:

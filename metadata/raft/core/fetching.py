@@ -147,7 +147,7 @@ def on_fetch_response(
     if recovery_ids.is_from_another_log(core, response):
         recovery_ids.on_other_log(core, peer, response, now_ms)
         return
-    if response.error is not ErrorCode.none and reverted_log.is_rejection(core, peer, response, now_ms):
+    if response.error is not ErrorCode.none and reverted_log.handle_rejection(core, peer, response, now_ms):
         return
     epoch_before = core.election.epoch
     elections.observe(core, response.leader, now_ms)

@@ -45,7 +45,9 @@ _REVERTED_DISKS_HINT: Final = (
 # ---- the leader's side -------------------------------------------------------------------------------
 
 
-def intercepts(core: CoreState, event: RequestReceived, request: FetchRequest, now_ms: int) -> bool:
+def reject_if_conflicting(
+    core: CoreState, event: RequestReceived, request: FetchRequest, now_ms: int
+) -> bool:
     """Rejects a Fetch whose log conflicts or must be compared again, and returns whether it did.
 
     Such a Fetch acknowledges nothing and gets no records.
@@ -154,7 +156,7 @@ def has_kept_its_voters(log: LogState, other_end: OffsetAndEpoch) -> bool:
 # ---- the follower's side -----------------------------------------------------------------------------
 
 
-def is_rejection(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> bool:
+def handle_rejection(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> bool:
     """Handles an error response of any epoch. Returns True if it rejects this log; the rest of it is then ignored.
 
     Raises:

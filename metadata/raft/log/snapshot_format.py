@@ -71,7 +71,7 @@ class SnapshotComposer:
         records.extend(record for record in (kraft_version, voters) if record is not None)
         return self._seal(len(records), encode_payload(records), is_control=True)
 
-    def same_header(self, header: RecordBatch) -> RecordBatch:
+    def copy_header(self, header: RecordBatch) -> RecordBatch:
         """Begins with the header of another snapshot that has the same id."""
         check(self._next == 0, "a snapshot has one header, at its beginning")
         return self._seal(header.record_count, bytes(header.payload), is_control=True)
