@@ -1,4 +1,5 @@
-"""Finds where two logs diverge, and the records that each has after that point.
+"""Compares the metadata logs of two directories: where they diverge, and which records each has after that point.
+It also lists the topics that exist in only one of two metadata images.
 
 Written batches are never split or merged, so equal logs have equal batches. They are compared batch by batch, from the
 first offset that both still have. Records in a snapshot cannot be compared one by one; then only the images are

@@ -1,4 +1,5 @@
-"""Finds the feature levels and records in a directory that an earlier Quorate release cannot replay.
+"""Checks a metadata directory before a downgrade: finds the feature levels and records that an earlier Quorate
+release cannot replay.
 
 A starting node loads its newest snapshot and replays the log after it. So a feature level that was raised and lowered
 again still stops a release that does not know it, until a later snapshot covers both records.

@@ -1,4 +1,4 @@
-"""Builds an image from batches: an optional snapshot and the log after it, as every node does."""
+"""Builds a metadata image by replaying an optional snapshot and the log batches after it, as a node does."""
 
 from collections.abc import Iterable, Sequence
 

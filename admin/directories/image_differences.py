@@ -1,4 +1,6 @@
-"""Describes the differences between a log's image and its snapshot's image, with secrets redacted (pure)."""
+"""Lists how a snapshot differs from the metadata image that replaying the log gives, for `quorate log verify`.
+Secrets are redacted (pure).
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, Final

@@ -1,4 +1,5 @@
-"""Reads and writes the metadata directory of a Kafka controller.
+"""Reads a stopped Kafka controller's metadata directory for `storage import-kraft`, and creates such a directory
+for `storage export-kraft`.
 
     meta.properties                          cluster id, node id and directory id
     bootstrap.checkpoint                     the initial records of a new quorum
