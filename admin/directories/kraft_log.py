@@ -1,4 +1,5 @@
-"""The `LogFormat` of Apache Kafka's controllers and brokers. `kraft_directory` lists the files.
+"""Reads and checks the metadata log of an Apache Kafka controller or broker: its segments, snapshots,
+meta.properties, quorum-state and lock. It implements `LogFormat`, and `kraft_directory` lists the files.
 
 Kafka does not record how far its log was flushed. Unreadable bytes therefore count as a torn tail only if no intact
 batch follows them.

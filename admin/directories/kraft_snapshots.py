@@ -1,4 +1,5 @@
-"""The expected differences between a Kafka snapshot and the image that its log produces (pure).
+"""Applies the known differences of a Kafka snapshot to the image that was replayed from the log, so that `quorate
+log verify` does not report them (pure).
 
 - Every release writes a node's listeners in the order of a hash map, and sorts its directories.
 - Kafka 4 drops the state of the migration from ZooKeeper.

@@ -1,4 +1,4 @@
-"""The image of a running cluster, replayed from its leader's log."""
+"""Fetches a running cluster's committed metadata log from the quorum leader, and replays it into a metadata image."""
 
 from quorate.admin.client.session import Session
 from quorate.admin.directories.image import ImageBuilder

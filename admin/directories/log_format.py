@@ -1,4 +1,4 @@
-"""The interface to the files of a metadata log.
+"""Defines `LogFormat`, the read-only interface to a metadata directory in either Quorate's or Kafka's file format.
 
 `quorate_log` and `kraft_log` implement it, and `offline_log` selects the implementation for a path.
 """

@@ -1,4 +1,6 @@
-"""One interface for reading batches and images from a metadata directory or from a running cluster."""
+"""Reads metadata batches and images through one interface, from a directory or from a running cluster. It can
+follow the log as it grows, and find its last records for `quorate log tail`.
+"""
 
 import pathlib
 from collections import deque

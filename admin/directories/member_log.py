@@ -1,4 +1,6 @@
-"""Reads the znode tree and sessions from a ZooKeeper member's directory or from an ensemble's backup."""
+"""Rebuilds the znode tree and sessions from the data directory or backup of a Quorate ZooKeeper server (an ensemble
+member), and computes their digest.
+"""
 
 import hashlib
 import pathlib

@@ -1,4 +1,6 @@
-"""Creates a new metadata directory for a recovery, a restore, or a conversion of a Kafka log."""
+"""Provides the shared steps with which a recovery, restore or import creates a metadata directory: it locks the
+directory, clears an interrupted attempt, encodes an image as a snapshot, and writes meta.properties last.
+"""
 
 import contextlib
 import re

@@ -1,4 +1,5 @@
-"""Reads a Quorate or Kafka metadata directory, or one of its files, without changing it. Its node may be running.
+"""Opens a Quorate or Kafka metadata directory, or one of its files, read-only. It detects the format, reads the
+batches, and replays the metadata image at any retained offset. The node may be running.
 
 The log on a disk may have uncommitted records after the high watermark. This module reports where the intact batches
 end; `log verify` decides whether that is damage. A running node may be writing a batch, or delete a file that is being

@@ -1,4 +1,6 @@
-"""The `LogFormat` of Quorate's own nodes. `metadata/raft/log` defines the files."""
+"""Reads and checks the log of a Quorate node: its segments, snapshots, meta.properties, quorum-state and lock. It
+implements `LogFormat`, and `metadata/raft/log` defines the files.
+"""
 
 import contextlib
 import pathlib

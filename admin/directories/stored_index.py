@@ -1,4 +1,5 @@
-"""Detects the wrong replica index that release 0.2.0 could store in a snapshot of format 2 (pure).
+"""Detects the wrong broker-to-partition index that Quorate 0.2.0 could store in a metadata snapshot of format 2. It
+rebuilds the index from the partitions, and compares the two (pure).
 
 This release reads no index. But a controller of 0.2.0 does, so `log verify` tells the operator. An entry of the index
 is a key i64, a page u32, and a bit for each of the page's 1,024 chunks that has a partition with that key.

@@ -1,4 +1,5 @@
-"""Converts batches written by Kafka controllers (format 2) to format 1, which releases before 0.4.0 can read.
+"""Rewrites a metadata log for a downgrade. Batches written by Kafka controllers (format 2) are converted to
+Quorate's format 1, which releases before 0.4.0 can read.
 
 A batch keeps its offsets, epoch, time and flush mark. The node's log therefore still matches those of its peers,
 and the quorum may still commit or truncate an uncommitted tail. Each file is replaced atomically.
