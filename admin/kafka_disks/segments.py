@@ -239,7 +239,7 @@ def read_log_end(
         if torn is not None:
             if recovery_point is None or index < checked:
                 raise Unreadable(
-                    path, f"byte {torn.position}: {torn.why}; Kafka takes this segment for intact"
+                    path, f"byte {torn.position}: {torn.why}; Kafka will not recover this segment at startup"
                 )
             break
     return LogEnd(
