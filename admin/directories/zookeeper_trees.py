@@ -1,4 +1,6 @@
-"""Loads Kafka's znodes from a dump or a running ensemble, for read-only operations (shell)."""
+"""Loads Kafka's znodes from a dump file or a running ZooKeeper, and notes those that changed during the read. It
+also reads the password encoder secrets from a broker's configuration (shell).
+"""
 
 import gzip
 import os

@@ -1,4 +1,5 @@
-"""The checksummed format of files that are copied between hosts, such as inventories. Each is one JSON object:
+"""Writes and reads the checksummed files that operators copy between hosts in a migration or recovery, such as a
+broker's replica inventory. Each is one JSON object:
 
     {"quorate_inventory": 1, "sha256": …, "content": {…}}
 

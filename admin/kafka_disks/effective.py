@@ -1,4 +1,5 @@
-"""Computes a broker's effective configuration in ZooKeeper mode, for the checks, `prepare` and `verify` (pure).
+"""Merges a ZooKeeper-mode broker's static and dynamic configs into its effective configuration, for the offline
+migration. It also redacts secrets, and lists the keys that the migration treats specially (pure).
 
 In ZooKeeper mode, a broker starts with its dynamic configs. In KRaft mode it starts with its file, and applies them
 as a live change. It rejects all of them if one is an illegal change: a thread count outside half to double the

@@ -1,4 +1,6 @@
-"""Blockers: the problems that prevent a step from running on a broker's host (pure)."""
+"""Defines the error that lists the problems (blockers) which stop an offline migration or disk inspection on a
+Kafka broker's host, each with its path and remedy (pure).
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -1,4 +1,6 @@
-"""Reads the replicas of log directories into an inventory, and checks where its file may be written."""
+"""Scans a Kafka broker's log directories into an inventory of each replica's topic id, leader epoch, offsets and
+highest producer id. It also checks the path to which the inventory will be written.
+"""
 
 import os
 import pathlib

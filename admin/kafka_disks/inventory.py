@@ -1,4 +1,6 @@
-"""The inventory of a broker's disks and its file format. Offline migration and recovery both rely on it."""
+"""Defines, writes and reads a Kafka broker's inventory: a file that lists its settings and the replicas on its
+disks, with their topic ids, leader epochs and offsets. Offline migration and quorum recovery both use it.
+"""
 
 import hashlib
 import pathlib

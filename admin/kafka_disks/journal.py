@@ -1,4 +1,5 @@
-"""The journal in which `prepare` records a log directory's original state, so that `revert` can restore it.
+"""Encodes and reads the journal file in which `migrate offline prepare` records a Kafka log directory's original
+state, so that `revert` can restore it.
 
 Kafka ignores the file. It is synced before the first change, and removed after the last change was undone. If the
 broker has run in KRaft mode, `revert` keeps the journal under another name, as evidence of that run and so that

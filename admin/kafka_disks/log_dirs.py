@@ -1,4 +1,6 @@
-"""Reads a Kafka broker's server.properties and lists its log directories, without changing them.
+"""Reads a Kafka broker's server.properties, and lists and checks its log directories, without changing them. It
+detects a running broker and unexpected directories, reads offset checkpoints, and fingerprints the replicas so that
+later changes show.
 
 meta.properties          the broker's id; version 0 in ZooKeeper mode, 1 in KRaft mode
 .lock                    a running broker holds an fcntl lock on it

@@ -1,4 +1,5 @@
-"""Reads the files of one replica of Apache Kafka, in the message formats v0, v1 and v2. Nothing is written.
+"""Reads the files of one Kafka partition replica, to find its log end offset, leader epochs, topic id, highest
+producer id and segment timestamps. It supports message formats v0, v1 and v2, and writes nothing.
 
     <20 digits>.log           a segment: batches (v2), or messages that may wrap others (v0, v1)
     <20 digits>.index         offset and position of some of its batches

@@ -1,1 +1,3 @@
-"""Checks a controller before it joins a mixed quorum: a Quorate controller among Kafka controllers, or the reverse."""
+"""Checks voter changes and log imports between Kafka and Quorate controllers, and derives a Quorate controller's
+configuration from a Kafka controller's. A mixed quorum has voters of both kinds.
+"""
