@@ -1,4 +1,5 @@
-"""Checks a Quorate controller's configuration against a running quorum. The controller itself need not run.
+"""`quorate quorum check-controller`: checks a Quorate controller's configuration against a running quorum, and
+whether the Kafka voter that it replaces can be stopped. The controller itself need not run.
 
 The log is fetched with the configured bootstrap servers and credentials, and replayed. That also shows that the
 controller will be admitted, and that it understands every record that a new replica gets.

@@ -1,4 +1,5 @@
-"""Chooses the metadata directory of a controller whose configuration is derived from a Kafka controller's.
+"""Chooses the metadata directory of a Quorate controller whose configuration is derived from a Kafka controller's,
+and lists the systemd unit overrides that its paths need.
 
 The default stays on Kafka's volume, because a sibling of a mount point is on the root disk or in a container's
 writable layer. It is never inside a broker's log directory, where every folder is treated as a partition.

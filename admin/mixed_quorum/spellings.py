@@ -1,4 +1,6 @@
-"""Finds the ACLs and the users of a log that Quorate reads differently from Kafka, whatever the settings are."""
+"""Warns about ACL hosts (IPv6 spellings) and SCRAM user names in the metadata that Quorate controllers match
+differently from Kafka controllers.
+"""
 
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv6Address

@@ -1,4 +1,6 @@
-"""Reads the truststores and keystores that a controller's settings name, so that their contents can be compared."""
+"""Reads the trusted CAs and the certificate issuer from a controller's truststores and keystores, including JKS
+files, so that the TLS settings of Kafka and Quorate controllers can be compared.
+"""
 
 import hashlib
 import io

@@ -1,4 +1,7 @@
-"""Checks that the inventories are complete and current, and that the brokers' settings allow a migration (pure)."""
+"""Checks the brokers before an offline migration (pure). Each needs a current inventory (the list of replicas on
+its disks), and its settings, ACL behavior, log directories and delegation token secret must carry over to KRaft
+mode.
+"""
 
 import datetime
 import re

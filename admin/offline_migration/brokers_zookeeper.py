@@ -1,4 +1,6 @@
-"""Optional ZooKeeper access for the steps on broker hosts. They continue with a warning if ZooKeeper is down."""
+"""Connects the offline migration steps on a broker's host to ZooKeeper, and only warns if it is unavailable. It
+also reads the broker's password encoder secrets.
+"""
 
 import contextlib
 import pathlib
