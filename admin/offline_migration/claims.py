@@ -1,4 +1,5 @@
-"""A conversion's claim on a cluster: a persistent `/controller` with the digest of its manifest (pure).
+"""Encodes and parses the claim with which an offline migration fences the ZooKeeper-mode cluster: a persistent
+`/controller` znode that holds the digest of the migration's manifest (pure).
 
 While the claim exists, no broker in ZooKeeper mode becomes the controller, so none leads a partition. During a
 rollback it stays until every broker's disks have been compared with the metadata. Brokers on other hosts record

@@ -1,4 +1,6 @@
-"""Compares the values that the new nodes run with to those that the old brokers ran with (pure)."""
+"""Compares the running broker, controller and inherited topic configs with those of the ZooKeeper-mode brokers, for
+`migrate offline verify` (pure).
+"""
 
 import functools
 from collections.abc import Collection, Iterator, Mapping

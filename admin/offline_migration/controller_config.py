@@ -1,4 +1,5 @@
-"""Derives the controllers' configuration files from the brokers' configuration (pure).
+"""Derives the KRaft controllers' configuration files from the ZooKeeper-mode brokers' configuration, and reports
+the plugins, keystores and credentials that cannot be carried over (pure).
 
 In ZooKeeper mode a broker authorizes and validates the requests that change metadata. In KRaft mode it forwards
 them, and the active controller applies its own configuration.

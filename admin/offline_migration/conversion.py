@@ -1,4 +1,5 @@
-"""Converts znodes and inventories into the new quorum's first metadata image and a manifest (pure).
+"""Converts Kafka's znodes and the brokers' replica inventories into the first KRaft metadata image and a manifest,
+which is the plan for the later steps of the offline migration (pure).
 
 The result depends on nothing else: every run gives the same bytes.
 """

@@ -1,4 +1,6 @@
-"""`convert`: writes the backup, the manifest and the controllers' files, and claims the cluster (shell).
+"""`migrate offline convert`: writes the converted metadata as a backup, the manifest (the plan for the later steps)
+and the controllers' configurations. It also claims the `/controller` znode, so that no ZooKeeper-mode broker
+becomes the controller (shell).
 
 Both files get their names only once the claim is made, the manifest last. After an interruption anywhere, another run
 writes the same bytes and finds its own claim.

@@ -1,4 +1,8 @@
-"""Defines the conversion manifest and the repair report. `kafka_disks/checked_files.py` defines their file format."""
+"""Defines, writes and reads two files of the offline migration. The manifest has the brokers, replicas, offsets and
+configs that `convert` passes to later steps. A repair report has the replicas that a broker lacks or supplies.
+
+`kafka_disks/checked_files.py` defines their file format.
+"""
 
 import enum
 import pathlib
