@@ -1,5 +1,5 @@
-"""File operations for `prepare` and `revert` on a broker's host. They hold Kafka's locks, and keep owners and
-modes.
+"""Writes, copies and syncs files on a Kafka broker's host for the offline migration, keeping owners and modes. It
+also takes Kafka's log directory locks, so that the broker cannot start meanwhile.
 
 A process may be killed between any two calls. What it leaves has a fixed name, and the next run removes it.
 """

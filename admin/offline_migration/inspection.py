@@ -1,4 +1,6 @@
-"""`inspect`: the inventory of a broker's disks. Nothing is written there, and no lock is taken."""
+"""`migrate offline inspect`: lists a Kafka broker's settings and replicas in an inventory, without writing to or
+locking its disks. It also finds which of a migration's brokers are on this host.
+"""
 
 import contextlib
 import pathlib

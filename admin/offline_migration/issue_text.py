@@ -1,4 +1,7 @@
-"""Formats issues as text and JSON. Output is limited per code, since one cause can affect every partition (pure)."""
+"""Formats migration blockers and warnings as text and JSON, and fails the command if there is a blocker (pure).
+
+Output is limited per code, since one cause can affect every partition.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,6 @@
-"""Chooses each partition's ISR after the shutdown, from its stored state and the replicas on disk (pure)."""
+"""Chooses a partition's first leader and ISR in an offline migration, from its stored state and the replicas'
+epochs and end offsets on disk. It refuses if any choice could lose acknowledged messages (pure).
+"""
 
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,4 +1,5 @@
-"""Removes brokers whose disks the operator has declared lost, and reports the resulting data loss (pure).
+"""Handles missing brokers in an offline migration (pure). It removes those named in --lost-broker from replica
+assignments and ISRs, reports the resulting data loss, and reports other brokers that are offline.
 
 A partition without a leader cannot be reassigned in either mode, so a lost broker leaves its partitions here.
 """

@@ -1,4 +1,6 @@
-"""Queries the migrated cluster as a client, for `verify` (shell). It changes nothing."""
+"""Reads the migrated cluster's partition leaders, offsets, configs, ACLs, SCRAM users and quotas as a client, for
+`migrate offline verify` (shell). It changes nothing.
+"""
 
 import uuid
 from collections import defaultdict

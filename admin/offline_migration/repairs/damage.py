@@ -1,4 +1,5 @@
-"""Assesses a broker's replicas after a start in KRaft mode before `prepare`. It changes nothing.
+"""Finds the replicas that lost messages because a broker started in KRaft mode before `migrate offline prepare`,
+and the -stray directories that still have those messages. It changes nothing.
 
 A log is complete if its messages from ZooKeeper mode reach the manifest's end offset. Its length alone does not
 show that, because clients may have refilled an emptied log. Their messages have a leader epoch from KRaft mode.

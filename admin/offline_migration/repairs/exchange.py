@@ -1,4 +1,5 @@
-"""The folder through which `repair` reaches the brokers of other hosts. The operator shares it, or copies it around.
+"""Reads and writes the folder through which `migrate offline repair` passes reports and replica copies between
+broker hosts. The operator shares the folder, or copies it around.
 
     broker-ID/report.json   what that broker lacks, and what it supplies
     broker-ID/TOPIC-N/      its copy of a partition that another broker lacks

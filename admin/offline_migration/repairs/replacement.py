@@ -1,4 +1,5 @@
-"""The disk operations of `repair`. Whatever they replace is kept outside the log directories.
+"""Replaces truncated replicas with complete logs on a broker's disks, and updates their checkpoints and topic ids,
+for `migrate offline repair`. The replaced replicas are kept outside the log directories.
 
 Each function can be interrupted anywhere, and run again.
 """
