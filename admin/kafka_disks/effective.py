@@ -39,7 +39,7 @@ UNREAD_CONFIG_SOURCES: Final = (
 """The other sources of broker configuration, which no migration step reads."""
 
 OVERRIDE_PREFIX: Final = "quorate.chosen."
-"""The new file has CHOSEN + KEY for each `prepare --set KEY`. Brokers list unknown keys, so `verify` sees it."""
+"""The new file has this prefix + KEY for each `prepare --set KEY`. Brokers list unknown keys, so `verify` sees it."""
 
 _THREADS: Final = (
     "background.threads", "log.cleaner.threads", "num.io.threads", "num.network.threads",

@@ -62,7 +62,7 @@ def choose(
     shared ISRs, so that its partitions wait for the other members.
 
     Raises:
-        Undecided
+        NoSafeLeader
     """
     if not has_state and not any(copy.end for copy in copies.values()):
         return Choice(state.replicas[:1] if only_one else state.replicas, 0)
