@@ -1,4 +1,5 @@
-"""Checks for a rollback that the brokers' disks match the metadata, and their configuration the release (pure).
+"""Checks before a rollback to ZooKeeper mode that no broker's disks are ahead of the restored metadata, and that
+each configuration suits the old Kafka release. It also selects each broker's password encoder secret (pure).
 
 A replica that is ahead of the metadata would follow an outdated leader and truncate its log. Its topic may be
 unknown.

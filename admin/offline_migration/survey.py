@@ -1,4 +1,6 @@
-"""Checks the znodes for an offline migration (pure). `migrate plan --to` shows the result, and `convert` uses it."""
+"""Reads Kafka's znodes for an offline migration: assigns missing topic ids, converts the configs for the target
+release, and collects blockers and warnings (pure). `migrate plan --to` shows the result, and `convert` uses it.
+"""
 
 import hashlib
 import uuid

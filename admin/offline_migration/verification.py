@@ -1,4 +1,6 @@
-"""Compares the new cluster with the manifest (pure)."""
+"""The checks of `migrate offline verify`: compares the KRaft cluster's brokers, topics, offsets, stray replicas,
+configs, ACLs, users and quotas with the manifest, which records them as of the ZooKeeper-mode shutdown (pure).
+"""
 
 import re
 from collections import Counter

@@ -1,1 +1,3 @@
-"""Creates a new quorum or ensemble after the loss of a majority, from a surviving log or a backup."""
+"""Takes backups, creates a new controller quorum or ZooKeeper ensemble from a surviving log or a backup after the
+loss of a majority, and checks that this recovery has finished.
+"""

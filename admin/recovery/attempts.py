@@ -1,8 +1,9 @@
-"""Helpers for ranking the logs of earlier recovery attempts, and the highest counters that they used (pure).
+"""Lets a quorum recovery be repeated safely (pure). It detects a metadata log from an earlier recovery under which
+no broker has served, and finds the highest log offset, epochs and producer id in the surviving metadata.
 
 A recovery raises the epoch of its log, so Raft would prefer that log to every older one. This is correct once
 brokers have served under it. Until then the log knows no more than its source, and must rank like the source. In
-both cases the next attempt must continue above its counters.
+both cases the next recovery must continue above its offsets, epochs and producer ids.
 """
 
 from collections.abc import Iterable
