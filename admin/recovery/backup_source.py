@@ -1,4 +1,5 @@
-"""Reads the state for a backup, from a quorum's leader or from a directory.
+"""Reads the cluster metadata or znode tree from the quorum leader or a node's directory, and writes it as a backup,
+for `quorate snapshot save`. It also records whether a majority confirmed that leader.
 
 Safety rule: a backup counts as confirmed only if a majority of the voters was still in its leader's epoch after the
 command began. Otherwise: the leader is cut off, its successor acknowledges a write, and the backup lacks that write.

@@ -1,4 +1,6 @@
-"""Finds the changes that Kafka brokers need in their configuration to reach the new quorum (pure)."""
+"""Finds the server.properties changes that Kafka brokers need after a quorum recovery: new controller addresses,
+and the removal of the controller role from combined nodes (pure).
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

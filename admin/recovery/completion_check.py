@@ -1,4 +1,6 @@
-"""Queries a recovered cluster for the data that `completion` evaluates (shell). It changes nothing."""
+"""Runs `quorum check-recovery` (shell). It reads the recovered quorum's metadata, probes the old voters, asks the
+brokers for their partition offsets, and collects the problems and warnings. It changes nothing.
+"""
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence

@@ -1,4 +1,9 @@
-"""Indexes the Kafka brokers' inventories by topic, with the operator's list of lost and absent brokers (pure)."""
+"""Combines and validates the Kafka brokers' inventories (lists of the replicas on their disks) for a quorum
+recovery (pure).
+
+It indexes the replicas by topic, resolves conflicting topic ids, and requires a current inventory of each broker
+that the operator has not declared absent (unreachable) or lost (its disks are gone).
+"""
 
 import uuid
 from collections import defaultdict

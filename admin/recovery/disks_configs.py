@@ -1,4 +1,7 @@
-"""Guesses the configs of topics that exist only on disk, and finds configs that would remove messages (pure)."""
+"""Compares recovered configs with the brokers' disks in a quorum recovery (pure). It guesses the configs of topics
+that exist only on disk, predicts where retention or compaction would remove messages, and finds dynamic configs
+that a broker would reject.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

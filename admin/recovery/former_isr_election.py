@@ -1,4 +1,7 @@
-"""Plans the longest-log election for the partitions that a live recovery keeps offline (shell)."""
+"""Plans leader elections for `partitions recover` (shell). After a quorum recovery with running brokers, the
+controller keeps a partition offline if its leader may have lost messages. This module compares the logs of the
+former ISR, so that the longest can be elected.
+"""
 
 from collections import defaultdict
 

@@ -1,4 +1,6 @@
-"""Finds the partitions whose newest messages may be on none of the inspected disks (pure)."""
+"""Warns in a quorum recovery about partitions that may have lost their newest messages, because an in-sync replica
+or a broker's disk is missing (pure).
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping

@@ -1,4 +1,5 @@
-"""Kafka broker inventories for a recovery: `storage inspect` takes them, and `recover` and `restore` read them.
+"""Takes, loads and validates the broker inventories for a quorum recovery. An inventory lists the replicas on a
+stopped Kafka broker's disks. `storage inspect` takes it, and `storage recover` and `storage restore` read it.
 
 They are the migration's inventories, of a broker in KRaft mode, with the sizes and ages that retention goes by.
 """
