@@ -50,14 +50,18 @@ def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
         return
     leaders = {response.controller_id for response in alive.values()} - {-1}
     role = "member" if longest(sources).is_member else "controller"
-    replace = "by emptying them" if role == "member" else "with `quorate quorum replace-controller`"
+    replace = (
+        "by starting it with an empty dataDir"
+        if role == "member"
+        else "with `quorate quorum replace-controller`"
+    )
     reasons = [f"{role} {node_id} at {addresses[node_id]} responds" for node_id in alive]
     reasons += [f"{role} {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
     raise Refused(
         "A voter of this cluster is running.",
         where=", ".join(str(addresses[node_id]) for node_id in alive),
         why="\n".join(reasons),
-        remedy="if you can start a majority of the voters, do so: nothing is lost, and you can replace single disks\n"
+        remedy="if you can start a majority of the voters, do so: nothing is lost, and you can replace a lost voter\n"
         f"{replace}. Otherwise stop all {role}s first",
     )
 
