@@ -1,4 +1,5 @@
-"""Plans a recovery while the brokers keep running: which brokers serve, and the effect on their partitions (pure).
+"""Checks a quorum recovery with --brokers-running: each serving Kafka broker must be able to follow the chosen
+metadata log. It also lists the risks to their partitions for the report (pure).
 
 The command changes no partition. The first controller does, once it knows who really runs (`handlers.absence`).
 """

@@ -1,4 +1,6 @@
-"""Writes and reads an ensemble's backups, and creates a new ensemble from a backup or a member's directory."""
+"""Writes and reads backups of a ZooKeeper ensemble's znode tree. After the loss of a majority, it creates the first
+server of a new ensemble from a backup or from a surviving server's data directory.
+"""
 
 import contextlib
 import pathlib

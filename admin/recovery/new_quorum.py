@@ -1,4 +1,5 @@
-"""Creates the directories of a new quorum from a log or a backup (`quorate storage recover|restore`).
+"""Writes a recovered controller's metadata directory, and swaps it with the old one by renaming, for `quorate
+storage recover` and `quorate storage restore`.
 
 Existing files are never changed. The new directory has one snapshot and an empty log. A broker acts on each state that
 it loads, so it must never be served the history before that snapshot: it would set aside the topics created later.

@@ -1,4 +1,6 @@
-"""The rest of the runbook after `storage recover` or `storage restore`, with this cluster's values."""
+"""Builds the numbered instructions that `storage recover` and `storage restore` print at the end, with the commands
+that start the new quorum, prepare the brokers and check the result.
+"""
 
 import pathlib
 import shlex

@@ -1,4 +1,6 @@
-"""Asks whether a voter of the old quorum still runs, before a new quorum is created."""
+"""Probes the old voters' addresses before `storage recover` creates a new quorum, and refuses the recovery if one
+of them may still be running.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -112,7 +114,7 @@ def voter_addresses(choice: Choice) -> dict[NodeId, Address]:
 
 
 def voters_of(sources: Sequence[Source]) -> VoterSet:
-    """All voters of any of these logs."""
+    """Merges the voters of the readable, non-empty logs. For a repeated id, the highest-ranked log wins."""
     voters: dict[NodeId, Voter] = {}
     for source in sorted(
         (source for source in sources if source.may_be_chosen), key=lambda source: source.rank

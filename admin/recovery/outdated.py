@@ -1,4 +1,5 @@
-"""Refuses an inventory if a metadata log shows that its broker has run since. It needs no broker's disks.
+"""Refuses a quorum recovery if a metadata log shows that a broker has run since its inventory (the list of replicas
+on its disks) was taken. The check needs no access to those disks.
 
 An inventory records where its broker's metadata log ended. A broker is unfenced only after it has fetched its own
 registration. So the broker has run again if its own log goes further now, or if it was unfenced with a later

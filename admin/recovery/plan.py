@@ -1,4 +1,7 @@
-"""Plans the new quorum of `storage recover` and `storage restore`, from the chosen copy and all other sources."""
+"""Plans the initial metadata for `storage recover` and `storage restore`, from the chosen log or backup and any
+earlier recovery attempts. It decides whether Kafka brokers are blocked until their disks are inspected, and
+collects the risks for the operator's report.
+"""
 
 import itertools
 from collections.abc import Iterator, Sequence
