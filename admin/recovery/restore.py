@@ -175,7 +175,7 @@ def lines(restored: Restored) -> list[str]:
         "",
         f"Restored {restored.directory} for controller {restored.meta.node_id} of cluster {restored.meta.cluster_id}.",
         f"Voters {voters}; the log continues after snapshot {restored.snapshot_id}.",
-        f"Recovery id {uuid_to_text(restored.record.recovery_id)}. Quorate brokers and observers with that",
-        "cluster id discard their old log when they find it.",
+        f"Recovery id {uuid_to_text(restored.record.recovery_id)}. Quorate brokers and observers of this",
+        "cluster discard their old metadata log when they reach the restored quorum.",
         *(_RESTORE_ONCE if len(restored.voters.voters) > 1 else ()),
     ]
