@@ -1,4 +1,6 @@
-"""The output of `quorate storage recover`: the report, and the result."""
+"""Formats the output of `quorate storage recover` as text and JSON: which log was chosen and why, which records and
+topics would be lost, and the quorum that was created.
+"""
 
 from collections.abc import Iterable
 from typing import Any, Final

@@ -1,4 +1,6 @@
-"""The remarks in a recovery's report: the risks of applying outdated metadata to the brokers' disks (pure)."""
+"""Defines and formats the risks that a quorum recovery asks the operator to confirm, such as truncated replicas or
+lost brokers. It also summarizes the accepted ones for the metadata log (pure).
+"""
 
 import enum
 from collections.abc import Sequence

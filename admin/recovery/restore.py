@@ -65,7 +65,8 @@ def restore(
     check: Callable[[Restoration], None] = lambda restoration: None,
     dry_run: bool = False,
 ) -> Restored:
-    """Creates the directory of one of the new voters. All of them get the same bytes.
+    """Creates the directory of one of the new voters. With the same inputs, all get the same snapshot and recovery
+    id.
 
     `check` sees the new quorum before anything is written, and may raise. A dry run writes nothing.
 

@@ -1,4 +1,6 @@
-"""Reads and ranks the copies that a recovery can continue from: the nodes' directories, and backups."""
+"""Reads the surviving node directories and backups for `storage recover`, checks that they belong to one cluster
+and that their controllers are stopped, and ranks them by last epoch and end offset.
+"""
 
 import glob
 import pathlib

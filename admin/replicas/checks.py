@@ -1,4 +1,7 @@
-"""Validates planned replica moves, and warns about risky ones (pure)."""
+"""Validates planned partition reassignments (pure). It refuses unregistered or cordoned brokers and an unsafe
+reduction of the replication factor, and warns about lagging replicas, fewer racks and refilled brokers. It also
+formats partition and broker lists for messages.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

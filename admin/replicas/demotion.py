@@ -1,4 +1,5 @@
-"""Demotes brokers, or undoes that: saves the replica orders, reorders, and elects the preferred leaders.
+"""`brokers demote`: moves partition leadership off brokers without copying data, or undoes that. It saves the
+replica orders, puts those brokers last, and runs a preferred leader election.
 
 The orders are saved before the first change and forgotten after the last, so an interrupted command can be repeated.
 """

@@ -1,4 +1,6 @@
-"""The state file of `brokers demote`. Kafka's metadata has no field for a demotion or for a former replica order."""
+"""Reads and writes the state file of `brokers demote`, which moves partition leadership off brokers. It has the
+demoted brokers and the original replica orders for an undo, because Kafka's metadata has no field for them.
+"""
 
 import json
 import pathlib

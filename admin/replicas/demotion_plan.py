@@ -1,4 +1,5 @@
-"""Plans the replica orders and elections that demote brokers or undo a demotion (pure).
+"""Plans the replica orders and preferred leader elections that move partition leadership off brokers (a demotion),
+or back to them (pure).
 
 Each order is derived from the partition's original order and the set of all demoted brokers. Demotions can therefore
 overlap, be repeated, and be undone in any sequence.

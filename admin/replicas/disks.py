@@ -1,4 +1,6 @@
-"""Asks brokers for the replicas on their disks, their sizes, and whether they are cordoned (KIP-1066)."""
+"""Reads the brokers' replicas, sizes and cordon state with DescribeLogDirs, and cordons a broker's log directories
+so that it gets no new replicas (KIP-1066).
+"""
 
 from collections.abc import Collection, Mapping
 from typing import Final

@@ -1,4 +1,6 @@
-"""The goals of a replica move: a drain, a replication factor, or a rebalance (pure)."""
+"""Defines the goals of the reassignment commands: draining brokers, changing a replication factor, and rebalancing.
+Each goal selects the partitions to move, calls its planner, and adds its own warnings (pure).
+"""
 
 import abc
 from collections.abc import Collection, Sequence
