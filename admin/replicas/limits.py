@@ -1,4 +1,5 @@
-"""The limits that a confirmed plan sets for the rest of a command (pure).
+"""Tracks the pending partition reassignments that the operator confirmed, and keeps later replanning within that
+plan's target brokers and rack diversity. It also detects a target that was drained meanwhile (pure).
 
 A move can take hours, so the engine has to plan again when the cluster changes. Nobody reviews those later plans.
 They may therefore use only the confirmed target brokers, and must reach the confirmed number of racks.

@@ -1,4 +1,5 @@
-"""Compares the logs of a partition's candidate replicas, by asking their brokers.
+"""Ranks a partition's replicas by log end offset for an unclean leader election, and reports signs that the longest
+log may not be the best.
 
 A Kafka broker answers ListOffsets with the debugging replica id even if it does not lead. The end offset comes with the
 partition's current leader epoch, which says nothing about the log. Only the record with the highest timestamp comes

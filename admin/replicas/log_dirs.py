@@ -1,4 +1,5 @@
-"""Compares the log directories in a plan file with those of the brokers.
+"""Checks the `log_dirs` of a reassignment JSON file against the brokers' log directories, and reports those that a
+reassignment cannot honor.
 
 Kafka's rollback file names the directory of every replica. That is harmless, unless it asks for a move between the
 directories of one broker, which only Kafka's tool performs.

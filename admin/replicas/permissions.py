@@ -1,4 +1,6 @@
-"""Finds the permissions that the principal lacks for a plan (KIP-430). Reassignments have no validate-only mode."""
+"""Warns in a dry run about the ACL permissions that the principal lacks for planned reassignments and their
+throttles (KIP-430). Reassignments have no validate-only mode.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,5 @@
-"""The plans for a drain, a new replication factor, a rebalance and a move onto given brokers (pure).
+"""Computes the partition reassignments that drain brokers, change a replication factor, rebalance the cluster, or
+spread topics over given brokers (pure).
 
 All have the same aims, of which each only breaks the ties of the one before:
 

@@ -1,4 +1,7 @@
-"""Plans the moves to a goal on a running cluster, and checks each batch against the confirmed plan."""
+"""Reads a running cluster and plans the reassignments for a drain, a replication factor change or a rebalance.
+Before each batch, it waits for the target brokers and rechecks the moves against the plan that the operator
+confirmed.
+"""
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final

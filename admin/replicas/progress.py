@@ -1,4 +1,6 @@
-"""Estimates the remaining bytes and time of a move, and detects a batch that is not converging (pure)."""
+"""Estimates the remaining bytes and time of partition reassignments, and detects when the new replicas are not
+catching up (pure).
+"""
 
 import math
 from collections import Counter, deque

@@ -1,4 +1,5 @@
-"""Evens out the brokers' totals and each topic, with few moves (pure).
+"""Evens out the number of replicas per broker in a reassignment plan, both in total and for each topic, while
+moving few replicas (pure).
 
 The two aims can conflict. With racks of unequal size, for example, topics with few replicas can make up for those that
 have to be in every rack, but only by being uneven themselves. The caller says which aim wins.

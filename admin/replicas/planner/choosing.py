@@ -1,4 +1,7 @@
-"""Chooses brokers for one partition at a time: by racks first, and then by what they hold so far (pure)."""
+"""Greedily chooses a partition's replicas for a reassignment plan: it replaces drained brokers, raises or lowers
+the replication factor, and repairs rack diversity. It prefers the least used rack, then the broker with the fewest
+replicas (pure).
+"""
 
 from collections import Counter
 from collections.abc import Collection, Mapping

@@ -1,4 +1,5 @@
-"""Finds the best layout exactly, as a flow of minimum cost (pure).
+"""Computes the optimal replica assignment for a small reassignment plan as a minimum-cost flow: rack diversity
+first, then even replica counts per broker, then the fewest copies (pure).
 
 Each replica is one unit that flows along
 

@@ -1,4 +1,5 @@
-"""Evens out the preferred leaders, which are the first replicas (pure).
+"""Evens out the preferred partition leaders per broker in a reassignment plan. It reorders replicas, and swaps
+replicas between brokers where that is not enough (pure).
 
 A leader is planned like the only replica of a partition that may be on the brokers of the real replicas.
 """

@@ -1,4 +1,5 @@
-"""Evens out counts by passing replicas from the fullest broker to the emptiest that it can reach (pure).
+"""Evens out the brokers' replica counts in a reassignment plan, by moving replicas from the fullest broker to the
+emptiest one that rack awareness allows (pure).
 
 Where racks forbid the direct move, a replica goes to a third broker, which passes on another one. Such a path changes
 only the counts at its ends. When no path leads to a broker with two fewer, the counts are as even as they can be.

@@ -1,4 +1,6 @@
-"""Recognizes the controller's own placement, which is nearly even and not worth a copy to improve (pure)."""
+"""Tells whether a topic's replicas and preferred leaders are already as evenly spread as the controller would place
+a new topic's, so that a reassignment plan can leave the topic alone (pure).
+"""
 
 from collections import Counter
 from math import isqrt
