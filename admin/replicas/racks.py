@@ -1,4 +1,6 @@
-"""Checks of a plan's rack awareness (pure). A missing or unknown rack never counts as a rack."""
+"""Checks the rack awareness of a reassignment plan: refuses it if only some brokers have a rack, and warns about
+unused racks and overloaded brokers in small racks (pure). A missing or unknown rack does not count as a rack.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence

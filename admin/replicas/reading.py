@@ -1,4 +1,7 @@
-"""Reads the view of a running cluster, for every command that moves replicas."""
+"""Reads what the reassignment commands need from a running cluster: brokers, replicas, ongoing reassignments,
+min.insync.replicas, partition sizes and lag. It also checks for unknown broker ids, targets that reject their
+dynamic configs, and moves that would block acks=all writes.
+"""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final

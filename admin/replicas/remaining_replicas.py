@@ -1,4 +1,6 @@
-"""Asks drained brokers which replicas they still hold. Metadata omits topics that the principal may not describe."""
+"""Confirms that drained brokers are empty: asks them which replicas are still on their disks, and waits for the
+deletion. A Metadata response is not enough, because it omits topics that the principal may not describe.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final

@@ -1,4 +1,5 @@
-"""The engine that moves replicas, from a plan to its goal.
+"""Runs, resumes and cancels the partition reassignments of a drain, a replication factor change or a rebalance, in
+batches with an optional throttle.
 
     for each batch:   check it ─▶ save it ─▶ throttle it ─▶ reassign ─▶ wait ─▶ take it out of the throttle
     then plan again within the confirmed limits, because the cluster may have changed; at last restore the rates

@@ -1,7 +1,8 @@
-"""The rules by which overlapping moves share one throttle rate of a broker (pure).
+"""Decides which replication throttle rate a broker keeps while several reassignment commands overlap (pure).
 
-Each move records a claim in its state file. A move that finds the value of another claim copies that claim's original
-rate, so whichever move ends last can restore it. Until then, the lowest rate of the unfinished moves applies.
+Each command records a claim in its state file: the rate that it set, and the original one. A command that finds the
+value of another claim copies that claim's original rate, so whichever ends last can restore it. Until then, the
+lowest rate of the unfinished commands applies.
 """
 
 from collections.abc import Iterable, Mapping

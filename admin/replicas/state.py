@@ -1,4 +1,5 @@
-"""The state file of a command that moves replicas: what it has changed in the cluster and not yet undone.
+"""Reads, writes and locks the local state file of a reassignment command. It has the confirmed plan, the batch in
+progress, and the throttles that the command has set and not yet removed.
 
 The cluster does not store who set a throttle. So each change is written here *before* it is made, and a run that was
 killed at any moment can be resumed or cancelled without touching the throttles of others.

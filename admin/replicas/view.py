@@ -1,4 +1,6 @@
-"""The planner's input, a view of the cluster, and its output, the replica moves (pure)."""
+"""Defines the reassignment planner's input and output: a snapshot of the brokers, replicas, ISRs and leaders, and
+the reassignment of one partition (pure).
+"""
 
 from collections.abc import Mapping
 
