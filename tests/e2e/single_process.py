@@ -47,6 +47,6 @@ async def wait_while_running(condition, process):
 
 async def serves(files, process):
     with trio.fail_after(WITHIN_S):
-        while (await poll_readiness(files.controllers, (), files.login())).missing is not None:
+        while (await poll_readiness(files.controllers, (), files.client_security())).missing is not None:
             assert process.poll() is None
             await trio.sleep(0.02)

@@ -87,7 +87,7 @@ _DENIED: Final = (ErrorCode.topic_authorization_failed, ErrorCode.cluster_author
 @asynccontextmanager
 async def client(servers: str, config: pathlib.Path) -> AsyncIterator[ClusterClient]:
     settings = load_client_settings(config)
-    async with open_client(parse_servers(servers.split(",")), security=settings.login()) as opened:
+    async with open_client(parse_servers(servers.split(",")), security=settings.client_security()) as opened:
         yield opened
 
 

@@ -107,7 +107,7 @@ async def _refusal(files: ClusterFiles) -> str:
     request = CreateTopicsRequest(
         topics=(CreatableTopic(name="one-more", num_partitions=1, replication_factor=1),), validate_only=True
     )
-    manner = RequestOptions(timeout_ms=5_000, security=files.login())
+    manner = RequestOptions(timeout_ms=5_000, security=files.client_security())
     with trio.fail_after(WITHIN_S):
         while True:
             answers = [

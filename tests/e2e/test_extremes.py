@@ -48,7 +48,7 @@ async def test_nodes_snapshot_restart_join_and_back_up_with_extremes(tmp_path):
             saved = await quorate_async("snapshot", "save", tmp_path / "backup", *options, "--output", "json")
             saved.checked()
             (broker,) = lay_out(tmp_path / "cluster", ports, random.Random(), ClusterSpec(brokers=1)).brokers
-            await _join(NodeProcess(broker), files.login())
+            await _join(NodeProcess(broker), files.client_security())
 
     assert "fetches snapshot" in broker.log.read_text()
     arrived = (

@@ -90,7 +90,7 @@ async def test_a_follower_that_restarts_alone_reports_no_empty_cluster(make_clus
 
         alone, broker = parse_servers(one.files.address for one in (followers[0], cluster.brokers[0]))
         request = DescribeClientQuotasRequest(components=(), strict=False)  # its response names no controller
-        async with open_client([alone, broker], security=cluster.files.login()) as client:
+        async with open_client([alone, broker], security=cluster.files.client_security()) as client:
             read = partial(client.read_from_node_with_leader, request, int(WITHIN_S * 1000))
             assert (await read())[1] is None
             cluster.brokers[0].kill()

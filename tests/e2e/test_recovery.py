@@ -270,7 +270,7 @@ async def test_a_restore_without_inventories_holds_kafkas_broker_back_and_status
             topics=(raft.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=(from_the_start,)),),
         )
         options = RequestOptions(
-            timeout_ms=30_000, security=load_client_settings(files.client_config).login()
+            timeout_ms=30_000, security=load_client_settings(files.client_config).client_security()
         )
 
         with trio.fail_after(WITHIN_S):

@@ -36,7 +36,7 @@ async def is_refused(
         topics=(raft.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=(partition,)),),
     )
     options = RequestOptions(
-        timeout_ms=30_000, security=load_client_settings(cluster.files.client_config).login()
+        timeout_ms=30_000, security=load_client_settings(cluster.files.client_config).client_security()
     )
     response = await call_node(parse_server(str(cluster.node(node_id).files.address)), fetch, options)
     return response.error_code is ErrorCode.broker_not_available

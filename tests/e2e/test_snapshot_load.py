@@ -46,8 +46,8 @@ async def test_a_late_broker_loads_a_snapshot_and_serves_every_partition(
             late = NodeProcess(more.brokers[-1])
             await late.start()
             try:
-                await _serves(late.files, files.login())
-                found = await _partitions_told_by(late.files, files.login())
+                await _serves(late.files, files.client_security())
+                found = await _partitions_told_by(late.files, files.client_security())
             finally:
                 await late.stop()
 
@@ -63,7 +63,9 @@ async def test_a_late_broker_loads_a_snapshot_and_serves_every_partition(
 
 async def _create_all(files: ClusterFiles) -> list[str]:
     names = [f"topic-{number:04}" for number in range(TOPICS)]
-    async with open_client(parse_servers(files.bootstrap.split(",")), security=files.login()) as client:
+    async with open_client(
+        parse_servers(files.bootstrap.split(",")), security=files.client_security()
+    ) as client:
         for first in range(0, TOPICS, _TOPICS_PER_REQUEST):
             topics = tuple(
                 CreatableTopic(name=name, num_partitions=PARTITIONS_EACH, replication_factor=1)

@@ -26,7 +26,7 @@ async def registered(cluster: Cluster[NodeProcess], node_id: int) -> None:
     servers = parse_servers(cluster.files.bootstrap_controllers.split(","))
     request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
     with trio.fail_after(WITHIN_S):
-        async with open_client(servers, security=cluster.files.login()) as client:
+        async with open_client(servers, security=cluster.files.client_security()) as client:
             while True:
                 found = await client.call_controller(request, int(WITHIN_S * 1000))
                 if any(one.broker_id == node_id for one in found.brokers):

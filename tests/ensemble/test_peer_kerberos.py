@@ -95,7 +95,7 @@ async def test_a_member_with_a_wildcard_in_its_own_line_admits_the_host_that_its
         await m.until_serving(1, 2)
         config, _ = read_zoo_cfg(m.write(1, keys_of(m, realm, FIRST)))
 
-        assert (await ask(config, 1, PeerSecurity(config).login, 60_000)).member_id == 1
+        assert (await ask(config, 1, PeerSecurity(config).client_security, 60_000)).member_id == 1
 
 
 @pytest.mark.parametrize("principal", ["zkquorum/elsewhere", "alice", "localhost"])
@@ -129,7 +129,7 @@ async def test_a_peer_gets_a_new_ticket_after_a_refusal(realm, tmp_path):
         keys = keys_of(m, realm, principal, service=principal)
         await m.start_all(keys, 1)
         config, _ = read_zoo_cfg(m.write(2, keys))
-        login = PeerSecurity(config).login
+        login = PeerSecurity(config).client_security
 
         async def is_admitted():
             return not isinstance(await ask(config, 1, login, 60_000), str)
@@ -147,7 +147,7 @@ async def test_a_member_without_a_ticket_reports_the_kdc_as_a_failed_login(realm
         await m.start_all(keys_of(m, realm, FIRST), 1)
         config, _ = read_zoo_cfg(m.write(2, keys_of(m, realm, f"{outage}/localhost")))
         with realm.outage(outage):
-            answer = await ask(config, 1, PeerSecurity(config).login, 15_000)
+            answer = await ask(config, 1, PeerSecurity(config).client_security, 15_000)
 
     assert isinstance(answer, AuthenticationFailure)
     assert "that the KDC runs" in answer

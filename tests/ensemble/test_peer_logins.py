@@ -42,7 +42,7 @@ def read(directory, keys):
 def login_of(m, keys):
     """Returns what a member with these keys presents to its peers."""
     config, _ = read_zoo_cfg(m.write(6, {**m.lines([1], observers=[6]), **keys}))
-    return PeerSecurity(config).login
+    return PeerSecurity(config).client_security
 
 
 async def describe(port, security=None):

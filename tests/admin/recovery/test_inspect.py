@@ -45,7 +45,7 @@ def test_runs_of_batches_give_the_same_end_as_single_batches(tmp_path, monkeypat
     for at in range(len(data)):
         (tmp_path / FIRST).write_bytes(data[:at] + bytes([data[at] ^ 0x81]) + data[at + 1 :])
         with pytest.MonkeyPatch.context() as plain:
-            plain.setattr(segments, "_run", lambda *_: None)
+            plain.setattr(segments, "_summarize_batches", lambda *_: None)
             expected = result()
         assert result() == expected, at
 

@@ -80,7 +80,7 @@ class Controllers:
         await until(lambda: text in messages(), messages, every_s=0.02)
 
     def client(self, node_id, settings=None):
-        login = NodeCertificates(self.config(node_id, settings)).login()
+        login = NodeCertificates(self.config(node_id, settings)).client_security()
         return open_client([self.addresses[node_id]], client_id="test", security=login)
 
     async def call(self, node_id, request, settings=None):

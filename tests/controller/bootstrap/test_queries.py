@@ -20,7 +20,7 @@ from tests.controller.bootstrap.controllers import controllers
 
 
 async def ask(config, address):
-    peers = PeerQueries(config, NodeCertificates(config).login())
+    peers = PeerQueries(config, NodeCertificates(config).client_security())
     return (await peers.ask_all([address], Query(node_id=9)))[address]
 
 

@@ -271,7 +271,7 @@ async def _run(site: _PreparedCluster, plan: Plan, say: Say) -> Finding:
         _addresses(files.controllers),
         port=site.kafka_port,
         rng=plan.rng("Kafka broker"),
-        security=files.login(),
+        security=files.client_security(),
     )
     async with _running(site, network) as cluster, trio.open_nursery() as background:
         disks = Disks(
@@ -309,7 +309,7 @@ def _addresses(nodes: Sequence[NodeFiles]) -> dict[int, Address]:
 
 def _clients(files: ClusterFiles, finding: Finding) -> list[Client]:
     plan, known = finding.plan, (finding.record, _addresses(files.controllers), _addresses(files.brokers))
-    options = {"pace": plan.pace, "security": files.login()}
+    options = {"pace": plan.pace, "security": files.client_security()}
     numbers, last = range(1, plan.clients + 1), plan.clients + 1
     return [
         *(Client(number, *known, rng=plan.rng(f"client {number}"), **options) for number in numbers),

@@ -156,7 +156,7 @@ class Nemesis:
 
     async def answers(self, node: PipedNode, when: str) -> bool:
         """Waits until the node responds at its own port, which network faults do not affect."""
-        options = RequestOptions(timeout_ms=5_000, security=self.cluster.files.login())
+        options = RequestOptions(timeout_ms=5_000, security=self.cluster.files.client_security())
         with trio.move_on_after(_ANSWERS_WITHIN_S):
             while failure_text(await call_node(node.address, API_VERSIONS, options)) is not None:  # noqa: ASYNC110
                 await trio.sleep(0.1)
@@ -199,7 +199,7 @@ class Nemesis:
         """The current leader if it is found quickly; otherwise the last leader, or any controller."""
         with trio.move_on_after(0.5):
             running = [node.files for node in self.cluster.controllers if node.running]
-            found = await poll_readiness(running, [], self.cluster.files.login())
+            found = await poll_readiness(running, [], self.cluster.files.client_security())
             if found.active is not None:
                 self._last_leader = self.cluster.node(found.active)
         return self._last_leader or self.rng.choice(self.cluster.controllers)

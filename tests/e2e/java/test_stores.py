@@ -57,7 +57,7 @@ def test_quorum_and_java_client_use_the_stores_of_keytool(stores, tmp_path):
     needs("mvn")
     jks = {"security.protocol": "SSL", "ssl.truststore.location": stores / "trust.jks"}
     with pytest.raises(TlsConfigError) as refusal:
-        load_client_settings(properties(tmp_path / "jks.properties", jks)).login()
+        load_client_settings(properties(tmp_path / "jks.properties", jks)).client_security()
     conversion = refusal.value.remedy.partition(": keytool ")[2]
     keytool(stores, f"{conversion} -srcstorepass {PASSWORD} -deststorepass {PASSWORD}")
     tls = {

@@ -139,7 +139,9 @@ def cell(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         if security.client_settings:
             plain = _properties(directory / "plain.properties", security.client_settings)
             place = attrs.evolve(place, command_config=plain)
-        settle = partial(until_caught_up, place.addresses, load_client_settings(place.command_config).login())
+        settle = partial(
+            until_caught_up, place.addresses, load_client_settings(place.command_config).client_security()
+        )
         if mode == "sasl_ssl":
             place = _by_scram(jvm, version, place, directory, security)
         settle()
