@@ -1,4 +1,4 @@
-"""Detects configuration mismatches between members, and rival ensembles at the listed addresses (shell).
+"""Polls the other ZooKeeper servers to find zoo.cfg mismatches, and stops serving clients in a split brain (shell).
 
 Raft keeps a running ensemble safe whatever zoo.cfg says, so a wrong file would show only at the next failure.
 To show it earlier, each member keeps sending DescribeMember to every server in its file, and compares the answers

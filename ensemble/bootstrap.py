@@ -1,4 +1,4 @@
-"""Decides whether a starting member bootstraps an ensemble, joins one or waits. No manual format is needed (shell).
+"""Decides whether a starting ZooKeeper server bootstraps an ensemble, joins one or waits for its peers (shell).
 
 A member without a log asks its peers. If one has a log, the member takes that cluster id, and joins as an observer
 that asks to vote (`raft.core.joining`). So does a member whose disk was wiped: an empty disk never votes, because it

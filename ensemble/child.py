@@ -1,4 +1,6 @@
-"""Runs a program's own member as its child process, where the program's threads and garbage cannot stall it (shell).
+"""Runs a ZooKeeper server, one member of an ensemble, as a child process of an application (shell).
+
+In a separate process, the application's threads and garbage collection cannot stall it.
 
     with quorate.ensemble.child.member("zoo.cfg") as own:
         client = KazooClient(own.address)

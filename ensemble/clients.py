@@ -1,4 +1,4 @@
-"""The client ports of a member: they accept connections, read their frames, and answer four letter words (shell).
+"""Serves a ZooKeeper server's client ports: accepts connections, reads requests, answers four letter words (shell).
 
 Each connection has one task, which takes these steps:
 
@@ -6,7 +6,9 @@ Each connection has one task, which takes these steps:
     2. the first message: a four letter word is answered here, and a connect request goes to the member
     3. every later frame goes to the member, until the connection has so many requests that it must wait
 
-This module decides only which connections are admitted. The member answers requests, and `sockets` sends the answers.
+The member (the server's state machine) answers requests, and `sockets` sends the responses. This module also enforces
+connection limits, runs Kerberos ticket checks in a thread, and determines the role and status that the four letter
+words and the AdminServer report.
 """
 
 import platform
@@ -63,7 +65,8 @@ _BUFFERS_FULL: Final = (
 )
 _TOO_MANY_OF_HOST: Final = "a connection was refused, because its host has maxClientCnxns already"
 _SLOW_TICKET_CHECK: Final = (
-    "a connection was closed, because the keytab or the replay cache has held up the check of its ticket"
+    "a connection was closed, because Kerberos ticket checks have stalled; check that the keytab and "
+    "the replay cache are on a working disk, and that no other process locks the cache"
 )
 _INVALID_INPUT: Final = "a connection was closed after invalid input"
 
@@ -174,8 +177,8 @@ class ClientPorts:
     def _admit(self, stream: trio.SocketStream, nursery: trio.Nursery) -> ClientSocket | None:
         """Registers a new connection, or returns None if it is refused.
 
-        At the limit of connections, it closes the oldest one that has sent nothing. So idle sockets cannot keep
-        clients out.
+        At the limit of connections, it closes the oldest one that has not sent a complete connect request, so that
+        idle sockets cannot keep clients out. If there is none, the new connection is refused.
         """
         try:
             host, port, *_ = stream.socket.getpeername()

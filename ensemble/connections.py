@@ -1,4 +1,4 @@
-"""The connections of a member, from their handshake to their close (pure).
+"""Manages the client connections of a ZooKeeper server, from their session handshake to their close (pure).
 
 `connection/__init__.py` shows the way of one request. This module takes what clients send, answers them when the log
 has their records, and passes their output to the sockets. Three parts work for it:

@@ -1,4 +1,7 @@
-"""The Forward request, in which a member sends client traffic to the leader, with its result and encoding (pure).
+"""Defines and encodes Forward, the request in which a ZooKeeper server passes client traffic to the leader (pure).
+
+It carries session handshakes, writes and *touches*, which are client heartbeats. An *attachment* is the zxid that
+identifies a session's current connection. The module also has the request's results, and estimates a write's cost.
 
     Forward     format u8 · handshakes · writes · touches · the age of each touch (i32; release 0.2 lacks them)
     handshake   ticket i64 · session i64 · password · timeout i32 · last zxid i64

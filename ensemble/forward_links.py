@@ -1,4 +1,4 @@
-"""A member's connections to the leader, which it keeps open and tests (shell).
+"""Sends a ZooKeeper server's Forward requests to the leader, on connections that it keeps open and probes (shell).
 
 Each kind of Forward has a connection of its own, its *channel*. Responses on one connection keep their order. The
 leader holds back its response to touches until a majority confirms it, and that to writes until it has room. Neither

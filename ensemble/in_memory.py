@@ -1,4 +1,4 @@
-"""A member without sockets, disk or peers, whose records are committed as they are proposed (pure).
+"""Runs a single ZooKeeper server without sockets, disk or peers; its records commit as they are proposed (pure).
 
 The lab's lessons run on it. The caller sets the time.
 """

@@ -1,4 +1,6 @@
-"""The writes that wait at the leader, bounded in work and in bytes (pure).
+"""Queues forwarded client writes at the ZooKeeper leader, with backpressure and fairness among servers (pure).
+
+The queue is bounded in estimated work and in bytes. A Forward is the request in which a server (a member) sends writes.
 
 While the queue is long, the leader *holds* a Forward: it neither queues nor answers it. Each member has only one
 Forward of writes under way, so it then sends no more. When the queue has room again, a *round* takes all held Forwards

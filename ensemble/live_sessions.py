@@ -1,4 +1,4 @@
-"""The sessions as the leader sees them: as they will be once all of its records are committed (pure).
+"""Opens, resumes, extends and closes ZooKeeper sessions on the leader, including uncommitted changes (pure).
 
 A session has one connection at a time. Its *attachment* is the zxid of the record that opened or last resumed it, and
 every touch and write names it. So the leader recognises what a former connection has sent.

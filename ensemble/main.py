@@ -1,4 +1,4 @@
-"""A member's process: it composes the directory, the Raft node, the member and the ports (shell).
+"""Starts and stops a ZooKeeper server (an ensemble member): its directory, Raft node, state machine and ports (shell).
 
 `running_member` starts them in this order:
 

@@ -1,4 +1,4 @@
-"""One member of an ensemble: the state machine between its replica and its clients (pure).
+"""Implements a ZooKeeper server, or ensemble *member*, as a state machine between Raft and its clients (pure).
 
 Every member applies the committed records to its tree, and answers its own clients from them. Reads are served from
 that tree; after a `sync` they are linearizable. The active leader also has a `Leader`, which makes the records.

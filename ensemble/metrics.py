@@ -1,4 +1,4 @@
-"""Adds a member's own state to the /metrics and /readyz endpoints of a Raft node (shell)."""
+"""Supplies a ZooKeeper server's Prometheus metrics and readiness checks, for /metrics and /readyz (shell)."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,4 @@
-"""The znodes as a leader's uncommitted records will leave them (pure).
+"""Tracks the znode changes that the leader has proposed but not applied, so that later writes see them (pure).
 
 The tree holds only what is committed. The leader validates a write on the overlay, and on the tree where the overlay
 has no entry. That view does not change while a record is applied, because its entries leave the overlay only

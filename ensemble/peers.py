@@ -1,4 +1,4 @@
-"""The quorum port, on which members reach each other (shell).
+"""Serves and secures the quorum port, on which the servers (members) of a ZooKeeper ensemble reach each other (shell).
 
 The port speaks Kafka's protocol, and serves four kinds of requests:
 

@@ -1,4 +1,4 @@
-"""The server lines that the leader publishes in /zookeeper/config (pure).
+"""Computes the `server.N` lines that the leader publishes in the znode /zookeeper/config (pure).
 
 The log decides who votes, and at which address. It lacks a voter's election port and its address for clients. Those
 come from a server line. One without the log's address gives only ports, because its host may have been replaced.

@@ -1,4 +1,7 @@
-"""Fair scheduling on a busy member: among connections, and between clients and committed records (pure)."""
+"""Decides which client connection a busy ZooKeeper server serves next, and how much time clients get in all (pure).
+
+Clients share the server's time with the work of applying committed records.
+"""
 
 from collections.abc import Callable
 from typing import Final

@@ -1,4 +1,6 @@
-"""Gives a member's connections their turns, in which their requests are answered or forwarded (pure).
+"""Processes the queued requests of ZooKeeper clients: answers reads, and forwards writes to the leader (pure).
+
+Connections are served one at a time, each for a *turn*.
 
 A turn is a generator, so a long request takes several steps, and the member's event loop runs between them. Only one
 turn is under way, and no transaction is applied during it. So each request sees the tree at one zxid.

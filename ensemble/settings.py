@@ -1,4 +1,4 @@
-"""The settings on which a member's decisions depend, whichever file or flags they were read from (pure).
+"""Defines the settings of a ZooKeeper server's state machine: servers, session timeouts, security and limits (pure).
 
 Paths, listening addresses and certificates concern only the process, and are in `config.member_config`.
 """

@@ -1,4 +1,7 @@
-"""Client sockets, their buffers, and the memory budget that all of those buffers share (shell)."""
+"""Buffers and writes the data of ZooKeeper client sockets, with backpressure and a shared memory budget (shell).
+
+If the buffers exceed that budget, the connection with the fullest ones is closed.
+"""
 
 import contextlib
 import struct

@@ -1,4 +1,4 @@
-"""Reads the keys of the AdminServer (shell).
+"""Reads the `admin.*` keys of zoo.cfg, which configure the AdminServer, ZooKeeper's HTTP status endpoint (shell).
 
 Apache ZooKeeper opens that port by default, and earlier releases of Quorate ignored these keys. So the port opens only
 if a key asks for it, and no value stops the start: whatever is wrong leaves the port closed, with a warning.

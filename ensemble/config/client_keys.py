@@ -1,4 +1,4 @@
-"""Reads the keys that concern clients: their ports, session timeouts, authentication and limits (shell)."""
+"""Reads the zoo.cfg keys for client ports, four letter words, session timeouts, authentication and limits (shell)."""
 
 from collections.abc import Mapping
 from typing import Final

@@ -1,4 +1,4 @@
-"""The system properties that ZooKeeper's zkServer.sh would give its server (shell).
+"""Reads the `-D` system properties that zkServer.sh would pass to ZooKeeper, and warns of ignored JVM flags (shell).
 
 They come from the variables of that script and of the JVM itself, which two scripts beside zoo.cfg or in $ZOOCFGDIR
 may set. The scripts are never run: only their plain assignments are read, and whatever else may set a property gets a

@@ -1,4 +1,7 @@
-"""The configuration of a member's process: its directory, its addresses, its timeouts."""
+"""Defines the parsed configuration of a ZooKeeper server process: directories, addresses, timeouts and security.
+
+It also derives the Raft configuration, and builds the configuration of a standalone server.
+"""
 
 import pathlib
 import ssl

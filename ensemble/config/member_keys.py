@@ -1,4 +1,4 @@
-"""Reads the keys that say who the members are: the server lines, `myid`, and the quorum port's address (shell)."""
+"""Reads and checks a ZooKeeper ensemble's membership: the `server.N` lines, `myid` and the quorum address (shell)."""
 
 import pathlib
 from collections.abc import Mapping

@@ -1,4 +1,7 @@
-"""Reads QUORATE_METRICS_LISTENER, which sets any node's port for metrics and the image's health check."""
+"""Reads a ZooKeeper server's additional metrics address from the environment variable QUORATE_METRICS_LISTENER.
+
+The container image's health check uses that port.
+"""
 
 from collections.abc import Mapping
 from typing import Final

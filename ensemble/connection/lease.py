@@ -1,4 +1,7 @@
-"""The lease timestamps that limit what a member may send to a client (pure). `ensemble/leases.py` owns them."""
+"""Holds a connection's lease: the times until which a ZooKeeper server may respond to that client (pure).
+
+A lease ends before the leader can expire the client's session. `ensemble/leases.py` updates these times.
+"""
 
 from typing import Final
 

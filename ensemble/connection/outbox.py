@@ -1,4 +1,4 @@
-"""The messages for one client that its socket has not been given yet (pure).
+"""Buffers the responses and watch events for one ZooKeeper client until they are written to its socket (pure).
 
 They wait here until the end of the member's turn, so that many leave in one write. They wait longer if the connection
 has no lease.

@@ -1,4 +1,8 @@
-"""The state of one connection (pure). The package's docstring says who owns each part."""
+"""Defines a server's state for one ZooKeeper client connection, and the interfaces to its socket and SASL (pure).
+
+The state includes the session, identities, queued requests and unsent responses. The package's docstring says which
+module owns each part.
+"""
 
 from collections.abc import Callable
 from typing import Protocol

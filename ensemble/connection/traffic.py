@@ -1,4 +1,7 @@
-"""The counters that the four letter words report (pure). No decision depends on them."""
+"""Counts packets and write latencies, per connection and per server, for ZooKeeper's four letter words (pure).
+
+No decision depends on them.
+"""
 
 import attrs
 

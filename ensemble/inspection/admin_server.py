@@ -1,4 +1,7 @@
-"""ZooKeeper's AdminServer: GET and HEAD of /commands/NAME, with the limits of the metrics' listener (shell)."""
+"""Serves ZooKeeper's AdminServer, the HTTP endpoint that reports a server's status as JSON (shell).
+
+It accepts GET and HEAD of /commands/NAME, with the same limits as the metrics listener.
+"""
 
 import html
 import http

@@ -1,4 +1,4 @@
-"""Measures the files of a member's directories, without ever making the event loop wait for the disk (shell)."""
+"""Measures the disk usage of dataDir and dataLogDir in a thread, for ZooKeeper's `dirs` and the AdminServer (shell)."""
 
 import contextlib
 import os

@@ -1,4 +1,7 @@
-"""The values that both the four letter words and the AdminServer report, under Apache's names (pure)."""
+"""Collects a ZooKeeper server's role, session statistics and `mntr` metrics, under Apache ZooKeeper's names (pure).
+
+Both the four letter words and the AdminServer report them.
+"""
 
 import struct
 from collections.abc import Callable, Collection, Mapping

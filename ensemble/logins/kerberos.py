@@ -1,4 +1,4 @@
-"""A member's side of Kerberos authentication. The ticket is checked outside the member's event loop.
+"""Authenticates a ZooKeeper client with Kerberos (SASL GSSAPI). The ticket is checked outside the event loop.
 
 That check reads the keytab, and locks and writes the replay cache. On the event loop, a stalled disk or another
 process with that lock would stop every session of the member. The later messages of the exchange need no file.

@@ -1,4 +1,4 @@
-"""Answers every request that needs only the state of this member (pure)."""
+"""Answers the ZooKeeper requests that a server handles locally: reads, watch requests and authentication (pure)."""
 
 import random
 from typing import Final

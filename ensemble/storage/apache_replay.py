@@ -1,4 +1,4 @@
-"""Replays Apache's transactions on one of its snapshots (pure).
+"""Rebuilds a znode tree for an import, by replaying Apache ZooKeeper's transaction log on its snapshot (pure).
 
 Apache's snapshots are fuzzy: the server writes one while the tree changes. So each znode in it may have some of the
 later changes already, and a znode that was deleted or created meanwhile may be there or not. A znode's zxids show

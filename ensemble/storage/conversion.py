@@ -1,4 +1,6 @@
-"""Makes a member's directory from other data, and checks a directory before each start (shell, synchronous).
+"""Creates a ZooKeeper server's data directory from a znode tree, and checks it before each start (shell, synchronous).
+
+The tree comes from Apache ZooKeeper, a backup, a recovery, or the files of release 0.1.
 
 The data becomes the first snapshot of a quorum of one. A crash may come after any step, so their order matters:
 

@@ -1,4 +1,4 @@
-"""The trace file, a marker in dataDir that names the member's last log directory (shell, synchronous).
+"""Detects a lost dataLogDir by the *trace*, a file in dataDir that names the last log directory (shell, synchronous).
 
 With a dataLogDir, dataDir has only myid. If that volume is not mounted, or the key is removed, the member would look
 like a new one, and could bootstrap an empty ensemble. The trace shows that it has run before, so the start is refused.

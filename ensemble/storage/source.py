@@ -1,4 +1,7 @@
-"""The result and the error of reading a tree for an import, a conversion or a restore."""
+"""Defines `Source`, a znode tree with its sessions that was read for an import, a format conversion or a restore.
+
+The readers raise `SourceRefused` if the data is incomplete or unsupported.
+"""
 
 from typing import Any
 

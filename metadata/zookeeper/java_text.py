@@ -1,4 +1,4 @@
-"""Treats text and numbers as Java does, where a client of ZooKeeper can tell (pure)."""
+"""Encodes and decodes UTF-8 and parses integers as Apache ZooKeeper's Java code does, including edge cases (pure)."""
 
 import re
 from typing import Final

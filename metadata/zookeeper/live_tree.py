@@ -1,4 +1,4 @@
-"""Reads all of Kafka's metadata from a live ZooKeeper (shell).
+"""Reads Kafka's znodes from a running ZooKeeper ensemble, and compares two such reads (shell).
 
 The tree is read level by level, with pipelined reads, while other clients may write. So the result is no consistent
 snapshot: a second read detects concurrent writes (`differences`).

@@ -1,4 +1,4 @@
-"""The queue of a lock or an election, by ZooKeeper's recipe (shell, over `interface.ZooKeeper`).
+"""Joins, watches and leaves the queue of a lock or a leader election, by ZooKeeper's recipe (shell).
 
     PATH/<nonce>__lock__0000000007     is the first
     PATH/<nonce>__lock__0000000009     watches ...07 and nothing else
@@ -7,8 +7,8 @@
 Each contender has an ephemeral sequential znode. A deleted one wakes only its successor, which looks again: the
 deleted one may have been in the middle of the queue.
 
-Being the first fences nothing, because a paused process may still believe it. `Place.token` rises with each holder,
-so that a resource can reject an outdated one.
+Being the first fences nothing, because a paused process may still believe it. `QueuePosition.token` rises with each
+holder, so that a resource can reject an outdated one.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Validates a write, and computes its changes (pure).
+"""Validates a ZooKeeper write or multi against the znode tree, and computes its changes without applying them (pure).
 
 The ops of a multi see the effects of earlier ones, but no client sees any until all are applied. A failed write is
 discarded, with its sequence numbers. If several errors apply, ZooKeeper's order decides (PrepRequestProcessor), since

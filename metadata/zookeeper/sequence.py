@@ -1,4 +1,4 @@
-"""The order of sequential znodes, also after their parent's counter has overflowed (shell, over `interface.ZooKeeper`).
+"""Sorts sequential znodes by creation order, even after their parent's counter has overflowed (shell).
 
 The counter is a signed 32-bit number. After 2147483647 a member goes on with -2147483648, up to -000000001. Apache's
 server repeats 2147483647, and gives negative numbers to creates that overlap. There only the czxid shows the order.

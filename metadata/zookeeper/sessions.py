@@ -1,4 +1,4 @@
-"""Sessions, and a queue of the times at which they expire; the caller passes the time (pure).
+"""Defines a ZooKeeper client session, and a priority queue of session expiry times; the caller passes the time (pure).
 
 Sessions are replicated, their expiry times are not. Only the leader of an ensemble has those.
 """

@@ -1,4 +1,4 @@
-"""The dump format of trees: one JSON object per line, sorted by path (pure).
+"""Writes and parses the files of `quorate zookeeper dump`: one JSON line per znode, sorted by path (pure).
 
 `{"path", "data_b64", "stat": {...}}`; `data_b64` is null for null data and "" for empty data; the keys of `stat` are
 ZooKeeper's field names. A znode has `acl` unless it is open to all, and `lifetime` if it is a container or has a TTL.

@@ -1,4 +1,7 @@
-"""Reads whole trees from a live ensemble, and loads them into one (shell, over `interface.ZooKeeper`)."""
+"""Dumps a znode tree with its ACLs from a running ZooKeeper ensemble, and loads a dump into one (shell).
+
+It also advances the sequence counters of loaded znodes, and creates a path with its missing parents.
+"""
 
 import enum
 import re

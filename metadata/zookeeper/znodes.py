@@ -1,4 +1,4 @@
-"""Values of the ZooKeeper API: znodes, ops, errors, events (pure).
+"""Defines the data types of the ZooKeeper API: znodes, stats, write ops, errors, watch events, session states (pure).
 
 Null data and empty data differ, as in ZooKeeper: Kafka treats null as absent, and fails on empty data.
 """

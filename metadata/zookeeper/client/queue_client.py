@@ -1,4 +1,7 @@
-"""The ZooKeeper client for locks and elections, with their ACLs, container znodes and permanent failures (shell)."""
+"""Extends the ZooKeeper client for distributed locks and leader elections (shell).
+
+It gives new znodes the ACLs of `queue_acls`, creates container znodes, and reports permanent failures.
+"""
 
 import logging
 from typing import Final

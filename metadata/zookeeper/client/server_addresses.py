@@ -1,4 +1,4 @@
-"""Looks up the servers of an ensemble for kazoo (shell).
+"""Resolves the host names of ZooKeeper servers for kazoo, and validates connect strings (shell).
 
 kazoo itself looks up all names in turn before it connects again, so a slow resolver would cost the session.
 """

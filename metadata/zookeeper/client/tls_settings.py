@@ -1,4 +1,4 @@
-"""The TLS settings of a ZooKeeper client, in the form in which a node checks and renews certificates."""
+"""Converts a ZooKeeper client's TLS options to the settings with which a node checks and reloads certificates."""
 
 import pathlib
 

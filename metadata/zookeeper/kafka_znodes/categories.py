@@ -1,4 +1,4 @@
-"""Maps the paths of Kafka's znodes to categories of metadata."""
+"""Maps the path of a Kafka znode to its category in migration reports, such as topics or ACLs."""
 
 from typing import Final
 

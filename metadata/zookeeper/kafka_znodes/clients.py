@@ -1,4 +1,4 @@
-"""Users, clients and IPs below `/config`: their znodes, and settings in them that brokers ignore (pure).
+"""Finds the quota entities (users, client ids and IPs) below `/config`, and their settings that brokers ignore (pure).
 
 Operators edit these znodes by hand. Settings that Kafka brokers in ZooKeeper mode ignore are not copied, and writes
 to their znodes preserve them.

@@ -1,4 +1,4 @@
-"""Configurations, client quotas and SCRAM credentials, which share one znode format.
+"""Encodes and decodes Kafka's `/config` znodes: configs, client quotas, SCRAM credentials and change notifications.
 
 A user's znode holds both quotas and credentials, so a write of one must include the other.
 """

@@ -1,4 +1,7 @@
-"""The problems found in Kafka's znodes. The reader collects all of them, instead of failing at the first."""
+"""Collects and sorts the migration blockers, warnings and notes found in Kafka's znodes, and supplies remedies.
+
+The reader can thus report all of them, instead of failing at the first.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Final

@@ -1,4 +1,4 @@
-"""Maps an image to znodes, and lists what ZooKeeper cannot store."""
+"""Maps a KRaft metadata image to the contents of Kafka's znodes, and lists the metadata that ZooKeeper cannot store."""
 
 from collections.abc import Iterable, Iterator, Mapping
 

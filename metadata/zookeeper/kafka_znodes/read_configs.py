@@ -1,4 +1,4 @@
-"""Reads broker configs, client quotas, SCRAM credentials and producer ids from a tree."""
+"""Converts the znodes of broker configs, client quotas, SCRAM credentials and producer ids to metadata records."""
 
 from collections.abc import Iterable, Iterator
 

@@ -1,4 +1,4 @@
-"""Reads ACLs and delegation tokens from a tree."""
+"""Converts Kafka's ACL and delegation token znodes to metadata records, and reports invalid ones."""
 
 import hashlib
 import uuid

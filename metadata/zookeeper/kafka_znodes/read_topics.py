@@ -1,4 +1,4 @@
-"""Reads topics, with their configs and partitions, from a tree."""
+"""Converts the znodes of Kafka's topics, topic configs and partitions to metadata records, and reports problems."""
 
 import uuid
 from collections import Counter

@@ -1,4 +1,7 @@
-"""Converts a tree to records, in the order of Kafka's migration (KIP-866), sorted within each step.
+"""Converts Kafka's znodes to KRaft metadata records, and collects the problems that affect a migration.
+
+It also reads the cluster id, controller, live brokers and migration state. The records are in the order of Kafka's
+migration (KIP-866), sorted within each step.
 
 Sorting makes the records of a tree deterministic; Kafka uses the order in which ZooKeeper lists znodes. As in Kafka,
 features, brokers, requests of old tools, notifications and consumer offsets are not copied.

@@ -1,4 +1,7 @@
-"""The result of reading a tree: records in the order of Kafka's migration, and issues."""
+"""Defines the options and the result of converting Kafka's znodes to metadata records, which `reader` does.
+
+The result has the cluster's state, the record batches in the order of Kafka's migration, and the problems found.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -1,4 +1,6 @@
-"""Compares znodes with an image, and writes the differences: after a failover or failure, or before a rollback.
+"""Computes the ZooKeeper writes that make Kafka's znodes match a metadata image.
+
+They are needed after a failover or a failure, and before a rollback.
 
 Equivalent data is not rewritten, even if its bytes differ, to avoid needless notifications. Controller epochs, versions
 of states, log directories, empty znodes, notifications and the owner of the last producer id block are not compared. A

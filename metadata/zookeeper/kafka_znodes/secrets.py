@@ -1,4 +1,4 @@
-"""Brokers' passwords in ZooKeeper: encrypted by `password.encoder.secret` (Kafka's `EncryptingPasswordEncoder`).
+"""Encrypts and decrypts broker passwords in ZooKeeper with `password.encoder.secret` (`EncryptingPasswordEncoder`).
 
 A value names its cipher, key derivation and their parameters, so it is decrypted without any config but the secret.
 Kafka 3.9 fails if the cipher is not the configured one, which halts one controller after the other.

@@ -1,4 +1,4 @@
-"""Znodes of ACLs and delegation tokens, and their notifications."""
+"""Encodes and decodes Kafka's ACL and delegation token znodes, and builds ACL paths and change notifications."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final

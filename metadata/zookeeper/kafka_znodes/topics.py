@@ -1,4 +1,4 @@
-"""Znodes of topics (all assignments, v1 to v3) and partition states (v1).
+"""Encodes and decodes Kafka's znodes for replica assignments (v1 to v3) and for a partition's leader and ISR (v1).
 
 The partition epoch is no field, but the version of the state znode. A topic znode of `version` 3 may lack a topic id.
 """

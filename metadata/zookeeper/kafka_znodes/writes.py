@@ -1,4 +1,4 @@
-"""Writes to ZooKeeper as values: the desired state, and the ops that produce it.
+"""Turns desired znode changes (put, remove, notify) into the create, set and delete ops of a ZooKeeper multi.
 
 ZooKeeper has no "create or set" and no recursive delete, so the right ops depend on the existing znodes. A `Write`
 holds the desired state (`steps`), and the ops for the znodes that are assumed to exist (`ops`). After NO_NODE,
