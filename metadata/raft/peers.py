@@ -369,14 +369,14 @@ class PeerLinks:
             )
         elif received.error_code is ErrorCode.cluster_authorization_failed:
             why = (
-                "it does not accept this node as one of the cluster: its log names this node's principal as denied. "
+                "it does not accept this node as part of the cluster; the peer logs which principal it denied. "
                 "For a standby or a broker, allow that principal ClusterAction on the cluster with an ACL. For a "
                 "voter, add it to super.users of all nodes"
             )
         elif received.error_code is ErrorCode.broker_not_available:
             why = (
                 "it cannot authorize this node at present: if that lasts, super.users of all nodes must name the "
-                "principal as which this node authenticates there (its log has it)"
+                "principal of this node, which the peer logs"
             )
         self._warn_once("unusable response from peer", peer, why)
         return why

@@ -377,7 +377,7 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
     decide = _grants_pre_vote if request.pre_vote else _grants_vote
     granted = core.may_vote and decide(core, request, now_ms)
     kind = "pre-vote" if request.pre_vote else "vote"
-    verdict = "grants" if granted else "rejects"
+    verdict = "grants" if granted else "denies"
     core.note(f"{verdict} {request.candidate.id} its {kind} in epoch {request.epoch}")
     if not granted:
         _after_rejection(core, request, now_ms)

@@ -90,7 +90,7 @@ def on_versions(core: CoreState, correlation: Correlation, response: Response, n
     )
     if rejection is not None or supported is None:
         core.end_voter_change(
-            role, *(rejection or (ErrorCode.invalid_request, "It does not support kraft.version."))
+            role, *(rejection or (ErrorCode.invalid_request, "The new voter does not support kraft.version."))
         )
         return
     voter = voter_entry(change.request.voter, change.request.endpoints, supported)
