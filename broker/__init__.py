@@ -1,1 +1,3 @@
-"""A lightweight broker: registers, sends heartbeats, follows the log, serves clients from its image."""
+"""The lightweight broker: a broker that stores metadata but no topic data. It registers, sends heartbeats, follows the
+metadata log, serves clients' metadata reads and forwards their writes to the active controller.
+"""

@@ -1,4 +1,5 @@
-"""The configuration of a broker: the keys of every node, and those of its lifecycle.
+"""Defines and validates a broker's configuration: the keys that brokers share with controllers, and its own, such as
+those for registration, heartbeats and controlled shutdown.
 
 A lightweight broker stores only metadata, so Kafka's keys for topic data are ignored with a warning.
 """

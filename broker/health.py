@@ -1,4 +1,4 @@
-"""The checks of a broker's /readyz (pure).
+"""Computes the readiness checks that a broker reports at its HTTP endpoint /readyz (pure).
 
 A running broker stays ready without a quorum: it still serves its image, and a load balancer would otherwise drop
 all brokers at once.

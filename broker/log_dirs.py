@@ -1,4 +1,6 @@
-"""DescribeLogDirs of a broker without topic data (shell: it reads the disk's size)."""
+"""Builds a lightweight broker's DescribeLogDirs response, which lists no replicas because the broker stores no topic
+data (shell: it reads the disk's size).
+"""
 
 import pathlib
 import shutil

@@ -1,4 +1,6 @@
-"""A broker's process: composes log, observer, lifecycle and listeners, and stops them in order (shell)."""
+"""Runs a lightweight broker: connects its metadata log, Raft observer, lifecycle, request forwarding, listeners and
+metrics, and starts and stops them in order (shell).
+"""
 
 import random
 from collections.abc import Callable

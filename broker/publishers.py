@@ -1,4 +1,4 @@
-"""The metadata publishers of a broker, their order, and the log events about a new image.
+"""Passes each new metadata image to a broker's metadata publishers, and logs what changed in the image.
 
 The order is fixed. The lifecycle gets an image only when it is in effect, because its heartbeat reports the offset. The
 failure of a publisher is logged and counted, and the other publishers still get the image; a FatalError ends

@@ -1,4 +1,5 @@
-"""Runs a step object (`step(event, now) -> effects`, `next_deadline()`) on events and timeouts (shell).
+"""Drives a pure state machine, such as the broker's lifecycle or request forwarding: passes events and timeouts to its
+`step` function, and executes the effects that it returns (shell).
 
 An effect may cause the next event at once (a connection that fails before `send` returns). Events are therefore
 queued and processed one by one, in order, each with all its effects.

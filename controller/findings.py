@@ -1,4 +1,6 @@
-"""Detects cluster-wide problems, for `quorum status` and the controller's log (pure).
+"""Detects cluster health problems for `quorum status`, and limits how often they are logged (pure). They are unenforced
+ACLs, a cluster whose brokers are all fenced, leaderless partitions, infrequent heartbeats and brokers that share an
+address.
 
 Only the active controller checks the brokers, because only it has their sessions. Every controller checks its own
 authorizer.

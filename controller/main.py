@@ -1,4 +1,6 @@
-"""A controller's process: composes log, Raft core, controller and listeners, and stops them in order (shell)."""
+"""Runs a controller: connects its metadata log, Raft node, state machine, listeners, metrics and background tasks, and
+starts and stops them in order (shell).
+"""
 
 import random
 from collections.abc import Callable

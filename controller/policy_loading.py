@@ -1,4 +1,6 @@
-"""Loads the policies that a configuration names (shell: it imports the operator's code)."""
+"""Loads the create-topic and alter-config policies that the controller's configuration names (shell: it imports the
+operator's code).
+"""
 
 import importlib.metadata
 import inspect

@@ -1,4 +1,4 @@
-"""Runs the port probes of early fencing (shell).
+"""Probes brokers' ports, so that the active controller can fence a crashed broker before its session expires (shell).
 
 A probe opens a TCP connection to a numeric address and closes it. It resolves no name and sends no data. The engine
 chooses the addresses, and limits the number of probes (`engine.early_fencing`).

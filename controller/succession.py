@@ -1,4 +1,5 @@
-"""Stops a voter whose quorum a recovery or a restore has replaced (shell). `raft.log.successors` has the rule.
+"""Stops a voter whose quorum was replaced by `storage recover` or `storage restore`, and announces a recovered quorum
+to the voters that it replaced (shell). `raft.log.successors` decides which quorum replaces which.
 
 A voter queries only the addresses of its own voter set. A quorum at any other address may be a test restore of a
 backup, so it counts only if it announces itself, which its operator must enable. The announcement is an

@@ -1,4 +1,6 @@
-"""The file of the audit log, and its metric (shell). A `LogSink` writes it, so its disk delays no request."""
+"""Opens the audit log's file, reopens it after a rotation, and exports the count of dropped lines (shell). A `LogSink`
+writes the file, so a slow disk delays no request.
+"""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""Formats one request's changes as lines of JSON (pure).
+"""Formats the metadata changes of one request as JSON lines for the audit log (pure).
 
 A line is printable ASCII. JSON escapes everything else, so no name can end a line, close a string or control a
 terminal. Strings, lists, lines and the number of lines per request are bounded, and every truncation is marked.

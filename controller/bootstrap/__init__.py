@@ -1,4 +1,5 @@
-"""Runs `metadata.raft.bootstrap` for a controller that has quorate.bootstrap.voters and no log yet (shell).
+"""Automatic quorum bootstrap: a controller with quorate.bootstrap.voters and no log queries its peers, and then creates
+a quorum or joins one (shell). `metadata.raft.bootstrap` makes the decision.
 
 startup    the rounds of queries, until the directory is formatted
 queries    DescribeBootstrap: asks one address, and converts reports to and from their wire form

@@ -1,4 +1,9 @@
-"""Asks other controllers for their bootstrap reports, over the controller listener and with its security (shell)."""
+"""Sends DescribeBootstrap requests to other controllers during automatic quorum bootstrap, and converts their reports
+to and from the wire format (shell).
+
+A report tells an empty controller whether a peer already has a log. The requests use the controller listener and its
+security settings.
+"""
 
 from collections.abc import Sequence
 from functools import partial

@@ -1,4 +1,4 @@
-"""The request handler of a controller that has no log yet (shell).
+"""Handles requests at a controller that has no log yet, because it is waiting for automatic quorum bootstrap (shell).
 
 It advertises the APIs of a running controller, because clients and brokers take a missing API as final. Their requests
 get the retriable errors of a controller that is not the active one.

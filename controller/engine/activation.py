@@ -1,4 +1,6 @@
-"""The first records of a new leader, and the NoOp of an idle one (KIP-868, KIP-835)."""
+"""Builds the records that a new active controller writes first: the abort of an open transaction (KIP-868), and the
+bootstrap records of an empty log. Also builds an idle controller's NoOp record (KIP-835).
+"""
 
 from collections.abc import Sequence
 

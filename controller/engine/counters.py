@@ -1,4 +1,4 @@
-"""The controller's counters, from which its metrics are made (Kafka's names in brackets)."""
+"""Defines the counts of controller events that are exported as metrics. Kafka's metric names are given in brackets."""
 
 import attrs
 

@@ -1,4 +1,6 @@
-"""The events and effects of the active controller. It has no clock, no socket and no log of its own."""
+"""Defines the input events and output effects of the controller's state machine (`active`), which has no clock, socket
+or log of its own.
+"""
 
 import enum
 from collections.abc import Callable, Mapping, Sequence

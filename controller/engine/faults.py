@@ -1,4 +1,5 @@
-"""The errors of an operation and their consequences.
+"""Defines the error codes and messages for requests that fail inside the controller, for example through a timeout, a
+full queue, a lost leadership or a bug. The table shows the consequences of each failure.
 
                                              response                  counted   the controller
     rejected by the handler                  Kafka's error code                  continues

@@ -1,4 +1,5 @@
-"""Registrations that wait while the controller removes their brokers from ISRs and eligible leader replicas.
+"""Holds BrokerRegistration requests while the controller removes their brokers from ISRs and eligible leader replicas,
+and releases them to run again.
 
 A registration erases the evidence of an unclean shutdown, so it is written last. The request is held meanwhile, and
 runs again when the partitions are changed. The broker gets one response, as from Kafka's controller.

@@ -1,4 +1,5 @@
-"""The state that exists only while this node is the active controller, and the operations that change it.
+"""Holds the state of one epoch as the active controller, and runs that epoch's writes: the activation records, requests
+that need a worker thread or several steps, and NoOp records.
 
 `active.ActiveController` makes one `Leadership` for each epoch that it leads, decides what runs in a turn, and drops
 the whole object when the epoch ends. So nothing uncommitted can outlive a leadership.

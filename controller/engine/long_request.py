@@ -1,4 +1,4 @@
-"""A request whose handler runs outside the event loop.
+"""Wraps an expensive controller request, so that its handler can run in a worker thread instead of the event loop.
 
 The handler and the replay of its records read immutable values only. Other requests and tasks wait meanwhile, so the
 result still fits when it arrives. Raft, reads, and heartbeats that change nothing go on.

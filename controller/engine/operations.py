@@ -1,5 +1,5 @@
-"""Runs the operations of a controller's turn: requests and tasks. Each operation sees the image that the previous
-one produced.
+"""Runs request handlers and background tasks for the active controller, applies their records to the uncommitted
+metadata image, and handles their errors. Each operation sees the image that the previous one produced.
 
 A KRaft controller and a controller in ZooKeeper mode share this. They differ in where the records go: into batches of
 the log, or into writes to znodes.

@@ -1,4 +1,6 @@
-"""A request in the controller, and its response."""
+"""Defines the active controller's bounded request queue, the pending requests in it, their timeouts and their
+responses. The controller's internal operations use the same queue.
+"""
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterator

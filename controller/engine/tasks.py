@@ -1,4 +1,5 @@
-"""The periodic tasks of the active controller: expired sessions, preferred leaders, leaderless partitions, NoOps.
+"""Schedules the active controller's background work: fencing brokers whose sessions expired, leader elections, NoOp
+records and other periodic tasks, and the remaining partition changes after a broker's state changed.
 
 They exist only while a node is the active controller. A failed task is retried.
 

@@ -1,4 +1,5 @@
-"""Decides when this voter declines the leadership, and which endpoints it publishes in the voter set.
+"""Keeps a misconfigured voter from disrupting the cluster: decides when it declines the quorum's leadership, and which
+endpoints it publishes in the voter set.
 
 drift.py        compares its configuration with those of the other voters
 lockouts.py     notices brokers that cannot reach it, whatever the cause

@@ -1,4 +1,5 @@
-"""Decides whether a leader resigns instead of fencing brokers that have not reached it (pure).
+"""Decides whether the active controller resigns instead of fencing brokers whose heartbeats have not reached it,
+because its own configuration or network may be at fault (pure).
 
 Comparing settings cannot reveal a wrong password, a missing CA or a firewall rule. Such a mistake looks like an
 unresponsive broker, and only another leader can tell the two apart. Denied requests do not count as contact.

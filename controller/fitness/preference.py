@@ -1,4 +1,8 @@
-"""Combines configuration drift and lockouts into this voter's preference in elections, and reports it."""
+"""Tells Raft which voters should lead the quorum instead of this one, and reports why in `quorum status`.
+
+A voter declines leadership if its configuration conflicts with the other voters' (`drift`), or if brokers cannot reach
+it (`lockouts`).
+"""
 
 from collections.abc import Iterator
 

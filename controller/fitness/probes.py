@@ -1,4 +1,6 @@
-"""Connects to an address once, to check whether a broker or this controller is listening there (shell)."""
+"""Probes network addresses to detect a misconfigured controller: checks whether brokers that send no heartbeats are
+still running, and whether this controller's advertised addresses lead to it (shell).
+"""
 
 import contextlib
 import ssl

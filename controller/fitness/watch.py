@@ -1,4 +1,7 @@
-"""Runs the requests and probes that `LeaderPreference` needs, and logs its findings (shell)."""
+"""Runs the background checks that decide whether this voter should decline the quorum's leadership (shell). It queries
+the other voters' settings, probes brokers that send no heartbeats, and reports the results in the log, metrics and
+`quorum status`.
+"""
 
 from collections.abc import Iterator
 from typing import Final

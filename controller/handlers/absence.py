@@ -1,4 +1,7 @@
-"""Decides which replicas may lead after a recovery that has not compared the disks of every broker.
+"""Decides which replicas may lead, and which brokers may return, after a disaster recovery of the quorum that has not
+compared the disks of every broker.
+
+An *absent* broker is one whose disks the recovery did not inspect, and that has not reported to the recovered quorum.
 
 The last change of an ISR may be in no surviving log, although the leader has acted on it: it learns of the change from
 the response to its own request. So only the leader is known to have every acknowledged message.

@@ -1,4 +1,5 @@
-"""Assignments of new partitions, manual or automatic, and the records that create them.
+"""Validates manual replica assignments, places replicas automatically, and builds the records of new partitions, for
+requests such as CreateTopics and CreatePartitions.
 
 Lightweight brokers get replicas only while no broker with data is registered: a partition that clients write to must
 not depend on a broker that stores no topic data.

@@ -1,4 +1,6 @@
-"""The input of a handler besides the request: the uncommitted image, the time, a Random, the node's configuration.
+"""Defines `Context`, a request handler's input besides the request: the uncommitted metadata image, broker sessions,
+the time, a Random and the node's configuration. Also looks up broker states and effective configs, such as
+min.insync.replicas.
 
 Handlers read it and never change it. `image` has the uncommitted records too, so that two requests of one turn cannot
 both create the same topic.

@@ -1,4 +1,5 @@
-"""Protects partitions between a recovery that shrinks their ISRs (`absence`) and the return of their followers.
+"""Remembers the ISRs that a disaster recovery of the quorum has shrunk (`absence`), and protects those partitions from
+data loss until their followers have rejoined.
 
 The former ISR is remembered until each member has rejoined, been unregistered or been reassigned. It may be stale, so
 no leader is elected from it automatically. While it is remembered:

@@ -1,7 +1,13 @@
-"""Changes of leaders and ISRs when the state of a broker changes (KIP-631).
+"""Builds the records for a change of a broker's state, and for the resulting changes of partition leaders and ISRs
+(KIP-631). It covers fencing, unfencing, controlled shutdown, unregistration, restarts, and failed or cordoned log
+directories.
 
-- Fenced, in controlled shutdown, unregistered or restarted uncleanly: it is removed from every ISR. Another replica in
-  the ISR becomes the leader of its partitions; without one they are leaderless.
+After a disaster recovery, an *awaited* broker is one that has yet to serve again. It is also *absent* if its disks were
+not inspected (see `recovery` and `absence`).
+
+- Fenced, in controlled shutdown, unregistered or restarted uncleanly: it is removed from its ISRs. Another replica in
+  the ISR becomes the leader of its partitions; without one they are leaderless. Without eligible leader replicas, an
+  ISR keeps its last member. A leaderless ISR from a migration or a recovery keeps the brokers that it waits for.
 - Unfenced: it may become the leader of leaderless partitions if it is in their ISR, or eligible (KIP-966).
 - Restarted after an unclean shutdown, with eligible leader replicas enabled: it is in no ISR and not eligible.
 - Restarted without a disk: the same holds for the replicas that may have been on that disk (`missing_disks`).

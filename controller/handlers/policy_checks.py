@@ -1,4 +1,6 @@
-"""Calls the operator's policies for handlers (pure)."""
+"""Applies the configured create-topic and alter-config policies to a request, and turns an objection into
+POLICY_VIOLATION (KIP-108, KIP-133; pure).
+"""
 
 from collections.abc import Callable
 from typing import Final, TypeVar

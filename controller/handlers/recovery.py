@@ -1,4 +1,6 @@
-"""Raises counters and waits for brokers after `storage recover` or `storage restore`.
+"""Completes a disaster recovery (`storage recover` or `storage restore`) on the active controller: raises producer ids
+and leader, partition and broker epochs, waits for brokers to return, and keeps a replica on a replaced disk from
+becoming the first leader.
 
 A recovery continues from a copy that may lack the last changes. Brokers and clients still remember these counters of
 the lost history, so none of them may be issued twice, or go back:

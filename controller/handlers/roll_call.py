@@ -1,4 +1,6 @@
-"""Waits for the brokers that a recovery has left running, before anything happens that cannot be undone."""
+"""Tracks the roll call after a disaster recovery of the quorum: the wait for the brokers that were left running to
+report to the new controller. Epochs are raised only afterwards, because that cannot be undone.
+"""
 
 from typing import Final
 

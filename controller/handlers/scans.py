@@ -1,4 +1,5 @@
-"""Finds partitions in the table, a slice at a time, so that no search blocks a turn.
+"""Searches the metadata image's partition table, for example for a broker's replicas or for leaderless partitions.
+Results come in bounded batches, called slices, so that a search does not stall the controller.
 
 A slice has row numbers. Other operations run between two slices, and a row may have another partition by then. So
 whoever takes a slice checks each row again, on the newest image.

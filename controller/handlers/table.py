@@ -1,4 +1,4 @@
-"""The handler of each request. Other requests never reach the active controller."""
+"""Maps each request type that the active controller's queue accepts to its handler function."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias

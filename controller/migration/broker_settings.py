@@ -1,4 +1,5 @@
-"""Compares the controllers' settings with those of the brokers, whose settings applied until the migration (pure).
+"""Checks before a migration from ZooKeeper that the controllers' settings match those of the brokers, which applied
+until then. Reports differences as blockers or warnings (pure).
 
 A broker in ZooKeeper mode publishes these settings in its znode, so neither a command nor a controller needs
 credentials for it.

@@ -1,4 +1,5 @@
-"""The quorum's claim on a cluster in ZooKeeper: claiming, fenced writes, and release (shell; KIP-866).
+"""Takes over a Kafka cluster's controller role in ZooKeeper during a migration, which is called the *claim*. Also
+fences the writes to ZooKeeper, and releases the role on rollback or keeps it on finalization (shell; KIP-866).
 
 One transaction raises `/controller_epoch`, replaces `/controller` and signs `/migration`, each at the version that
 `ownership` evaluated. `/controller_epoch` is the fence: the transaction of every write checks its version, so that a

@@ -1,4 +1,5 @@
-"""The migration driver's access to its controller (shell).
+"""Gives the ZooKeeper migration driver an interface to its controller: to read the committed image, write records, wait
+for changes and resign (shell).
 
 The driver's writes use the same queue, uncommitted state and purgatory as requests. They are therefore in order with
 these, and complete only when they are committed.

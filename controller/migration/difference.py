@@ -1,4 +1,4 @@
-"""One difference between ZooKeeper and the log, as a value (pure)."""
+"""Defines the type for one difference that migration verification finds between ZooKeeper and the metadata log (pure)."""
 
 import enum
 

@@ -1,4 +1,5 @@
-"""Estimates how long metadata writes are blocked during the copy and during a rollback (pure).
+"""Estimates how long metadata writes are blocked while a migration copies the metadata from ZooKeeper, and during its
+rollback (pure).
 
     copy        claim ▸ read again ▸ write to the log ▸ the quorum accepts writes
     rollback    read ▸ make equal ▸ read ▸ compare ▸ release ▸ a broker claims ▸ reads ▸ it accepts writes

@@ -1,5 +1,6 @@
-"""Reads all znodes before an order, to find blockers and to estimate how long metadata writes will be blocked
-(shell)."""
+"""Does a dry run before an operator starts the migration from ZooKeeper: reads all znodes to find blockers, and to
+estimate how long metadata writes will be blocked (shell).
+"""
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager

@@ -1,4 +1,4 @@
-"""An operator's request to finalize the migration, while it waits for the driver (shell)."""
+"""Holds an operator's request to finalize the migration from ZooKeeper, until the migration driver handles it (shell)."""
 
 import attrs
 import trio

@@ -1,4 +1,6 @@
-"""The brokers that are alive in ZooKeeper, as the driver finds them (shell)."""
+"""Reads the live brokers from ZooKeeper's /brokers/ids for the migration driver, and records in the migration status
+which of them run Apache Kafka, because those block an online migration (shell).
+"""
 
 import contextlib
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The metrics of a migration, and its line in `quorum status` (pure)."""
+"""Builds the metrics of a migration from ZooKeeper, and reports a stalled migration in `quorum status` (pure)."""
 
 from collections.abc import Iterator
 from typing import Final

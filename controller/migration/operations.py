@@ -1,4 +1,7 @@
-"""The migration's writes to the log. They run on the uncommitted image, like request handlers (pure; KIP-866).
+"""Builds the records that a migration from ZooKeeper writes to the log: the operator's decisions (*orders*), the
+takeover of /controller (the *claim*), the metadata copy and the finalization (pure; KIP-866).
+
+These operations run on the uncommitted image, like request handlers. `try_copy` tests a copy without writing it.
 
 The copy is one metadata transaction: Begin, all metadata of ZooKeeper, ZkMigrationState(MIGRATION), End. An incomplete
 copy never becomes visible; the next leader aborts its transaction (`engine.activation`).

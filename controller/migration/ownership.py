@@ -1,4 +1,5 @@
-"""Finds out which quorum has claimed a cluster in ZooKeeper, and whether this one may claim it (pure).
+"""Finds out which quorum has *claimed* a cluster, that is, taken over its controller role in ZooKeeper for a migration,
+and decides whether this quorum may claim it (pure).
 
 Earlier attempts leave znodes behind: Kafka's own migration, incomplete, aborted or finished, or a quorum that is lost.
 The driver calls `ownership_of` before each claim, and so do `plan`, `rehearse`, `run` and `status`. It compares the

@@ -1,4 +1,5 @@
-"""Plans a migration: its size, its duration and its issues. Nothing is written (pure).
+"""Computes the report of `quorate migrate plan`: what a migration from ZooKeeper would copy, how long it would take,
+and its blockers and warnings. Nothing is written (pure).
 
 The plan simulates the copy and the first synchronization: the same reader decodes the znodes, an `UncommittedState`
 replays the records, and the resulting image is compared with the znodes.

@@ -1,4 +1,5 @@
-"""Decides whether a step of the migration is allowed now (pure).
+"""Decides whether an operator's request is allowed in the current state of a migration from ZooKeeper: to run it,
+replace an earlier attempt, roll back, or withdraw a request (pure).
 
 Each step is idempotent: a second `run` during the migration only returns the status. The rejection of a step says what
 to do instead.

@@ -1,4 +1,6 @@
-"""Describes the controllers, brokers and blockers that a migration waits for (pure; KIP-866)."""
+"""Finds what keeps a migration from ZooKeeper from starting, finalizing or rolling back: unregistered controllers and
+brokers, brokers in the wrong mode, Apache Kafka brokers, and metadata that cannot be copied (pure; KIP-866).
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Final

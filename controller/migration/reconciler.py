@@ -1,4 +1,7 @@
-"""Reads ZooKeeper and compares it with the log, for the driver (shell)."""
+"""Reads and decodes the znodes for the migration driver, compares them with the metadata log, and computes the writes
+that bring ZooKeeper in sync (shell). It also checks the cluster id, the voters' settings, znode sizes and the number of
+topic deletions.
+"""
 
 from collections.abc import Callable
 from functools import partial

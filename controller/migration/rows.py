@@ -1,4 +1,5 @@
-"""A common form of metadata, to compare ZooKeeper and the log row by row (pure).
+"""Defines the rows in which migration verification compares ZooKeeper with the metadata log, computes their digests,
+and converts a metadata image to rows (pure). A row is one item, such as a partition or an ACL.
 
 Two independent decoders make the rows: one from znodes, without the reader that the migration copies with, so that its
 bugs become visible; the other from the image. They share only the rows and the cipher of passwords.

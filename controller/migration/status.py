@@ -1,4 +1,5 @@
-"""The status of the migration driver, as a JSON document (pure; time is an argument).
+"""Tracks the ZooKeeper migration driver's state, progress, dual-write lag and errors, detects a stall, and builds the
+JSON document of `quorate migrate status` (pure; time is an argument).
 
 Kafka's migration reports nothing while it is blocked. Here every state has what it waits for, since when, and what to
 do.

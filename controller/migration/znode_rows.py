@@ -1,4 +1,5 @@
-"""ZooKeeper's side of a comparison: decodes znodes into rows (pure).
+"""Decodes Kafka's znodes into rows, the common format in which migration verification compares ZooKeeper with the
+metadata log (pure).
 
 This is on purpose a second decoder besides the migration's reader: short, with the standard library, and sharing only
 the cipher of passwords. If the two disagree, the comparison shows a difference.

@@ -1,4 +1,5 @@
-"""Checks and safeguards for running beside Apache Kafka controllers, as their standby or in a mixed quorum.
+"""Checks and safeguards for running beside Apache Kafka controllers: as a *standby*, which follows their log without
+voting, or in a *mixed quorum*, which has both Kafka and Quorate voters.
 
 findings.py             what the log rules out; read it first
 compared_settings.py    the settings by which a controller of either kind decides

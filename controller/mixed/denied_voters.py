@@ -1,4 +1,5 @@
-"""Notices that this controller denies the requests of a Kafka voter (pure).
+"""Detects and reports that this controller's authorizer denies the Raft requests of an Apache Kafka voter in the same
+quorum (pure).
 
 Such a controller still fetches, so the quorum looks healthy until the next election. Kafka cannot report the problem,
 because a denial reaches it as UNKNOWN_SERVER_ERROR. Any client can send such a request, so the result is only reported:

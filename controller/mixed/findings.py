@@ -1,5 +1,5 @@
-"""Finds the conditions in the metadata log that prevent Quorate and Apache Kafka controllers from sharing a quorum
-(pure).
+"""Finds the conditions in the metadata log that prevent Quorate and Apache Kafka controllers from sharing a quorum, and
+defines the type and the severities of such incompatibilities (pure).
 
 `settings_check` compares their settings. The commands that check a controller and the running node use both.
 """

@@ -1,4 +1,5 @@
-"""Asks other controllers for their settings, and remembers the last answer of each (shell).
+"""Fetches the other controllers' settings with DescribeConfigs and caches them, so that this controller can detect
+configuration differences (shell).
 
 A voter asks the other voters, and a standby asks its Kafka leader. A controller is asked again when it registers after
 a restart. Its answer is kept while it is down, and dropped when it leaves the voter set.

@@ -1,4 +1,5 @@
-"""Rules that decide which configuration differences block a handover to another controller, and why (pure).
+"""Defines for each setting whether a different value blocks a controller from taking over from another node, as in a
+migration or a quorum shared with Kafka controllers, and why (pure).
 
 A difference blocks if the successor loses a protection, or may lock out a node or a client. Any other is a warning.
 """

@@ -1,4 +1,5 @@
-"""Keeps a controller that authenticates with SCRAM from being a voter; it can only be a standby (pure).
+"""Rejects the configuration of a voter that authenticates to other controllers with SCRAM. Such a controller can only
+be a standby, which follows the log without voting (pure).
 
 The credentials are in the log, which a voter replays only once there is a leader. So after all voters have stopped,
 none could authenticate to another. A standby can wait until they have elected a leader.

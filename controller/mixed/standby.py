@@ -1,4 +1,5 @@
-"""Keeps a standby from being counted as a voter in a static quorum of Apache Kafka controllers (shell).
+"""Keeps a standby, which is a Quorate controller that only observes the log, from being counted as a voter in a static
+quorum of Apache Kafka controllers (shell).
 
 Such a quorum identifies its voters by node id alone. So a standby fetches anonymously until the leader has
 confirmed that no voter has its id; `KafkaDialect` has the safety rule. A dynamic quorum identifies its voters by

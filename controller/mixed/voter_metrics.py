@@ -1,5 +1,5 @@
-"""Exports voter metrics for a mixed quorum, in which the Kafka controllers export none of Quorate's metrics
-(shell).
+"""Exports the number of Kafka voters and the voters' lag in a quorum of both Quorate and Apache Kafka controllers,
+because Kafka controllers export none of Quorate's metrics (shell).
 
 Only the leader knows the voters' lag. So a follower polls its Kafka leader, and exports the results under the names
 that a Quorate leader uses.

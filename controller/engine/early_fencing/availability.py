@@ -1,4 +1,6 @@
-"""Whether early fencing applies to a broker, as the active controller reports it to operators."""
+"""Defines the states and explanations that tell an operator whether early fencing applies to a broker. Early fencing
+fences a crashed broker before its session expires.
+"""
 
 import enum
 from collections.abc import Mapping

@@ -1,4 +1,6 @@
-"""What the active controller has observed of a broker's process: its connections, its fetches and its ports."""
+"""Tracks the evidence for fencing a crashed broker before its session expires: the broker's heartbeat and fetch
+connections, its fetch offset, and the results and schedule of probes of its ports.
+"""
 
 import ipaddress
 from collections.abc import Callable

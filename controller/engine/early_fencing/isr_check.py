@@ -1,4 +1,6 @@
-"""Finds the ISR peers of a broker, and the ISRs that must not lose it early. The search runs in slices."""
+"""Checks a crashed broker's ISRs before it is fenced ahead of its session timeout: finds the other members, and whether
+an ISR would become too small. Each step checks a bounded number of partitions.
+"""
 
 from collections import Counter
 from collections.abc import Collection
