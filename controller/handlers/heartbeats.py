@@ -31,7 +31,7 @@ class Heartbeat:
     caught_up: bool
     """The broker has loaded its own registration, which has no failed directory, and its partitions are changed for its
     previous state."""
-    leads_partitions: Callable[[], bool]
+    may_lead_partitions: Callable[[], bool]
     may_shut_down: Callable[[], bool]
     """Returns whether the broker leads no partitions, and the active brokers have the records that moved them."""
 
@@ -58,7 +58,9 @@ def next_state(current: RegistrationState, heartbeat: Heartbeat) -> Registration
                 return RegistrationState.STOPPED if heartbeat.want_shut_down else RegistrationState.FENCED
             if not heartbeat.want_shut_down:
                 return RegistrationState.ACTIVE
-            return RegistrationState.STOPPING if heartbeat.leads_partitions() else RegistrationState.STOPPED
+            return (
+                RegistrationState.STOPPING if heartbeat.may_lead_partitions() else RegistrationState.STOPPED
+            )
         case RegistrationState.STOPPING:
             return RegistrationState.STOPPED if heartbeat.may_shut_down() else RegistrationState.STOPPING
         case _:
@@ -107,7 +109,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             caught_up=caught_up
             and partitions_done
             and not isr.newly_offline(broker, request.offline_log_dirs),
-            leads_partitions=lambda: isr.leads_partitions(context, broker.id),
+            may_lead_partitions=lambda: isr.may_lead_partitions(context, broker.id),
             may_shut_down=lambda: context.sessions.may_shut_down(broker.id, context.now_ms),
         ),
     )

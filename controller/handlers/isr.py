@@ -283,7 +283,7 @@ def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[U
     return BrokerChange([_registration_change(context, broker, cordoned_log_dirs=cordoned)])
 
 
-def leads_partitions(context: Context, broker_id: int) -> bool:
+def may_lead_partitions(context: Context, broker_id: int) -> bool:
     """Tells whether the broker leads a partition. It also returns True if the broker has more partitions than one
     slice checks.
     """

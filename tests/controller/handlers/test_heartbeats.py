@@ -71,7 +71,7 @@ def test_next_state_matches_the_transition_table_for_every_input(
             want_fence=want_fence,
             want_shut_down=want_shut_down,
             caught_up=caught_up,
-            leads_partitions=lambda: leads,
+            may_lead_partitions=lambda: leads,
             may_shut_down=lambda: leave,
         ),
     )
@@ -85,7 +85,7 @@ def never() -> bool:
 
 def test_ordinary_heartbeat_does_not_inspect_partitions() -> None:
     ordinary = Heartbeat(
-        want_fence=False, want_shut_down=False, caught_up=True, leads_partitions=never, may_shut_down=never
+        want_fence=False, want_shut_down=False, caught_up=True, may_lead_partitions=never, may_shut_down=never
     )
 
     assert next_state(UNFENCED, ordinary) is UNFENCED

@@ -214,10 +214,10 @@ def test_brokers_with_unfinished_partition_changes_are_found_after_a_failover() 
 
 @pytest.mark.usefixtures("small_slices")
 def test_broker_with_too_many_partitions_to_check_counts_as_a_leader(cluster: ClusterState) -> None:
-    assert not isr.leads_partitions(cluster.context(), 3)
+    assert not isr.may_lead_partitions(cluster.context(), 3)
     cluster.add_topic("u", (2, 3))
 
-    assert isr.leads_partitions(cluster.context(), 3), "it has three replicas, and two were looked at"
+    assert isr.may_lead_partitions(cluster.context(), 3), "it has three replicas, and two were looked at"
 
 
 # --- unregistration
@@ -284,9 +284,9 @@ def test_a_replica_leads_only_from_a_directory_that_is_online(where: object, lea
 
 
 def test_only_a_partition_leader_counts_as_leading(cluster: ClusterState) -> None:
-    assert isr.leads_partitions(cluster.context(), 1)
-    assert not isr.leads_partitions(cluster.context(), 3)
-    assert not isr.leads_partitions(cluster.context(), 99)
+    assert isr.may_lead_partitions(cluster.context(), 1)
+    assert not isr.may_lead_partitions(cluster.context(), 3)
+    assert not isr.may_lead_partitions(cluster.context(), 99)
 
 
 @pytest.mark.parametrize("slices_of_first", [False, True])

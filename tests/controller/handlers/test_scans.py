@@ -38,7 +38,7 @@ def test_a_search_that_finds_nothing_still_ends_its_slice(cluster):
 
 def test_a_partition_beyond_the_first_search_is_left_to_the_slices(cluster):
     context = cluster.context()
-    assert isr.leads_partitions(context, 3)
+    assert isr.may_lead_partitions(context, 3)
 
     fenced = isr.fence(context, context.broker(3))
     cluster.replay(fenced.records)
