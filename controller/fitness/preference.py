@@ -1,7 +1,7 @@
 """Tells Raft which voters should lead the quorum instead of this one, and reports why in `quorum status`.
 
 A voter declines leadership if its configuration conflicts with the other voters' (`drift`), or if brokers cannot reach
-it (`lockouts`).
+it (`lockouts`). Beside Kafka voters, other incompatibilities count too (`mixed.peer_watch`).
 """
 
 from collections.abc import Iterator
