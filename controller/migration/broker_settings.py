@@ -84,9 +84,11 @@ def _needed_settings_issues(brokers: Collection[ComparedSettings]) -> Iterator[F
             for difference in differences(plain, broker, Handover.MIGRATION):
                 needed.add(f"{difference.name} is {shown(difference.key, difference.old)}")
     if needed:
-        message = f"They need these settings of the brokers: {'; '.join(sorted(needed))}"
+        message = f"The controllers need these settings of the brokers: {'; '.join(sorted(needed))}"
         yield _warning(
-            "controller-settings", message, "Copy them, and check each file with --controller-config FILE"
+            "controller-settings",
+            message,
+            "Copy these settings to each controller, and check each file with --controller-config FILE",
         )
 
 
