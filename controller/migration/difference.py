@@ -1,4 +1,4 @@
-"""Defines the type for one difference that migration verification finds between ZooKeeper and the metadata log (pure)."""
+"""Represents one difference that migration verification finds between ZooKeeper and the metadata log (pure)."""
 
 import enum
 

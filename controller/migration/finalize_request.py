@@ -1,4 +1,4 @@
-"""Holds an operator's request to finalize the migration from ZooKeeper, until the migration driver handles it (shell)."""
+"""Holds an operator's request to finalize the migration from ZooKeeper, until the driver handles it (shell)."""
 
 import attrs
 import trio
