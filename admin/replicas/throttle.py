@@ -149,9 +149,9 @@ class Throttle:
         if self._state.rates:
             broker_ids = ", ".join(map(str, sorted({rate.broker for rate in self._state.rates})))
             raise Refused(
-                f"The throttle's rate is still set on broker {broker_ids}. It slows no replica that has moved.",
+                f"The throttle's rate is still set on broker {broker_ids}. The moved replicas are not throttled.",
                 why="a Kafka broker changes only its own configs, and that broker is not running",
-                remedy=f"repeat the command when it runs; if it never will, delete {self._file.path}",
+                remedy=f"start that broker and repeat the command; if it is decommissioned, delete {self._file.path}",
             )
 
     # ---- rates ---------------------------------------------------------------------------------------
@@ -303,8 +303,8 @@ class Throttle:
         self._suggest_command(
             broker,
             dict.fromkeys(borrowed),
-            "returns to a value that an overlapping move may have set. If that move printed a command, "
-            "use that one. Otherwise, if an unwanted rate remains after all moves have ended",
+            "returns to a value that an overlapping move may have set. If that move printed a cleanup command, "
+            "run it. Otherwise, if an unwanted rate remains after all moves have ended",
         )
         return originals
 
@@ -433,7 +433,9 @@ class Throttle:
         deadline_s = trio.current_time() + self._session.timeout_ms / 1000
         while not await is_visible():
             if trio.current_time() >= deadline_s:
-                raise TimedOut(f"The change of {what} was accepted, but does not show.")
+                raise TimedOut(
+                    f"The change of {what} was accepted, but is not visible yet. Repeat the command."
+                )
             await trio.sleep(_POLL_INTERVAL_S)
 
 
