@@ -50,7 +50,7 @@ def find_too_new_record(replica: str, topic: str, release: Release) -> TooNewRec
         Unreadable
     """
     worst = None
-    for base in segments.numbered(os.listdir(replica), ".log"):
+    for base in segments.file_offsets(os.listdir(replica), ".log"):
         path = segments.segment_path(replica, base)
         for key, value in _versions_in(path):
             what, readers = _KINDS.get((topic, key), (f"a record with key version {key}", ()))

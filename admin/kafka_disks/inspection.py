@@ -52,7 +52,7 @@ class ReplicaReader:
                 try:
                     files, epoch = fingerprint.add(name)
                     replicas.append(self._replica(directory, name, files, epoch, point))
-                    if start := max([deleted_to.get(name, 0), *segments.numbered(files, ".log")[:1]]):
+                    if start := max([deleted_to.get(name, 0), *segments.file_offsets(files, ".log")[:1]]):
                         starts[name] = min(max(start, 0), replicas[-1].end_offset)
                 except Unreadable as error:
                     self.blockers.append(log_dirs.unreadable(error))

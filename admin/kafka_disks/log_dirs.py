@@ -340,7 +340,7 @@ def metadata_end(broker: Broker) -> int | None:
     for log_dir in broker.directories:
         if log_dir.has_metadata_log:
             path = f"{log_dir.path}/{METADATA_LOG}"
-            for last in segments.numbered(os.listdir(path), ".log")[-1:]:
+            for last in segments.file_offsets(os.listdir(path), ".log")[-1:]:
                 with contextlib.suppress(Unreadable):
                     ends.append(segments.read_log_end(path, [f"{last:020}.log"], last).end_offset)
         ends += (

@@ -150,7 +150,7 @@ def read_epochs(replica: str) -> list[tuple[int, int]]:
     return [(int(epoch), int(start)) for epoch, start in read_checkpoint(f"{replica}/{EPOCHS_FILE}", 2)]
 
 
-def numbered(names: Sequence[str], suffix: str) -> list[int]:
+def file_offsets(names: Sequence[str], suffix: str) -> list[int]:
     """Returns the sorted offsets in the names of segments (".log") or producer snapshots (".snapshot")."""
     return sorted(int(name[:20]) for name in names if name.endswith(suffix) and _NUMBERED.fullmatch(name))
 
@@ -161,14 +161,14 @@ def segment_path(replica: str, base: int) -> str:
 
 def has_untrimmed_index(replica: str) -> bool:
     """Whether the newest time index ends in preallocated zeros. Timestamps rise, so no two entries are zero."""
-    for base in numbered(os.listdir(replica), ".log")[-1:]:
+    for base in file_offsets(os.listdir(replica), ".log")[-1:]:
         with contextlib.suppress(OSError), open(f"{replica}/{base:020}.timeindex", "rb", 0) as file:
             file.seek(-_TWO_TIME_ENTRIES, os.SEEK_END)  # fails if it is shorter
             return not any(file.read(_TWO_TIME_ENTRIES))
     return False
 
 
-def retention_time_ms(segment: str) -> int:
+def largest_timestamp_ms(segment: str) -> int:
     """Returns the highest timestamp of a segment, or a lower one if its index lacks the last batches.
 
     Kafka dates a segment without timestamps by its file.
@@ -211,10 +211,10 @@ def read_log_end(
     A power loss can leave a hole anywhere after the recovery point, but a killed process tears only its last write. So
     of a segment that was written after `up_since_ms` only the tail is read too, and only its producers are seen.
     """
-    bases = numbered(names, ".log")
+    bases = file_offsets(names, ".log")
     if not bases:
         return LogEnd(end_offset=0, batch_epoch=-1, producer_id=-1, torn=None, dropped_segments=0)
-    snapshot_offset, producer_id = _newest_producers(replica, numbered(names, ".snapshot"))
+    snapshot_offset, producer_id = _newest_producers(replica, file_offsets(names, ".snapshot"))
     start = snapshot_offset if recovery_point is None else min(snapshot_offset, recovery_point)
     first = max(bisect.bisect_right(bases, start) - 1, 0)
     checked = 0 if recovery_point is None else max(bisect.bisect_right(bases, recovery_point) - 1, 0)
@@ -291,7 +291,7 @@ def content_signature(replica: str, names: Sequence[str]) -> tuple[object, ...]:
     The signature survives a start in which the broker serves nothing. Such a start changes only file times,
     indexes, checkpoints and a torn or preallocated tail.
     """
-    bases = numbered(names, ".log")
+    bases = file_offsets(names, ".log")
     for at in reversed(range(len(bases))):
         path, last = segment_path(replica, bases[at]), None
         with open(path, "rb") as file:
@@ -307,7 +307,7 @@ def content_signature(replica: str, names: Sequence[str]) -> tuple[object, ...]:
 
 def oldest_format(replica: str, names: Sequence[str]) -> int:
     """Returns the message format of the first batch, or -1 if there is none."""
-    for base in numbered(names, ".log"):
+    for base in file_offsets(names, ".log"):
         with open(segment_path(replica, base), "rb", buffering=0) as file:
             head = file.read(_PREFIX.size)
         if len(head) == _PREFIX.size:

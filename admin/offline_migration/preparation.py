@@ -138,7 +138,7 @@ def raised_start_offsets(directory: LogDir, manifest: Manifest) -> dict[str, int
         planned = manifest.topics[topic].start_offsets if topic in manifest.topics else None
         if planned is None or int(index) >= len(planned):
             continue
-        first_segment = segments.numbered(os.listdir(f"{directory.path}/{name}"), ".log")[:1]
+        first_segment = segments.file_offsets(os.listdir(f"{directory.path}/{name}"), ".log")[:1]
         start = max([planned[int(index)], *first_segment])
         if checkpoint[name] > start:
             raised[name] = start

@@ -110,7 +110,7 @@ def _with_extents(inventory: DirectoryInventory, directory: LogDir) -> Directory
 
 def _extent(replica: str, start_offset: int | None) -> Extent | None:
     """Reads a replica's sizes, age and epoch history. Returns None if it has no messages."""
-    bases = segments.numbered(os.listdir(replica), ".log")
+    bases = segments.file_offsets(os.listdir(replica), ".log")
     sizes = [os.path.getsize(segments.segment_path(replica, base)) for base in bases]
     starts_before = start_offset is not None and 0 <= start_offset < min(bases, default=0)
     if not any(sizes) and not starts_before:
@@ -119,7 +119,7 @@ def _extent(replica: str, start_offset: int | None) -> Extent | None:
     return Extent(
         size_bytes=sum(sizes),
         first_segment_bytes=sizes[first],
-        first_segment_time_ms=segments.retention_time_ms(segments.segment_path(replica, bases[first])),
+        first_segment_time_ms=segments.largest_timestamp_ms(segments.segment_path(replica, bases[first])),
         starts_before_its_files=starts_before,
         epoch_starts=_epoch_starts(replica),
     )
@@ -148,7 +148,7 @@ def _metadata_log_end(broker: Broker) -> tuple[int | None, int | None]:
     """Returns the end offset and the last epoch, or None for both if that log is gone or damaged."""
     path = _metadata_log(broker.settings.get("metadata.log.dir"), broker.directories[0].path)
     with contextlib.suppress(OSError, Unreadable):
-        for base in segments.numbered(os.listdir(path), ".log")[-1:]:
+        for base in segments.file_offsets(os.listdir(path), ".log")[-1:]:
             end = segments.read_log_end(path, [f"{base:020}.log"], base)
             # The last segment may be empty, after it was rolled or a snapshot was fetched.
             in_checkpoint = [epoch for epoch, _ in segments.read_epochs(path)]

@@ -69,7 +69,7 @@ class Throttle:
         """The brokers that are running. The caller keeps it up to date."""
         self._limited: set[int] = set()
         """The brokers whose rates this process has checked."""
-        self._has_listed = False
+        self._has_added_entries = False
         """Whether this process has added the entries of the current batch."""
 
     async def limit(self, moves: Sequence[Move], bytes_per_s: int) -> None:
@@ -77,7 +77,7 @@ class Throttle:
         await self._limit_rates(moves, bytes_per_s)
         async with self._file.lock_directory(self._lock_timeout_s):
             await self._add_throttled_replicas(moves)
-        self._has_listed = True
+        self._has_added_entries = True
 
     async def repair(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Restores what others have deleted. The lists come first, because a broker may not respond."""
@@ -96,16 +96,16 @@ class Throttle:
     async def release_replicas(self) -> None:
         """Removes the command's entries from the topics. A list that has no others is deleted."""
         own_entries = self._state.replicas
-        had_listed, self._has_listed = self._has_listed, False
+        had_added_entries, self._has_added_entries = self._has_added_entries, False
         if own_entries:
             async with self._file.lock_directory(self._lock_timeout_s):
-                await self._remove_throttled_replicas(own_entries, had_listed=had_listed)
+                await self._remove_throttled_replicas(own_entries, had_added_entries=had_added_entries)
 
     async def _remove_throttled_replicas(
-        self, own_entries: Sequence[OwnReplicas], *, had_listed: bool
+        self, own_entries: Sequence[OwnReplicas], *, had_added_entries: bool
     ) -> None:
         lists = await self._read_lists(entry.topic for entry in own_entries)
-        if had_listed:
+        if had_added_entries:
             self._warn_of_deletion(
                 {added.topic for added in own_entries if _lacks(lists, added)},
                 "so part of this batch may have been copied at full speed",
@@ -367,7 +367,7 @@ class Throttle:
         for added in missing:
             changes[added.topic].append(_change(added.key, AlterOperation.APPEND, ",".join(added.entries)))
         deleted_topics = await self._alter_topics(changes)
-        if self._has_listed:
+        if self._has_added_entries:
             self._warn_of_deletion(changes.keys() - deleted_topics, "so they are set again")
 
         async def are_listed() -> bool:

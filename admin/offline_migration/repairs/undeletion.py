@@ -90,7 +90,7 @@ def _decide(
             if topic is None or int(index) >= len(topic.partitions):
                 continue
             files = os.listdir(path)
-            live = segments.numbered(files, ".log")
+            live = segments.file_offsets(files, ".log")
             planned = 0 if topic.start_offsets is None else topic.start_offsets[int(index)]
             if not live or max(live[0], starts.get(name, 0)) <= planned:
                 continue
@@ -111,7 +111,7 @@ def _restorable_segments(
     A gap in an uncompacted log means that a lagging follower has skipped ahead.
     """
     removed = [name.removesuffix(_DELETED) for name in files if name.endswith(_DELETED)]
-    for base in reversed([base for base in segments.numbered(removed, ".log") if base < first]):
+    for base in reversed([base for base in segments.file_offsets(removed, ".log") if base < first]):
         if first <= planned:
             return
         end = _end_of(segments.segment_path(path, base) + _DELETED, base)
