@@ -1,4 +1,5 @@
-"""Formats a broker's empty directory with the cluster id that the controllers report: `quorate.auto.format` (shell).
+"""Formats a broker's empty directory with the configured `cluster.id`, or else the id that the controllers report:
+`quorate.auto.format` (shell).
 
 A directory that is already formatted is never changed, so a broker does not move to a new quorum at the old addresses.
 """

@@ -44,7 +44,7 @@ class AutoTopicCreator:
         self._in_flight: set[str] = set()
 
     def create(self, name: str, trigger: Call) -> None:
-        """Sends CreateTopics for the topic, unless one is in flight."""
+        """Sends CreateTopics for the topic, unless one is in flight or `MAX_IN_FLIGHT_TOPICS` is reached."""
         if name in self._in_flight or len(self._in_flight) >= MAX_IN_FLIGHT_TOPICS:
             return
         self._in_flight.add(name)

@@ -160,9 +160,10 @@ _CLIENT_VISIBLE_ERRORS: Final = frozenset({ErrorCode.unsupported_version, ErrorC
 
 
 def unsent_timeout_ms(timeout_ms: int | None) -> int:
-    """How long a request waits for a controller; `timeout_ms`: its own timeout, None if it has none.
+    """Returns how long a request waits for a controller. `timeout_ms` is its own timeout, or None if it has none.
 
-    A little less than that timeout: the client gets the reason before it times out itself.
+    The result is 90% of that timeout, so that the client gets the reason before it times out itself. It stays
+    between `MIN_UNSENT_TIMEOUT_MS` and `FORWARD_TIMEOUT_MS`.
     """
     if timeout_ms is None:
         return UNSENT_TIMEOUT_MS

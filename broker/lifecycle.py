@@ -106,7 +106,7 @@ def next_state(state: BrokerState, why: TransitionReason) -> BrokerState:
 
 @attrs.frozen(kw_only=True)
 class LifecycleSettings:
-    """Lifecycle settings. Defaults match Kafka's, except for the shutdown timeout, which Kafka does not configure."""
+    """Lifecycle settings. Defaults match Kafka's, except for the shutdown timeout, which is fixed in Kafka."""
 
     heartbeat_interval_ms: int = 2_000
     session_timeout_ms: int = 9_000
