@@ -1,4 +1,5 @@
-"""The request handler of a broker: serves reads from the published image and forwards writes (shell).
+"""The request handler of a lightweight broker: serves reads from the published image, and forwards other requests,
+such as writes and DescribeQuorum, to the active controller (shell).
 
 ApiVersions lists only the APIs that work. This broker stores no topic data, so Produce, Fetch and the coordinator
 APIs are left out. A forwarded API has only the versions that the active controller supports too (KIP-590). If other

@@ -1,1 +1,3 @@
-"""The active controller, which turns requests into records, and the process that runs it."""
+"""The KRaft controller: its process, the engine and handlers that turn requests into records, and its support for
+quorum bootstrap, quorums with Kafka voters, recovery and migration from ZooKeeper.
+"""

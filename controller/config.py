@@ -1,6 +1,7 @@
-"""The configuration of a controller: the keys of every node, and those of the active controller.
+"""Defines and validates a controller's configuration: the keys that it shares with brokers, and its own.
 
-These are for sessions, periodic tasks, defaults of new topics, quotas, delegation tokens, and Quorate's own limits.
+Its own keys cover quorum bootstrap, broker sessions, periodic tasks, policies, quotas, delegation tokens, migration
+from ZooKeeper, configuration drift, the audit log and request limits.
 """
 
 import pathlib

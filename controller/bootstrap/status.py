@@ -1,5 +1,5 @@
 """Warns in `quorum status` that automatic bootstrap (quorate.bootstrap.voters) may have created a second quorum, or
-could create one because its voter list is outdated (pure).
+could create one with an outdated voter list or a configured cluster id (pure).
 
 When all controllers lose their disks, they cannot tell that from a first start, and bootstrap a new quorum. The only
 sign is that the old brokers keep fetching with the old cluster id. A misconfigured broker of another cluster does the
