@@ -1,5 +1,6 @@
-"""Holds BrokerRegistration requests while the controller removes their brokers from ISRs and eligible leader replicas,
-and releases them to run again.
+"""Holds BrokerRegistration requests while the controller removes their brokers from ISRs and eligible leader
+replicas, or while a recovered quorum waits for running brokers to report (the roll call). It then releases them to
+run again.
 
 A registration erases the evidence of an unclean shutdown, so it is written last. The request is held meanwhile, and
 runs again when the partitions are changed. The broker gets one response, as from Kafka's controller.

@@ -1,5 +1,5 @@
-"""Holds the state of one epoch as the active controller, and runs that epoch's writes: the activation records, requests
-that need a worker thread or several steps, and NoOp records.
+"""Holds the state of one epoch as the active controller, and runs that epoch's writes: the activation records,
+requests (also those that need a worker thread or several steps), and NoOp records.
 
 `active.ActiveController` makes one `Leadership` for each epoch that it leads, decides what runs in a turn, and drops
 the whole object when the epoch ends. So nothing uncommitted can outlive a leadership.
