@@ -1,9 +1,8 @@
-"""Detects cluster health problems for `quorum status`, and limits how often they are logged (pure). They are unenforced
-ACLs, a cluster whose brokers are all fenced, leaderless partitions, infrequent heartbeats and brokers that share an
-address.
+"""Detects cluster health problems for `quorum status`, and limits how often they are logged (pure). They are
+unenforced ACLs, a cluster whose brokers are all fenced, leaderless partitions, infrequent heartbeats and brokers
+that share an address.
 
-Only the active controller checks the brokers, because only it has their sessions. Every controller checks its own
-authorizer.
+The checks that need broker sessions run only on the active controller. Every controller checks its own authorizer.
 """
 
 from collections.abc import Hashable, Iterable, Iterator

@@ -1,4 +1,5 @@
-"""Broker sessions: the time and the metadata offset of each broker's last heartbeat. They are not in the log.
+"""Tracks broker sessions at the active controller: each broker's last heartbeat and metadata offset, session
+expiry, duplicate processes, and the progress of a controlled shutdown. Sessions are not in the log.
 
 They are lost with leadership. The next controller gives every unfenced broker a full session when it becomes active, so
 a failover fences no broker. A session changes when a heartbeat *arrives*, however long the queue of writes is, and when
