@@ -1,6 +1,6 @@
-"""Runs the background checks that decide whether this voter should decline the quorum's leadership (shell). It queries
-the other voters' settings, probes brokers that send no heartbeats, and reports the results in the log, metrics and
-`quorum status`.
+"""Runs the background checks that decide whether this voter should decline the quorum's leadership (shell). It
+queries the other voters' settings, probes brokers that send no heartbeats, and resigns if running brokers cannot
+reach it. It reports the results in the log, metrics and `quorum status`.
 """
 
 from collections.abc import Iterator

@@ -1,5 +1,5 @@
-"""Decides which replicas may lead, and which brokers may return, after a disaster recovery of the quorum that has not
-compared the disks of every broker.
+"""Decides each partition's leader and ISR, and which brokers may return, after a disaster recovery of the quorum
+that has not compared the disks of every broker.
 
 An *absent* broker is one whose disks the recovery did not inspect, and that has not reported to the recovered quorum.
 

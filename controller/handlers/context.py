@@ -1,9 +1,9 @@
-"""Defines `Context`, a request handler's input besides the request: the uncommitted metadata image, broker sessions,
-the time, a Random and the node's configuration. Also looks up broker states and effective configs, such as
-min.insync.replicas.
+"""Defines `Context`, a request handler's input besides the request: the uncommitted metadata image, broker
+sessions, the sender's principal and permissions, the time, a Random and the node's configuration. Also looks up
+broker states and effective configs, such as min.insync.replicas.
 
-Handlers read it and never change it. `image` has the uncommitted records too, so that two requests of one turn cannot
-both create the same topic.
+Handlers change only its `rng` and its `budget`. `image` has the uncommitted records too, so that two requests of
+one turn cannot both create the same topic.
 """
 
 import functools
