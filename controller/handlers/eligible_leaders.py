@@ -1,4 +1,5 @@
-"""Rules for min.insync.replicas while eligible leader replicas are enabled (KIP-966).
+"""Enforces the rules for min.insync.replicas that eligible leader replicas need (KIP-966): builds the config
+records that precede enabling the feature, warns if they lower the value, and checks later config changes.
 
 The value determines which replicas are eligible, so every controller must use the same one: there is a
 cluster-level value, and no per-broker value. A list of eligible replicas is cleared when the value changes. For

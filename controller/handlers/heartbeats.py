@@ -1,10 +1,12 @@
-"""BrokerHeartbeat: the broker states of KIP-631, controlled shutdown included.
+"""Handles BrokerHeartbeat: decides a broker's next state (KIP-631), controlled shutdown included, and records its
+failed and cordoned log directories.
 
-A heartbeat without a transition writes no record and bypasses the queue: a starting broker sends a hundred a second,
-and a long queue of writes must not fence a live broker. Its session is extended on arrival (`sessions`).
+A heartbeat that needs no record bypasses the queue if the broker's registration is committed: a starting broker
+sends a hundred a second, and a long queue of writes must not fence a live broker. Its session is extended on
+arrival (`sessions`).
 
-What a heartbeat restricts takes effect no later than the unfencing: cordons are written before it, and a broker stays
-fenced until its failed directories have left its registration.
+What a heartbeat restricts takes effect no later than the unfencing: cordons are written before it, and a broker
+stays fenced until its failed directories have left its registration.
 """
 
 from collections.abc import Callable

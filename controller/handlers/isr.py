@@ -65,7 +65,9 @@ _Response = TypeVar("_Response")
 
 
 def default_directory(broker: BrokerRegistration | None) -> UUID:
-    """Returns the directory of a new replica: the broker's only one, or unassigned, so that the broker chooses it."""
+    """Returns the directory of a new replica: the broker's only one, or unassigned, so that the broker chooses it.
+    It is `MIGRATING_DIRECTORY` if the broker's directories are unknown.
+    """
     if broker is None or not broker.log_dirs:
         return MIGRATING_DIRECTORY
     return broker.log_dirs[0] if len(broker.log_dirs) == 1 else UNASSIGNED_DIRECTORY
