@@ -1,4 +1,5 @@
-"""Decides which requests the quorum rejects while the cluster's metadata is in ZooKeeper (pure; KIP-866).
+"""Tells which phase a migration from ZooKeeper is in, and which requests the quorum rejects while the cluster's
+metadata is in ZooKeeper (pure; KIP-866).
 
     PRE_MIGRATION             accepts only registrations, heartbeats and the copy
     HAND_BACK, ROLLED_BACK    accepts nothing: new records would not be in ZooKeeper

@@ -1,4 +1,5 @@
-"""Builds the PartitionChange record that changes a partition to a target; no record if nothing changes.
+"""Decides one partition's new leader, ISR, eligible leader replicas and assignment for a requested target state,
+and builds its PartitionChange record. There is no record if nothing changes.
 
 The order within one change is Kafka's (PartitionChangeBuilder): end a completed reassignment, elect a leader, raise the
 leader epoch if a replica is removed from the assignment, set the ISR, then assignment and directories.
