@@ -170,7 +170,8 @@ def _remove_former_process(
 ) -> isr.BrokerChange | None:
     """Returns the partition changes that remove the broker's previous process.
 
-    Returns None if it shut down uncleanly and its partitions do not fit into one slice.
+    Returns None if it shut down uncleanly and a background job must make the changes
+    (`isr.remove_unclean_incarnation`).
     """
     is_eligible = context.image.topics.table.count(Trait.ELIGIBLE, request.broker_id) > 0
     restart = _restart(request, existing)

@@ -1,4 +1,6 @@
-"""Maps each request type that the active controller's queue accepts to its handler function."""
+"""Maps each Kafka request type that the active controller's queue accepts to its handler function, and lists the
+requests that the controller mutation quota limits.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
