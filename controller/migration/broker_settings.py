@@ -1,5 +1,6 @@
 """Checks before a migration from ZooKeeper that the controllers' settings match those of the brokers, which applied
-until then. Reports differences as blockers or warnings (pure).
+until then, and that the controllers use the same ZooKeeper chroot. Reports differences as blockers or warnings
+(pure).
 
 A broker in ZooKeeper mode publishes these settings in its znode, so neither a command nor a controller needs
 credentials for it.
