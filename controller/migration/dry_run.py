@@ -1,5 +1,6 @@
-"""Does a dry run before an operator starts the migration from ZooKeeper: reads all znodes to find blockers, and to
-estimate how long metadata writes will be blocked (shell).
+"""Does a dry run on the active controller before an operator starts a migration from ZooKeeper or rolls it back
+(shell). It reads the znodes to estimate how long metadata writes will be blocked, and before the copy also to find
+blockers.
 """
 
 from collections.abc import Callable

@@ -1,5 +1,6 @@
-"""Finds what keeps a migration from ZooKeeper from starting, finalizing or rolling back: unregistered controllers and
-brokers, brokers in the wrong mode, Apache Kafka brokers, and metadata that cannot be copied (pure; KIP-866).
+"""Finds what keeps a migration from ZooKeeper from starting, finalizing or rolling back (pure; KIP-866):
+unregistered controllers and brokers, controllers without the migration flag, brokers in the wrong mode, Apache
+Kafka brokers in ZooKeeper mode, a wrong cluster id, and metadata that cannot be copied.
 """
 
 from collections.abc import Iterable, Mapping
