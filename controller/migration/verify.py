@@ -1,4 +1,5 @@
-"""Compares ZooKeeper with the log: every difference with its znode and both values, and digests of both sides (pure).
+"""Verifies a migration by comparing ZooKeeper with the metadata log (pure). The result has each difference with its
+znode and both values, digests of both sides, and the outcomes of `checks`.
 
 All differences are reported. Expected ones (`EXPECTED`) are listed separately, and the evidence names what is not
 compared.
