@@ -1,4 +1,5 @@
-"""Normalizes the settings of Kafka and Quorate controllers, so that they can be compared (pure).
+"""Normalizes the settings of Kafka and Quorate controllers, and of brokers in ZooKeeper mode, so that they can be
+compared. Also defines the report in which a Quorate controller publishes its settings (pure).
 
 They come from a configuration file, a Kafka controller's DescribeConfigs response or a Quorate controller's report.
 Kafka hides the value of every key that its broker does not define, so `super.users` is as invisible from outside as

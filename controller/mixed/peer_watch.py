@@ -1,5 +1,5 @@
-"""Reports this controller's incompatibilities with Apache Kafka controllers in its log, /readyz and a metric
-(shell).
+"""Detects this controller's incompatibilities with Apache Kafka controllers, and reports them in its log, /readyz,
+`quorum status` and a metric (shell). It also builds the settings report that commands and other voters request.
 
 Kafka's tools add a voter without `quorate quorum check-controller`, and a controller may restart with another
 configuration. So the controller repeats those checks on the responses of `peer_settings`. Hidden settings are not
@@ -50,7 +50,9 @@ _log = structlog.get_logger("controller")
 
 
 class MixedQuorumWatch:
-    """Tracks this controller's incompatibilities with Kafka controllers. There are none in a quorum without them."""
+    """Tracks this controller's incompatibilities with Kafka controllers. In a quorum without them, it reports only
+    a log that cannot be replayed.
+    """
 
     def __init__(self, config: ControllerConfig, machine: ControllerMachine, *, is_recovered: bool) -> None:
         self._config = config
