@@ -1,4 +1,5 @@
-"""Rejects metadata fetches from Kafka brokers that would lose data by loading a recovered quorum's log (pure).
+"""Rejects metadata fetches from Kafka brokers that would lose data by loading a recovered quorum's log. Also
+reports the recovery's progress, and rejected or missing brokers, in `quorum status` (pure).
 
 A broker acts on the metadata that it has fetched, even before it is registered: it renames or deletes the
 partitions that the metadata lacks. So rejecting its registration alone would protect nothing.
