@@ -68,7 +68,7 @@ async def run_broker(
     stop: trio.Event,
     task_status: trio.TaskStatus[Running] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Runs a broker until `stop` is set, then shuts it down: the controlled shutdown comes first.
+    """Runs a broker until `stop` is set, then shuts it down: a controlled shutdown, if enabled, comes first.
 
     It counts as started when its listeners are bound. Clients that connect before it is unfenced wait in the backlog,
     as with Kafka brokers.

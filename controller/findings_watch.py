@@ -20,7 +20,7 @@ from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.slices import in_slices
 
 _PAUSE_RATIO: Final = 19
-"""The ratio of pause to work: the task uses a twentieth of the event loop at most."""
+"""The ratio of pause to work: each task uses about a twentieth of the event loop at most."""
 _SCAN_EVERY_S: Final = 2.0
 """Stored values are polled, so that a stream of config changes does not start a scan each."""
 

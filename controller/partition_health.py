@@ -1,4 +1,5 @@
-"""The metrics of partitions that lack a leader or replicas, or are being reassigned (shell).
+"""The metrics of partitions that are offline, under-replicated, below their minimum ISR, not led by their preferred
+replica, or being reassigned (shell).
 
 All come from the committed image, so a standby has them too. The table counts partitions without a leader and
 reassignments itself. Whether an ISR is too small also depends on configs, so `IsrCounter` counts that beside the

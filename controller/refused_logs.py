@@ -5,8 +5,9 @@ its log by nothing else, and a normal response would make it truncate what may b
 `reverted_log.lacks_record` detects the mismatch from these two numbers.
 
 A rejection must outlast its evidence. A log that is too short in the leader's epoch would grow past the broker's,
-so the leader ends that epoch, and every later leader finds the same contradiction. Retention removes even that, so
-each controller also stores where the rejected logs end. A broker is served again as soon as its log ends elsewhere.
+so the leader ends that epoch, unless a voter runs Kafka. Later leaders then find the same contradiction. Retention
+removes even that, so each controller also stores where the rejected logs end. A broker is checked again as soon as its
+log ends elsewhere.
 """
 
 import contextlib

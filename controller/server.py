@@ -1,6 +1,6 @@
 """The request handler of a controller: routes each kind of request to its component (shell).
 
-a node's request                 gets NOT_CONTROLLER unless this controller is active
+a request in `_ONLY_FOR_ACTIVE`  gets NOT_CONTROLLER unless this controller is active
 every other request              is authorized first, also the one inside an Envelope
 Raft requests                    to `RaftService`; `kafka_brokers.service` serves the log in Kafka's record format
 an Envelope                      is opened, and its request handled like a direct one (KIP-590)

@@ -9,7 +9,7 @@ A follower replays the log (`image.committed`) and rejects requests. The active 
 
 Handler, replay and append happen in one step. A turn processes the queued requests, up to a limit, and makes one batch
 of their records. A response that depends on uncommitted records waits until they are committed. Heartbeats that change
-nothing get their response at once.
+nothing get their response at once, if the broker's registration is committed.
 
 A request that would make a turn long runs in a worker thread, and the queue waits for it (`long_request`). Short
 requests of other connections go first, so they wait for one long request at most.

@@ -34,7 +34,8 @@ from quorate.metadata.records import AnyDataRecord, RemoveAccessControlEntryReco
 
 MAX_COMPARISONS: Final = 10_000_000
 MAX_LISTED: Final = 100_000
-"""Both limits apply to all filters of a request together, because other writes wait for it."""
+"""Both limits apply to all filters of a request together, because other writes wait for it. A request with only one
+filter is exempt."""
 _ACLS_PER_CLIENT: Final = 4
 """An estimate for one resource: a client mostly has a few operations on it."""
 _NETWORKS_SINCE: Final = 32

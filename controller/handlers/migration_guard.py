@@ -1,8 +1,8 @@
 """Tells which phase a migration from ZooKeeper is in, and which requests the quorum rejects while the cluster's
 metadata is in ZooKeeper (pure; KIP-866).
 
-    PRE_MIGRATION             accepts only registrations, heartbeats and the copy
-    HAND_BACK, ROLLED_BACK    accepts nothing: new records would not be in ZooKeeper
+    PRE_MIGRATION             accepts only registrations, unregistrations, heartbeats and the copy
+    HAND_BACK, ROLLED_BACK    accepts only controller registrations: new metadata would not be in ZooKeeper
 
 The error is NOT_CONTROLLER, as in Kafka: the cluster's controller is then a broker in ZooKeeper mode.
 """

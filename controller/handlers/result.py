@@ -1,7 +1,7 @@
 """Defines the result of a request handler: records for the log, and the response that is sent once they are committed.
 Also has a compact list of records, and the helpers that reject a request.
 
-A handler changes no state. It makes the records for a request from an image; active controller, followers and brokers
+A handler changes no image. It makes the records for a request from an image; active controller, followers and brokers
 then replay the same records (KIP-631).
 """
 

@@ -1,6 +1,6 @@
 """CreateTopics and DeleteTopics (KIP-4, KIP-464, KIP-516, KIP-525): every check in Kafka's order, with its code.
 
-Like every handler, these change nothing. They read `context.image`, the cluster's metadata, and return records for the
+Like every handler, these change no image. They read `context.image`, the cluster's metadata, and return records for the
 log with a response, which is sent once the records are committed. The image includes this leader's uncommitted
 records; otherwise two requests in a row could both create the same topic.
 

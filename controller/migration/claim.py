@@ -49,7 +49,7 @@ from quorate.metadata.zookeeper.znodes import (
 )
 
 FENCE_OPS: Final = 2
-"""The number of fence checks in every transaction."""
+"""The number of fence checks that `Claim.write` adds to a transaction."""
 
 _CHECK_TIMEOUT_S: Final = 1.0
 

@@ -1,6 +1,6 @@
 """The migration driver: copies a cluster from ZooKeeper, dual-writes, and finalizes or rolls back (shell; KIP-866).
 
-Every controller runs one; it acts while its controller is active. It has no state of its own: the log has the orders
+Every controller runs one; it acts while its controller is active. It stores no state itself: the log has the orders
 and the copy (as one transaction), and ZooKeeper has the claim (`claim`). After any failure it restarts from these,
 claims the cluster again, and makes ZooKeeper equal to the log before it continues.
 
@@ -307,7 +307,7 @@ class MigrationDriver:
         return znodes, ownership
 
     async def _first_claim(self, epoch: Epoch, zk: ZooKeeper, above: int) -> Claim | None:
-        """Makes the first claim for an order. Returns None if another quorum has claimed the cluster.
+        """Makes the first claim for an order. Returns None if this quorum may not claim the cluster.
 
         The log records the claim first, so that no later leader claims again after another quorum has replaced it.
         """
@@ -594,7 +594,7 @@ class MigrationDriver:
             )
 
     async def _roll_back_uncopied(self, epoch: Epoch, zk: ZooKeeper) -> None:
-        """Rolls back before the copy: only releases /controller, if an earlier leader of this quorum claimed it."""
+        """Rolls back before the copy: releases the claim if this quorum holds it, and records the rollback."""
         self._move(_S.ROLLBACK_HAND_BACK, "nothing was copied yet")
         await self._begin_hand_back(epoch)
         await self._release_unused_claim(epoch, zk)

@@ -99,7 +99,7 @@ class FailedStep:
 
 @attrs.define(kw_only=True)
 class MigrationStatus:
-    """The driver's current state and progress; only the driver and its helpers change it."""
+    """The driver's current state and progress, which the driver, its helpers and `requests` update."""
 
     state: DriverState = _S.INACTIVE
     since_wall_ms: int = 0
