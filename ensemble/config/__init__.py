@@ -1,4 +1,4 @@
-"""The configuration of a member's process, and how it is read from the zoo.cfg of Apache ZooKeeper.
+"""The configuration of a ZooKeeper server process, and how it is read from the zoo.cfg of Apache ZooKeeper.
 
 member_config.py   the result: `MemberConfig`
 zoo_cfg.py         reads the file, with the help of the modules below; read it first
