@@ -2,7 +2,7 @@
 
 Raft keeps a running ensemble safe whatever zoo.cfg says, so a wrong file would show only at the next failure.
 To show it earlier, each member keeps sending DescribeMember to every server in its file, and compares the answers
-with that file. `Findings` logs the differences, and `quorate quorum status` reports them.
+with that file. `Findings` logs the differences, and `quorate quorum status` reports most of them.
 
 Raft cannot help where the listed servers form several ensembles, each with a log and a cluster id of its own.
 Two of them could give one lock to two clients. So `Rivals` lets at most one of them serve. It uses these words:

@@ -1,4 +1,4 @@
-"""Manages the client connections of a ZooKeeper server, from their session handshake to their close (pure).
+"""Manages a ZooKeeper server's client connections: handshakes, requests, responses, watch events and closing (pure).
 
 `connection/__init__.py` shows the way of one request. This module takes what clients send, answers them when the log
 has their records, and passes their output to the sockets. Three parts work for it:

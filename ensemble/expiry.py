@@ -1,4 +1,4 @@
-"""Expires sessions on the leader after their timeout and a grace period, allowing for leader stalls (pure).
+"""Decides when the leader expires a ZooKeeper session: after its timeout and a grace, or later after a stall (pure).
 
 This is the leader's side of `leases.py`. A leader that was paused, or whose commits were late, has kept clients from
 renewing and reconnecting. That is a *stall*. After a stall of a third of its timeout, a session gets a whole timeout

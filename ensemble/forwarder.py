@@ -1,4 +1,4 @@
-"""Forwards the handshakes and writes of a member's clients to the leader (pure).
+"""Batches the session handshakes and writes of a ZooKeeper server's clients, and forwards them to the leader (pure).
 
 Handshakes and writes travel in separate *channels*, so a handshake never waits behind writes. Each channel has one
 Forward under way at a time.
@@ -8,7 +8,7 @@ simply be sent again after a failure or an election: the client sees a pause, an
 no number, and a second copy would open a second session. So one that the leader may have taken is never sent again; its
 connection is closed.
 
-Only this module writes `Connection.delivery`.
+A Forward is the request that carries such a batch. Only this module writes `Connection.delivery`.
 """
 
 from collections import deque

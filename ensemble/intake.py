@@ -1,6 +1,7 @@
 """Queues forwarded client writes at the ZooKeeper leader, with backpressure and fairness among servers (pure).
 
-The queue is bounded in estimated work and in bytes. A Forward is the request in which a server (a member) sends writes.
+The queue has soft limits in estimated work and in bytes, which the last admitted requests may exceed. A Forward is the
+request in which a server (a member) sends writes.
 
 While the queue is long, the leader *holds* a Forward: it neither queues nor answers it. Each member has only one
 Forward of writes under way, so it then sends no more. When the queue has room again, a *round* takes all held Forwards

@@ -1,4 +1,6 @@
-"""Leases: a member sends to a client only while the client's session cannot expire unnoticed (pure).
+"""Reports client heartbeats to the ZooKeeper leader, and closes connections before their sessions can expire (pure).
+
+It also decides when a server (a member) may send to a client, and whether its tree is recent enough for a read.
 
 **The danger.** The leader expires a session whose client has been silent for its timeout T, and its locks go to others.
 The client believes in its session as long as its member answers. A member that is cut off from the leader could go on

@@ -5,7 +5,8 @@ may set. The scripts are never run: only their plain assignments are read, and w
 warning.
 
 Other launchers have other variables, such as KAFKA_OPTS. Those may be meant for another program, so they are not used.
-But every variable is searched, and each property in it that is not in effect gets a warning. No warning shows a value.
+But they are searched, and each ZooKeeper or security property that is not in effect gets a warning.
+CLIENT_JVMFLAGS and SUDO_COMMAND are not searched. No warning shows a value.
 """
 
 import contextlib

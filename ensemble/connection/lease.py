@@ -1,4 +1,4 @@
-"""Holds a connection's lease: the times until which a ZooKeeper server may respond to that client (pure).
+"""Holds a connection's lease: the heartbeat times that decide how long a ZooKeeper server may respond to it (pure).
 
 A lease ends before the leader can expire the client's session. `ensemble/leases.py` updates these times.
 """

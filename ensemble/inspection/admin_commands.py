@@ -1,7 +1,7 @@
 """The commands of ZooKeeper's AdminServer that only report, each as the fields of a JSON object (pure).
 
 Names, aliases and fields are Apache's (ZooKeeper Administrator's Guide, "The AdminServer"). The port has no
-authentication, so no command changes anything, or shows a path or the data of a znode.
+authentication, so no command changes anything, or shows a znode's path or data.
 """
 
 from collections.abc import Callable, Mapping

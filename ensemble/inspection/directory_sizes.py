@@ -1,4 +1,7 @@
-"""Measures the disk usage of dataDir and dataLogDir in a thread, for ZooKeeper's `dirs` and the AdminServer (shell)."""
+"""Sums the file sizes in dataDir and dataLogDir in a thread, for ZooKeeper's `dirs` and the AdminServer (shell).
+
+Subdirectories are not counted.
+"""
 
 import contextlib
 import os

@@ -1,6 +1,6 @@
-"""Collects a ZooKeeper server's role, session statistics and `mntr` metrics, under Apache ZooKeeper's names (pure).
+"""Defines a ZooKeeper server's reported status, and computes its session statistics and `mntr` metrics (pure).
 
-Both the four letter words and the AdminServer report them.
+Both the four letter words and the AdminServer report them, under Apache ZooKeeper's names where those exist.
 """
 
 import struct

@@ -1,4 +1,7 @@
-"""Handles the authentication requests of clients: `addauth` and SASL (pure)."""
+"""Handles the authentication requests of ZooKeeper clients: `addauth` and SASL (pure).
+
+It also recognizes super users, and checks whether a client has the authentication that the server requires.
+"""
 
 import hmac
 import random

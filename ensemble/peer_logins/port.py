@@ -1,4 +1,7 @@
-"""Authenticates a connection to the quorum port before its first request: TLS if any, then SASL (shell)."""
+"""Authenticates a connection to the quorum port before its first request: TLS if any, then SASL (shell).
+
+ZooKeeper servers reach each other on that port. A peer may skip SASL unless `quorum.auth.serverRequireSasl` is true.
+"""
 
 from collections.abc import Set
 from functools import partial

@@ -1,4 +1,4 @@
-"""Decides which reads a write may pass, or overtake, on its way to the leader (pure).
+"""Decides which of a ZooKeeper client's queued reads its next write may overtake on its way to the leader (pure).
 
 A session's requests take effect in order. That binds when a write is *applied*, not when it is sent. So a write need
 not wait for the reads before it, as long as its member answers them just before it applies that write:

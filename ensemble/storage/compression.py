@@ -1,4 +1,4 @@
-"""Unpacks Apache's compressed snapshots (`snapshot.compression.method`): gzip, and snappy-java's streams (pure)."""
+"""Unpacks Apache ZooKeeper's compressed snapshots (`snapshot.compression.method`): gzip and snappy-java (pure)."""
 
 import zlib
 from typing import Final

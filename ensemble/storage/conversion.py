@@ -7,7 +7,7 @@ The data becomes the first snapshot of a quorum of one. A crash may come after a
     1. write the snapshot and quorum-state   after a crash they are written again; releases 0.1 can still start here
     2. write `old_journal.FENCE`             from now on releases 0.1 refuse the directory
     3. commit meta.properties                from now on the directory is a member's
-    4. move the old files to `PRE_CONVERSION_DIR`         after a crash the next start finishes this
+    4. move the old files to `PRE_CONVERSION_DIR`; after a crash the next start finishes this
 
 meta.properties is staged before step 1, so that no member starts empty after an interrupted import or restore.
 

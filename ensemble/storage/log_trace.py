@@ -2,6 +2,7 @@
 
 With a dataLogDir, dataDir has only myid. If that volume is not mounted, or the key is removed, the member would look
 like a new one, and could bootstrap an empty ensemble. The trace shows that it has run before, so the start is refused.
+A start is also refused if dataLogDir now names an outdated copy of the last log directory.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Defines ZooKeeper's ACLs and client identities, checks permissions, and redacts password hashes (pure).
+"""Defines ZooKeeper's ACLs and client identities, validates new ACLs, checks permissions, and redacts hashes (pure).
 
 A client has identities: `ip` from its address, `digest` from a name and password that it sent, `sasl` from SASL
 authentication, and `x509` from its certificate. A znode's ACL grants permissions to identities, and is not

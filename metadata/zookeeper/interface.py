@@ -1,4 +1,4 @@
-"""The ZooKeeper client interface, implemented by `client` (kazoo) and `embedded` (in-process).
+"""The ZooKeeper client interface and its connection settings. `client` (kazoo) and `embedded` implement it.
 
 Paths are relative to the chroot, and begin with /. Every call may raise `ZooKeeperError`; if its `outcome_unknown` is
 true, a write may have been applied. Nothing is retried: a retried conditional write can fail because its first attempt
@@ -59,7 +59,7 @@ class ZooKeeper(Protocol):
 
     @property
     def session_id(self) -> int:
-        """The owner of this session's ephemerals; 0 before the first connection."""
+        """The owner of this session's ephemerals; it may be 0 while there is no connection."""
         ...
 
     @property

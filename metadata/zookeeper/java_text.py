@@ -1,4 +1,4 @@
-"""Encodes and decodes UTF-8 and parses integers as Apache ZooKeeper's Java code does, including edge cases (pure)."""
+"""Encodes and decodes UTF-8 and parses integers as Apache ZooKeeper's Java code does (pure)."""
 
 import re
 from typing import Final
@@ -25,6 +25,9 @@ def encoded(text: str) -> bytes:
 
 
 def number(text: str, base: int = 10) -> int | None:
-    """Parses an integer like `Integer.parseInt`. Returns None if the text is not a number."""
+    """Parses an integer with the syntax of `Integer.parseInt`, but without its range check.
+
+    Returns None if the text is not a number, or has more than ten characters.
+    """
     is_number = len(text) <= _MAX_NUMBER_CHARACTERS and _NUMBERS[base].fullmatch(text)
     return int(text, base) if is_number else None

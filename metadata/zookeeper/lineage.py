@@ -1,4 +1,6 @@
-"""The stored format of a recovered or restored ensemble's cluster id, which shows what it replaces (pure).
+"""Creates and compares the cluster ids of recovered or restored ensembles, which show what they replace (pure).
+
+This is a stored format:
 
     family 5 bytes · generation 5 bytes · random 3 bytes · checksum 3 bytes
 

@@ -54,7 +54,7 @@ def no_progress(category: Category, done: int, total: int) -> None:
 
 
 async def read_tree(zookeeper: ZooKeeper, *, progress: Progress = no_progress) -> dict[str, Znode]:
-    """All of Kafka's znodes. Omits znodes that are deleted meanwhile.
+    """Reads Kafka's znodes, except those below `/consumers`. A znode that is deleted meanwhile may be missing.
 
     Raises:
         ZooKeeperError: a read failed; nothing was retried.

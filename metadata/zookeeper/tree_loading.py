@@ -1,6 +1,7 @@
-"""Dumps a znode tree with its ACLs from a running ZooKeeper ensemble, and loads a dump into one (shell).
+"""Dumps a znode tree with its ACLs from a running ZooKeeper ensemble, and loads a tree into one (shell).
 
-It also advances the sequence counters of loaded znodes, and creates a path with its missing parents.
+It also advances the sequence counters of loaded znodes, and creates a path with its missing parents. Loaded
+znodes get their ACLs from the client's ACL rule.
 """
 
 import enum
@@ -218,7 +219,7 @@ async def load_tree(
     counters: Mapping[str, int] | None = None,
     progress: Progress = lambda done: None,
 ) -> int:
-    """Creates all znodes of a tree in an ensemble, and returns their number.
+    """Creates a tree's znodes (`loaded_paths`) in an ensemble, and returns their number.
 
     It preserves paths and data, including null and empty data. With `versions` it also preserves data versions,
     which are Kafka's partition epochs. The server assigns new zxids (and so broker epochs), times and owners.

@@ -1,4 +1,7 @@
-"""Subclasses of kazoo that change its threading, connection attempts and transactions (shell)."""
+"""Subclasses of kazoo that change its threading, connection attempts, TLS, SASL and transactions (shell).
+
+They also keep secrets out of kazoo's log, and fail a request that was queued for an earlier connection.
+"""
 
 import contextlib
 import logging

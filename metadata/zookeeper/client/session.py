@@ -1,7 +1,7 @@
 """A ZooKeeper client for trio, based on kazoo (shell).
 
 kazoo has its own thread. Its responses, watch events and state changes pass through one queue into the event loop, so
-they arrive in the order in which the server sent them. Nothing is retried: while disconnected, every call fails at
+they arrive in the order in which the server sent them. Nothing is retried: while disconnected, a request fails at
 once, and the caller decides. kazoo reconnects, and opens a new session after an expired one.
 """
 

@@ -1,5 +1,6 @@
-"""Encodes and decodes Kafka's `/config` znodes: configs, client quotas, SCRAM credentials and change notifications.
+"""Encodes and decodes Kafka's `/config` znodes: configs, client quotas and SCRAM credentials.
 
+It also encodes their change notifications.
 A user's znode holds both quotas and credentials, so a write of one must include the other.
 """
 

@@ -1,8 +1,8 @@
-"""ACLs of new znodes in Kafka's tree (pure).
+"""Chooses the ZooKeeper ACLs of new znodes in Kafka's tree (pure).
 
 With `zookeeper.set.acl`, as in Kafka 3.9 (ZkData.defaultAcls), the creator of a znode has all permissions. Others may
 read it, unless it holds secrets. Without it, Kafka gives all permissions to all clients, even below a protected znode.
-Here no znode is more open than its parent.
+Here no znode but `/consumers` gives unauthenticated clients more permissions than its parent does.
 """
 
 from typing import Final

@@ -68,7 +68,7 @@ class Reading:
     pending_deletions: tuple[str, ...]
     """Topics that are being deleted; `batches` omits them."""
     defaulted: tuple[tuple[str, int], ...]
-    """The (topic, partition) pairs without a state znode. Their records have the defaults of Kafka's migration."""
+    """The (topic, partition) pairs without a usable state. Their records have the defaults of Kafka's migration."""
     batches: tuple[Batch, ...]
     kept: PreservedData
     """Data that is in no record, and that writes to ZooKeeper preserve."""

@@ -1,4 +1,4 @@
-"""Turns desired znode changes (put, remove, notify) into the create, set and delete ops of a ZooKeeper multi.
+"""Turns desired znode changes (put, remove, notify) into the create, set and delete ops of ZooKeeper multis.
 
 ZooKeeper has no "create or set" and no recursive delete, so the right ops depend on the existing znodes. A `Write`
 holds the desired state (`steps`), and the ops for the znodes that are assumed to exist (`ops`). After NO_NODE,
@@ -15,9 +15,9 @@ from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData, Tree, op_bytes
 
 MAX_WRITE_OPS: Final = 500
-"""The most ops in one write, which is one request."""
+"""The number of ops at which a write is split. A single step, or a notification, may exceed it."""
 MAX_WRITE_BYTES: Final = 500_000
-"""The size limit of one write. ZooKeeper's default limit for a request is 1 MiB (jute.maxbuffer)."""
+"""The size at which a write is split. ZooKeeper's default limit for a request is 1 MiB (jute.maxbuffer)."""
 
 
 @attrs.frozen
