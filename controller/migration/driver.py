@@ -363,8 +363,7 @@ class MigrationDriver:
     async def _copy(
         self, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim, before: Tree, checked: Reading
     ) -> Tree:
-        """Copies all metadata in one transaction of the log. The znodes are read again, because another controller
-        could change them before the claim. If nothing has changed, the checks are not repeated."""
+        """Copies the metadata in one log transaction. It rereads the znodes, and rechecks them if they have changed."""
         self._move(_S.ZK_MIGRATION, "copying")
         began_ms = self._now_ms()
         level = self._controller.image.features.metadata_version
@@ -479,8 +478,7 @@ class MigrationDriver:
         self.status.clear_lag()
 
     async def _write_all(self, zk_claim: Claim, changes: Iterable[Write]) -> None:
-        """Carries out the writes in order; small ones share a transaction. None is split: a change notification and its
-        change must be in the same transaction."""
+        """Groups the writes into transactions, in order. None is split, so a change commits with its notification."""
         gathered: list[Op] = []
         size = 0
         for write in changes:
