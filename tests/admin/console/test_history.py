@@ -164,7 +164,7 @@ def test_elections_are_explained_by_the_records_around_them(log):
     log.elect(3, 2)
     log.epoch += 2
     log.elect(1, 2)
-    expected = ["cluster started", "1 probably stopped", "2 was running", "cut off. 2 epochs"]
+    expected = ["cluster started", "1 probably stopped", "2 was running", "unreachable. 2 epochs"]
     for election, words in zip(ask(history_views.quorum, log)["elections"], expected, strict=True):
         assert words in election["reason"]
 
