@@ -45,9 +45,9 @@ class CreateTopicPolicy(Protocol):
     `quorate.create_topic_policy`. At startup, a controller instantiates the class without arguments and passes the
     settings of its configuration file to the optional `configure` method.
 
-    The active controller calls `validate` in its event loop, after all of Kafka's own checks. The method must be fast
-    and deterministic, and must not block. If it raises anything but `PolicyViolation`, the client gets
-    UNKNOWN_SERVER_ERROR and the controller logs a stack trace.
+    The active controller calls `validate` after all of Kafka's own checks: in its event loop or, for an expensive
+    request, in a worker thread. The method must be fast and deterministic, and must not block. If it raises anything
+    but `PolicyViolation`, the client gets UNKNOWN_SERVER_ERROR and the controller logs a stack trace.
 
     Example::
 

@@ -255,7 +255,7 @@ def _address_differences(config: MemberConfig, answers: Answers) -> Iterator[str
 def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
     """Reports each voter that this member's zoo.cfg does not list as a participant.
 
-    The log decides who votes, so editing a server line takes no vote away.
+    The log decides who votes, so editing a server line removes no voter.
     """
     for member_id in sorted(set(voters.ids) - config.settings.voters):
         yield (

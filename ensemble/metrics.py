@@ -51,10 +51,13 @@ def member_samples(member: Member, ports: ClientPorts) -> Iterator[Sample]:
 
 
 def readiness(node: RaftNode, member: Member, rivals: Rivals, *, is_observer: bool) -> Checks:
-    """Returns a controller's checks, and one for clients. Each has the reason why it fails, or None."""
+    """Returns the Raft node's readiness checks, plus `clients`: whether this server serves ZooKeeper clients.
+
+    Each value is the reason why the check fails, or None if it passes.
+    """
     checks = node.readiness()
     if is_observer:
-        del checks["voter"]  # a member that is configured as an observer is ready without a vote
+        del checks["voter"]  # a member that is configured as an observer need not be a voter
     return {**checks, "clients": _why_not_serving(member, rivals)}
 
 

@@ -209,7 +209,7 @@ class PeerService:
         return attrs.evolve(response, remarks="\n".join(remarks), warnings="\n".join(warnings))
 
     def _missing_votes(self) -> list[str]:
-        """Returns the leader's warning if listed participants have no vote.
+        """Returns the leader's warning if listed participants are not voters.
 
         It is no problem, because adding or removing a member passes through this state.
         """

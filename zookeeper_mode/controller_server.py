@@ -1,8 +1,9 @@
 """Serves forwarded read requests at the controller in ZooKeeper mode, auto-creates missing topics, and prepares
-write requests for the controller's state machine, the core (shell).
+write requests for the controller's state machine (shell).
 
-Brokers have no image, and forward all requests in Envelopes (`request.ForwardingBroker`). Changes go to the core. Reads
-are served from its image on behalf of the forwarding broker, once this broker is confirmed to be the controller.
+Brokers have no image, and forward all requests in Envelopes (`request.ForwardingBroker`). Writes go to the state
+machine in `core`. Reads are served from its image on behalf of the forwarding broker. The caller must first confirm
+that the local broker is still the controller: this module does not check that.
 """
 
 from collections.abc import Callable, Mapping
@@ -37,8 +38,8 @@ _log = structlog.get_logger("controller")
 
 
 class ZooKeeperControllerServer:
-    """Serves forwarded reads, and prepares forwarded writes for the core. The caller decides when a request may be
-    served.
+    """Serves forwarded reads, and prepares forwarded writes for the state machine. The caller decides when a request
+    may be served.
     """
 
     def __init__(
@@ -51,7 +52,7 @@ class ZooKeeperControllerServer:
         own_keys: Mapping[str, ConfigKey],
         hook: AuthorizerHook | None,
     ) -> None:
-        """`image`: None unless this broker is the controller. `own_keys`: configs that Kafka does not have."""
+        """`image`: None unless the local broker is the controller. `own_keys`: configs that Kafka does not have."""
         self.authorizer: Final = RequestAuthorizer(
             config.authorizer,
             image,
@@ -79,7 +80,7 @@ class ZooKeeperControllerServer:
         return type(call.request) in WRITE_REQUESTS
 
     def pending(self, call: Call) -> PendingRequest:
-        """Wraps a write request for the core, which sends its response to `call`."""
+        """Wraps a write request for the state machine, which sends its response to `call`."""
         return PendingRequest(
             request=call.request,
             token=call,

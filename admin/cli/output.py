@@ -59,7 +59,10 @@ class Printer:
 
     @contextlib.contextmanager
     def progress(self, title: str, total: int | None = None) -> Iterator[Callable[[int], None]]:
-        """Yields a function that takes the progress so far. Prints only if stderr is a terminal."""
+        """Yields a function that takes the progress so far.
+
+        The progress bar is hidden with JSON output, and if stderr is not a terminal.
+        """
         if self.form is OutputFormat.JSON or not sys.stderr.isatty():
             yield lambda completed: None
             return

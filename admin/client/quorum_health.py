@@ -93,9 +93,9 @@ class Replica:
     leaderless: bool = False
     """Whether the node's lag is unknown because there is no leader to report it."""
     no_vote: str | None = None
-    """Why the process at this voter's address cannot cast its vote."""
+    """Why the process at this voter's address cannot act as that voter."""
     is_replaced: bool = False
-    """Whether the node now runs on a new directory, so that starting or reaching it cannot restore the vote."""
+    """Whether the node now runs on a new directory, so that starting or reaching it cannot make it a voter."""
 
     @property
     def can_vote(self) -> bool:

@@ -6,7 +6,7 @@ leader. So every voter is asked too, and every one is listed, with the reason if
 rejects this client is running: its status is the leader's report. Every given server is also asked for its quorum,
 since they may belong to several (`reported_quorums`).
 
-A vote belongs to a directory. So a process at a voter's address counts only if it reports the voter's directory id.
+Voter membership belongs to a directory. So a process at a voter's address counts only with the voter's directory id.
 """
 
 import re

@@ -489,7 +489,7 @@ async def check_stopped(session: Session, node_id: int) -> bool:
     """Checks that a controller may be unregistered. Returns False only if it is known not to be registered.
 
     A feature upgrade needs the support of every registered controller, so a removed one is unregistered (KIP-1312).
-    Kafka's controllers reject that only for the active one, and newer releases also for voters.
+    Kafka controllers reject that only for the active one, and newer releases also for voters.
 
     Raises:
         Refused: the controller is a voter, or responds at its registered address.

@@ -225,7 +225,7 @@ async def _brokers_min_isr(session: CommandSession) -> dict[int, int | None]:
     """
     try:
         brokers = (await session.brokers())[0].brokers
-    except RequestRejected:  # Kafka's controllers do not list brokers
+    except RequestRejected:  # Kafka controllers do not list brokers
         return {}
     min_isr: dict[int, int | None] = dict.fromkeys(broker.broker_id for broker in brokers)
     with trio.move_on_after(session.timeout_ms / 1000):

@@ -219,7 +219,7 @@ async def _alter(
         await show_impact(session, read, dry_run=dry_run)
     if dry_run:
         return
-    # Kafka's controllers accept one change per user in a request, so each mechanism has its own request.
+    # Kafka controllers accept one change per user in a request, so each mechanism has its own request.
     results: dict[str, AlterUserScramCredentialsResult] = {}
     for request in (*_deletions(removed), *_upsertions(names, added)):
         for result in (await session.write(request)).results:

@@ -1,10 +1,11 @@
 """Checks that after a voter's removal, brokers can still find the leader, and the voter does not rejoin by itself.
 
-Kafka brokers look for a leader only at their bootstrap servers. A Kafka controller with auto-join asks for a vote
-whenever it has none, and first removes a voter that has its id. `quorum_voters.check_majority` counts the majority.
+Kafka brokers look for a leader only at their bootstrap servers. A Kafka controller with auto-join adds itself as a
+voter whenever it is not one, and first removes a voter that has its id.
+`quorum_voters.check_majority` counts the majority.
 
-Only a certain problem blocks the removal. An unknown server may be a load balancer, so it is asked who it is,
-and gives a warning unless a remaining voter responds there.
+A confirmed problem blocks the removal; a possible one causes a warning. An unknown bootstrap server may be a load
+balancer, so the check asks for its identity, and warns unless a remaining voter responds at that address.
 """
 
 import contextlib
@@ -135,7 +136,7 @@ async def check_removal(
 def _rejoining(
     removed: ReplicaKey, controllers: Mapping[int, _Node], *, has_successor: bool
 ) -> Iterator[_RemovalRisk]:
-    """Yields a problem if a Kafka controller with auto-join would take its vote back.
+    """Yields a problem if a Kafka controller with auto-join would rejoin as a voter.
 
     `has_successor` means that the process at the voter's address is the one that replaces it.
     """

@@ -59,7 +59,7 @@ def _authority(certificate: Certificate) -> str:
 
 
 def _certificates(one_store: TlsSettings) -> list[Certificate]:
-    """Returns the certificates of a store, or an empty list unless all can be read."""
+    """Returns the certificates of a keystore or truststore, or an empty list unless all can be read."""
     try:
         stores = read_stores(one_store)
         store = stores.truststore or stores.keystore

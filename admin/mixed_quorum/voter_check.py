@@ -82,7 +82,7 @@ async def wait_for_observer(
 
 
 def _is_running(node: DescribedNode, voter: ReplicaKey, report: VoterReport) -> bool:
-    """Tells whether the process that was asked is this voter. Kafka's controllers do not report their directory."""
+    """Tells whether the process that was asked is this voter. Kafka controllers do not report their directory."""
     if node.versions is None:
         return False
     if node.kind is Kind.KAFKA:
@@ -102,7 +102,7 @@ async def check_new_voter(
     involved, it waits only with `guards_removal`.
 
     Raises:
-        Refused: a finding rules out the vote.
+        Refused: a finding prevents the controller from becoming a voter.
         TimedOut: the controller is not ready in time.
     """
     if step.already or step.endpoint is None or report.is_ensemble:

@@ -3,6 +3,10 @@ the plugins, keystores and credentials that cannot be carried over (pure).
 
 In ZooKeeper mode a broker authorizes and validates the requests that change metadata. In KRaft mode it forwards
 them, and the active controller applies its own configuration.
+
+Two settings are not simply copied. If the brokers use SCRAM, this module creates PLAIN credentials with which the
+controllers authenticate to each other. With an authorizer and several controllers, it adds their principal, if known,
+to super.users, unless the operator sets that key.
 """
 
 import hashlib
@@ -162,7 +166,7 @@ def check_stores(
     is_java_store: Callable[[str], bool | None],
     issues: FindingCollector,
 ) -> None:
-    """Adds a blocker for each JKS or JCEKS store, which Quorate controllers cannot load.
+    """Adds a blocker for each JKS or JCEKS keystore or truststore, which Quorate controllers cannot load.
 
     `is_java_store` examines a file, and returns None if the file is not available.
 
@@ -198,7 +202,7 @@ def shared(brokers: Sequence[Configs], issues: FindingCollector) -> dict[str, st
     moving = {*MIGRATED_KEYS, *inherited_keys()}
     settings: dict[str, str | None] = {}
     for key in sorted(moving.intersection(key for broker in brokers for key in broker)):
-        if key == TOKEN_SECRET:  # the brokers' secrets are compared by their marks
+        if key == TOKEN_SECRET:  # the brokers' secrets are compared by their hashes
             settings[key] = next((broker[key] for broker in brokers if broker.get(key) is not None), None)
             continue
         default = "false" if key == ALLOW_EVERYONE else key in BROKER_KEYS and BROKER_KEYS[key].default
@@ -231,7 +235,7 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
         LISTENER_NAMES: name,
         "controller.quorum.bootstrap.servers": ",".join(voter.address for voter in voters),
         "metadata.log.dir": directory,
-        "log.dirs": directory,  # Kafka's controllers would look into /tmp/kafka-logs
+        "log.dirs": directory,  # Kafka controllers would look into /tmp/kafka-logs
     }
     others = {key: value for key, value in known(common).items() if key != LISTENER_NAMES}
     lines = [

@@ -91,7 +91,7 @@ class ConversionRequest:
     """The available server.properties files. They supply the secrets, which inventories omit."""
     choices: ControllerChoices = attrs.field(factory=ControllerChoices)
     is_java_store: Callable[[str], bool | None] = lambda _: None
-    """Tells whether a file is a JKS or JCEKS store, or returns None if the file is unavailable."""
+    """Tells whether a file is a JKS or JCEKS keystore, or returns None if the file is unavailable."""
 
 
 @attrs.frozen(kw_only=True)

@@ -58,7 +58,7 @@ def choose(
 ) -> Choice:
     """Chooses the ISR members with the most complete log. An ISR is never expanded.
 
-    `only_one`: Kafka's controllers take a first registration for an unclean restart and remove that broker from
+    `only_one`: Kafka controllers take a first registration for an unclean restart and remove that broker from
     shared ISRs, so that its partitions wait for the other members.
 
     Raises:

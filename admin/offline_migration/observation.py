@@ -1,5 +1,9 @@
 """Reads the migrated cluster's partition leaders, offsets, configs, ACLs, SCRAM users and quotas as a client, for
-`migrate offline verify` (shell). It changes nothing.
+`migrate offline verify` (shell).
+
+It also queries each controller's authorizer and configs. If the cluster had an authorizer and a controller does not
+respond, it sends a DeleteAcls that matches no ACL through a broker, to learn whether the active controller has an
+authorizer. No metadata changes.
 """
 
 import uuid

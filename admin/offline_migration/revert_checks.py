@@ -259,7 +259,7 @@ def _check_backup(
     issues: FindingCollector,
 ) -> None:
     sources, digest = [recovery.source for recovery in backup.image.recoveries], content_digest(manifest)
-    # A recovery from the log of Kafka's broker has forgotten the restores before it.
+    # A recovery from the log of a Kafka broker has forgotten the restores before it.
     knows_origin = bool(sources) and backup.image.recoveries[0].kind == "restore"
     if knows_origin and manifest.backup_sha256 not in sources:
         message = "Its controllers were not restored from this conversion: it is of another attempt"

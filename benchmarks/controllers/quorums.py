@@ -106,7 +106,7 @@ class Quorum:
 
 @attrs.frozen
 class Kafka:
-    """Kafka's controllers. The new controller finds the quorum through bootstrap servers."""
+    """Kafka controllers. The new controller finds the quorum through bootstrap servers."""
 
     class_path: str
     heap: str

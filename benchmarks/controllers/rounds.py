@@ -33,7 +33,7 @@ class Plan:
     kafka_until: str | None = None
 
     def phases_of(self, side: Side) -> Sequence[str]:
-        """Returns the phases that a side runs. Kafka's controllers do not serve Metadata."""
+        """Returns the phases that a side runs. Kafka controllers do not serve Metadata."""
         if not isinstance(side, Kafka):
             return self.phases
         order = list(PHASES)

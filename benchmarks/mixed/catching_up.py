@@ -1,4 +1,4 @@
-"""A standby of Quorate, or a new controller of Kafka, joins one of Kafka's controllers.
+"""A standby of Quorate, or a new controller of Kafka, joins one Kafka controller.
 
 The leader's snapshot has all partitions. A newcomer is measured from the start of its process until it shows the last
 write before that start. CPU time and peak memory are those of the newcomer alone.
@@ -26,7 +26,7 @@ async def from_empty_disk(setup: Setup, side: Side) -> AsyncIterator[Turn]:
         async with setup.beside_kafka(side, {}) as quorum:
             await quorum.format([NEW_CONTROLLER])
             figures = await start_newcomer(setup, quorum)
-            if isinstance(side, Quorate):  # Kafka's controllers do not serve Metadata.
+            if isinstance(side, Quorate):  # Kafka controllers do not serve Metadata.
                 await _check_some_topics(setup)
         return figures
 

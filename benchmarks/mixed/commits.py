@@ -1,6 +1,6 @@
 """Clients change a config on three of Kafka's voters, and on the same quorum with one follower replaced by Quorate's.
 
-The same JVM leads all the time. The two followers exchange their vote by AddRaftVoter and RemoveRaftVoter, and the one
+The same JVM leads all the time. The two followers take turns as voter by AddRaftVoter and RemoveRaftVoter, and the one
 without it is paused. So every JVM stays warm, and three controllers share the processors in each turn.
 """
 
@@ -82,7 +82,7 @@ async def _move_vote(clients: phases.Run, old: _Follower, new: _Follower) -> Non
     await _change_voters(clients, addition, ErrorCode.duplicate_voter)
     removal = raft.RemoveRaftVoterRequest(voter_id=old.id, voter_directory_id=old.directory_id)
     await _change_voters(clients, removal, ErrorCode.voter_not_found)
-    await clients.until_current([old.id])  # it must know that it has no vote before it misses its leader
+    await clients.until_current([old.id])  # it must know that it is no voter before it misses its leader
     quorum.nodes[old.id].suspend()
 
 

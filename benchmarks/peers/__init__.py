@@ -1,1 +1,1 @@
-"""Durable writes of Quorate, etcd, ZooKeeper and Kafka's controllers in one run. `rounds` describes the method."""
+"""Durable writes of Quorate, etcd, ZooKeeper and Kafka controllers in one run. `rounds` describes the method."""

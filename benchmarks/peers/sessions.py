@@ -49,7 +49,7 @@ class KafkaSession:
     """IncrementalAlterConfigs, for Quorate and Kafka.
 
     It changes a client metrics subscription, which controllers only store. A default for all brokers, as in
-    `benchmarks.load`, would make each of Kafka's controllers reconfigure itself after every batch.
+    `benchmarks.load`, would make each Kafka controller reconfigure itself after every batch.
     """
 
     _CHANGE: Final = IncrementalAlterableConfig(name="metrics", config_operation=0, value=str(FIRST_VALUE))

@@ -253,7 +253,7 @@ def _ports(per_node: int) -> list[dict[int, int]]:
 
 
 def _zookeeper_class_path(directory: pathlib.Path) -> str:
-    """Maven downloads the archives the first time."""
+    """Maven downloads the JAR files the first time."""
     if shutil.which("mvn") is None:
         raise Refused("Maven was not found.", remedy="install it (on Debian: maven)")
     listed = directory.absolute() / "class-path"

@@ -23,7 +23,7 @@ from quorate.metadata.protocol.table import encode_request
 from quorate.metadata.records import BrokerEndpoint
 
 _MAX_PROBED: Final = 64
-"""One running broker is enough for a hand-over, so a large cluster is only sampled."""
+"""Only this many listeners are probed: the first ones, over all brokers. One running broker justifies a hand-over."""
 _LISTENERS_PROBED: Final = 4
 _BYTES_READ: Final = 512
 """The cluster id is at the start of a DescribeCluster response."""

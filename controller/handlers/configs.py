@@ -154,7 +154,7 @@ def _incremental_changes(
 
 
 def _deletes(context: Context, config: IncrementalAlterableConfig) -> bool:
-    """Whether the key is deleted. Brokers reject SET with a null value; Kafka's controllers delete the key."""
+    """Whether the key is deleted. Brokers reject SET with a null value; Kafka controllers delete the key."""
     sets_null = config.config_operation == AlterOperation.SET and config.value is None
     return config.config_operation == AlterOperation.DELETE or (sets_null and context.direct)
 

@@ -1,6 +1,7 @@
-"""Holds a connection's lease: the heartbeat times that decide how long a ZooKeeper server may respond to it (pure).
+"""Defines a client connection's lease: the period in which a ZooKeeper server may respond to the client, because
+the leader has confirmed the client's session (pure).
 
-A lease ends before the leader can expire the client's session. `ensemble/leases.py` updates these times.
+A lease ends before the leader can expire the client's session. `ensemble/leases.py` renews it from heartbeats.
 """
 
 from typing import Final

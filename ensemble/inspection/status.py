@@ -169,7 +169,7 @@ def _leader_metrics(status: Status) -> dict[str, object]:
     peers = [state for state in replicas if state.replica.id != quorum.leader_id]
     learners = [state for state in peers if now_ms - state.last_fetch_ms <= status.fetch_timeout_ms]
     synced = [state for state in learners if now_ms - state.last_caught_up_ms <= _SYNCED_MS]
-    # Of those without a vote, one that is listed as a participant is still joining. The others are observers.
+    # A non-voter that is listed as a participant is still joining. The others are observers.
     without_vote = [state for state in synced if state not in quorum.voters]
     joining = [state for state in without_vote if state.replica.id in member.settings.voters]
     return {

@@ -69,6 +69,7 @@ class Outcome:
     epoch: int
     leader_after_ms: int | None
     marks: Counter[str]
+    """How often the run reached each notable situation, such as a damaged snapshot chunk."""
     trace_hash: str
 
 

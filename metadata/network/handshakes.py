@@ -1,4 +1,7 @@
-"""Classifies the error of a failed TLS handshake as a refusal or a disconnect, and explains it to operators (pure)."""
+"""Classifies the error of a failed TLS handshake, and explains it to operators (pure).
+
+A refusal would recur on every attempt. After a disconnect or a transient alert, a retry may succeed.
+"""
 
 import ssl
 from typing import Final

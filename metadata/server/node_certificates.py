@@ -1,7 +1,7 @@
 """Loads a node's TLS keystores and truststores, reloads them when they change, and warns of certificate problems
 and expiry (shell).
 
-One task reads the stores every second, in a thread, whether they come from files or from config providers. It also
+One task reads the keystores and truststores every second, in a thread, from files or config providers. It also
 reports changes that do not take effect: edits of the configuration file, and dynamic broker configs.
 """
 
@@ -64,7 +64,7 @@ class NodeCertificates:
         TLS settings for connections to the ensemble.
 
         Raises:
-            TlsConfigError: a store cannot be loaded.
+            TlsConfigError: a keystore or truststore cannot be loaded.
         """
         self._config = config
         self._controller_listener = next(iter(config.controller_listener_names), "")
@@ -281,7 +281,7 @@ class NodeCertificates:
     def _ignored_configs(self, image: MetadataImage, broker: int) -> dict[str, str]:
         """Returns the dynamic TLS configs that differ from the static configuration.
 
-        Repeating a store's location, as Kafka requires for a reload, is not a difference.
+        Repeating a keystore's location, as Kafka requires for a reload, is not a difference.
         """
         texts = self._config.source.raw.texts if broker == self._config.node_id else {}
         ignored = {}

@@ -45,7 +45,7 @@ class ConnectSettings:
     """The keystore: a certificate with its key."""
     key_password: str | None = attrs.field(default=None, repr=False)
     read_passwords: Callable[[], Mapping[str, str]] | None = attrs.field(default=None, repr=False, eq=False)
-    """Returns the stores' passwords by key, as their files have them now. It raises ValueError."""
+    """Returns the keystore and truststore passwords by key, as their files have them now. It raises ValueError."""
     verify_host: bool = True
     """Whether the server's certificate must match its host name."""
     acl: AclRule | None = None

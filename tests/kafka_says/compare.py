@@ -34,7 +34,7 @@ class Compared:
 
 
 def compare(releases: Sequence[str] = RELEASES) -> Compared:
-    """Asks the archives of these releases, and of the newest one.
+    """Asks the JAR files of these releases, and of the newest one.
 
     Raises:
         RuntimeError: see `kafka_says`.

@@ -6,7 +6,7 @@ from tests.kafka_says.compare import compare, differences, sort_out
 from tests.kafka_says.listed import ABSENT, Known, for_readers, known_differences
 from tests.kafka_says.ours import facts
 
-if full():  # it reads the archives of three releases
+if full():  # it reads the JAR files of three releases
 
     def test_quorates_tables_differ_from_kafkas_only_as_listed() -> None:
         needs("java")

@@ -24,7 +24,7 @@ _CLASS_LIST: Final = "loaded-classes.txt"
 
 @functools.cache
 def release(version: str) -> Release:
-    """Returns the archives of a release of Kafka. The first call may download them."""
+    """Returns the JAR files of a release of Kafka. The first call may download them."""
     if version not in (*artifacts.VERSIONS, artifacts.ON_ZOOKEEPER):
         return Release(version, from_maven(version))
     jars = artifacts.class_path(version).split(os.pathsep)

@@ -22,7 +22,7 @@ WITHIN_S: Final = 120.0
 SHORT_TICK_MS: Final = 200
 """With this tick a test can wait for the end of a session, which takes 2 to 20 ticks."""
 _IN_KAFKA: Final = "3.8.4"
-"""The release of ZooKeeper among the archives of Kafka 3.9.2."""
+"""The release of ZooKeeper among the JAR files of Kafka 3.9.2."""
 
 Command = Callable[[pathlib.Path, Mapping[str, object]], list[str]]
 """What starts a server from a zoo.cfg and Java's system properties."""

@@ -85,7 +85,7 @@ class ClientAuthenticator:
         logger: logging.Logger | None = None,
         account: Account | None = None,
     ) -> None:
-        """Uses a node's contexts in `tls`, or else loads the stores and reports their renewals to `logger`.
+        """Uses a node's contexts in `tls`, or else loads the keystore and truststore and reports renewals to `logger`.
 
         `account` takes the place of the name and the password in the settings.
 

@@ -110,7 +110,7 @@ class ServerMechanism(Protocol):
 
 
 def server_mechanism(name: str, credentials: Credentials, nonce: Callable[[], str]) -> ServerMechanism:
-    """Starts the server's side of the named mechanism, which must be in `MECHANISMS`."""
+    """Starts the server's side of the named mechanism, which must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512."""
     return PlainServer(credentials) if name == PLAIN else ScramServer(name, credentials, nonce())
 
 
@@ -273,7 +273,7 @@ class ClientMechanism(Protocol):
 def client_mechanism(
     name: str, user: str, password: str, nonce: Callable[[], str], *, by_token: bool = False
 ) -> ClientMechanism:
-    """Starts the client's side of the named mechanism, which must be in `MECHANISMS`.
+    """Starts the client's side of the named mechanism, which must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.
 
     Raises:
         ValueError: the name or password cannot be encoded.

@@ -43,7 +43,7 @@ _PEER_DEPENDENT: Final = frozenset({FaultKind.CLIENT_USAGE, FaultKind.KEY_USAGE,
 
 @attrs.frozen(kw_only=True)
 class Inspection:
-    """The certificates in a pair of stores."""
+    """The certificates in a keystore and a truststore."""
 
     stores: Stores
     chain: Sequence[Certificate]
@@ -83,7 +83,7 @@ class Inspection:
 
 
 def faults_of(inspection: Inspection, settings: TlsSettings, use: TlsUse, now_s: float) -> list[Fault]:
-    """Returns the problems of a pair of stores that can be found without contacting a peer.
+    """Returns the problems of a keystore and a truststore that can be found without contacting a peer.
 
     Raises:
         TlsConfigError: the stores cannot be loaded.

@@ -79,7 +79,7 @@ class TlsContexts:
         logger: logging.Logger | None = None,
         refuses_only_fatal: bool = False,
     ) -> None:
-        """Loads the stores.
+        """Loads the keystore and the truststore.
 
         `reread` returns the settings with the config providers' current values, or raises TlsConfigError.
 

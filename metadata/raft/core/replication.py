@@ -68,7 +68,7 @@ def append(core: CoreState, batches: Iterable[RecordBatch]) -> None:
         core.effects.append.append(batch)
         core.counters.batches_appended += 1
         core.counters.records_appended += batch.record_count
-    if not core.config.durable:  # a broker: it has no vote, so no commit rests on its copy
+    if not core.config.durable:  # a broker: it is not a voter, so no commit rests on its copy
         log.flushed_end = log.end.offset
 
 

@@ -215,7 +215,7 @@ class CoreState:
 
     @property
     def may_start_election(self) -> bool:
-        """Whether it may start an election: not with a bad disk, during shutdown, or without a vote."""
+        """Whether it may start an election: not with a bad disk, during shutdown, or as a non-voter."""
         if self.handover.no_candidacy_until_ms is not None:
             return False
         is_hindered = self.disk_low or self.flush_overdue or self.shutting_down or not self.may_vote

@@ -8,11 +8,12 @@ file.
     bootstrap.checkpoint                            the cluster's first records, for its first leader
     <20-digit base offset>.log                      a segment: (prefix, batch), (prefix, batch), …, zeros
     <20-digit end offset>-<10-digit epoch>.checkpoint   a snapshot: batches, with the same bytes as on the wire
-    flushed                                         the flushed end offset; a lower bound, never fsynced
+    flushed                                         a lower bound of the flushed end offset; appends do not fsync it
     reserve                                         disk space for a controlled shutdown when the disk is full
-    successor                                       the node has met the quorum that replaces its own
+    successor                                       a recovered quorum has replaced this node's, so it must not serve
     joins                                           from `storage join`: the controller makes itself a voter, once
-    refused-logs                                    where the logs of Kafka brokers end that contradict this one
+    refused-logs                                    the log ends of Kafka brokers whose fetches are rejected, because
+                                                    they have committed records that this quorum lacks
 
 Prefix: `magic u32 · flushed_to i64 · crc32c u32`. `flushed_to` is the flushed end offset when the batch was written. So
 a corrupt batch below any such bound is lost data, not a torn tail. The CRC also covers the position (segment, byte) and
@@ -126,7 +127,10 @@ def pack_mark(flushed_to: Offset) -> bytes:
 
 
 def unpack_mark(content: bytes) -> Offset | None:
-    """Returns the offset in the flushed mark, or None if it is invalid. The mark is not always written durably."""
+    """Returns the offset in the `flushed` file, or None if it is invalid.
+
+    A crash can leave it invalid, because appends do not fsync it. A write that lowers the offset does.
+    """
     if len(content) < MARK_BYTES:
         return None
     flushed_to, crc = _MARK.unpack_from(content)

@@ -46,7 +46,7 @@ _WITHIN_S: Final = 600.0
 
 
 def class_path(version: str, pom: pathlib.Path = _POM) -> str:
-    """All archives of this version of Kafka. `pom`: what belongs to them.
+    """All JAR files of this version of Kafka. `pom`: what belongs to them.
 
     Raises:
         RuntimeError: Maven cannot resolve them.

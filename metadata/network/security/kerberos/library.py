@@ -3,6 +3,9 @@ tickets, and creates the GSSAPI contexts of clients and servers (shell).
 
 That library reads /etc/krb5.conf, or the file that KRB5_CONFIG names. A client may wait for the KDC. A server never
 contacts it: for each authentication it reads its keytab, and records the ticket in a replay cache.
+
+Unless the server's principal is configured, a client requests a ticket for the service `zookeeper` on the server's
+host.
 """
 
 import contextlib
