@@ -32,7 +32,7 @@ def add_kafka_controllers(parser: argparse.ArgumentParser) -> None:
         "--kafka-heap",
         default="4g",
         metavar="SIZE",
-        help="the heap of each of Kafka's controllers (%(default)s)",
+        help="the heap of each Kafka controller (%(default)s)",
     )
 
 

@@ -10,10 +10,12 @@ from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.server.metrics.families import Sample, counter, gauge
 from quorate.metadata.server.metrics.health import Checks
 
-SERVING: Final = gauge("zookeeper_serving", "1 while the member serves, and `srvr` therefore has a mode.")
+SERVING: Final = gauge("zookeeper_serving", "1 while the member serves ZooKeeper clients.")
 LEADER: Final = gauge("zookeeper_leader", "1 while the member is the active leader.")
 ZNODES: Final = gauge("zookeeper_znodes", "Znodes in the tree.")
-TREE_BYTES: Final = gauge("zookeeper_tree_bytes", "Size of the tree, as its limit counts it.", unit="bytes")
+TREE_BYTES: Final = gauge(
+    "zookeeper_tree_bytes", "Size of the znode tree that counts toward the size limit.", unit="bytes"
+)
 TREE_LIMIT: Final = gauge(
     "zookeeper_tree_limit_bytes", "Above this size the tree may only shrink.", unit="bytes"
 )
@@ -68,4 +70,4 @@ def _why_not_serving(member: Member, rivals: Rivals) -> str | None:
         return rivals.why_not_serving
     if not member.state.is_bootstrapped:
         return "not every member has joined yet"
-    return member.why_leader_unreachable or "it has no leader or no current tree"
+    return member.why_leader_unreachable or "the member has no leader, or has not caught up with it"

@@ -220,7 +220,7 @@ class PeerService:
         text = (
             f"The voters include only {len(participants) - len(missing)} "
             f"of the {len(participants)} listed participants, so writes "
-            f"reach fewer disks than the server lines say. Without a vote: member {', '.join(map(str, missing))}."
+            f"reach fewer disks than the server lines say. Not a voter: member {', '.join(map(str, missing))}."
         )
         return [text]
 

@@ -231,9 +231,7 @@ class QuorumView:
             replaced = [voter.id for voter in self.voters if voter.is_replaced]
             if replaced and not self.is_ensemble:  # an ensemble member rejoins the voters automatically
                 is_mixed = any(replica.kind is Kind.KAFKA for replica in self.replicas)
-                condition = (
-                    "to give the new controller the vote" if is_mixed else "if its former disk is lost"
-                )
+                condition = "to make the new controller a voter" if is_mixed else "if its former disk is lost"
                 return f"{condition}, run `quorate quorum replace-controller {replaced[0]}`"
             return None
         if self.has_no_voters:

@@ -285,7 +285,7 @@ def _replacement_advice(report: VoterReport, voter: ReplicaKey) -> str:
         return report.unsafe_stop_advice(voter.id) or remedy
     for other in report.observers:
         if other.id in report.voters and other in report.fetching and not report.votes(other):
-            return f"check the id: it is node {other.id} that has a new directory, and waits for its vote"
+            return f"check the id: it is node {other.id} that has a new directory, and is not a voter yet"
     remedy = "format its new directory with --no-initial-controllers, start it, then repeat this command"
     if voter in report.fetching:
         remedy = f"stop the former voter if it still runs, {remedy}"

@@ -228,7 +228,7 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompa
             "voter-id",
             VoterSeverity.REFUSED,
             f"A static voter has the node.id {file.config.node_id}.",
-            why="the controller cannot take over its vote, so the quorum has a voter less if you stop it",
+            why="the controller cannot replace it as a voter, so the quorum has a voter less if you stop it",
             remedy="keep that voter running. Write a standby's file with --node-id and --address",
         )
     if file.config.authenticates_with_scram:
@@ -285,7 +285,7 @@ async def _stop_findings(
                 "no-majority",
                 VoterSeverity.NO_VOTE,
                 f"Without voter {node_id}, {len(working - {node_id})} of {len(report.voters)} voters would work.",
-                why="without a majority there is no leader that could give the new controller its vote",
+                why="without a majority there is no leader that could make the new controller a voter",
                 remedy=remedy,
             )
         )
@@ -300,7 +300,7 @@ async def _stop_findings(
                 "auto-join",
                 VoterSeverity.WARNING,
                 f"Kafka controller {node_id} has {AUTO_JOIN}.",
-                why="whenever it runs again, it removes its replacement from the voters, and takes the vote back",
+                why="whenever it runs again, it removes its replacement from the voters, and rejoins as a voter",
                 remedy="when you stop it, disable its service, or remove that key from its configuration",
             )
         )

@@ -43,7 +43,7 @@ _REPLACED_BECAUSE: Final = {
     "log.dir": "metadata.log.dir names the only directory",
     "log.dirs": "metadata.log.dir names the only directory",
     _VOTERS: f"Quorate finds the voters through {_SERVERS}",
-    AUTO_JOIN: "the controller would take a vote without the check",
+    AUTO_JOIN: "the controller would become a voter without the check",
 }
 
 

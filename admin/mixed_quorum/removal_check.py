@@ -152,8 +152,8 @@ def _rejoining(
         return  # a rollback
     elif any(node.joins_again for node in controllers.values()):
         yield _RemovalRisk(
-            what=f"Kafka controllers have {AUTO_JOIN}. If the former voter {removed.id} is one of them, it takes "
-            "its vote back whenever it runs.",
+            what=f"Kafka controllers have {AUTO_JOIN}. If the former voter {removed.id} is one of them, "
+            "it rejoins as a voter whenever it runs.",
             remedy="remove that key from its configuration, or disable its service",
         )
 
@@ -271,7 +271,7 @@ async def _brokers(
         return combined | brokers, []
     unchecked = _RemovalRisk(
         what=f"The bootstrap servers of node {listed(unresponsive_ids)} were not checked: "
-        "this client cannot ask for them.",
+        "this client could not read that configuration.",
         remedy=f"make sure that {_SERVERS} of each broker names a remaining voter",
     )
     return combined | brokers, [unchecked]

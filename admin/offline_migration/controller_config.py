@@ -240,7 +240,7 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
     others = {key: value for key, value in known(common).items() if key != LISTENER_NAMES}
     lines = [
         properties_text(identity),
-        "\n# From the brokers: the controllers now decide by these. The file may contain passwords.\n",
+        "\n# Broker settings that the controllers apply in KRaft mode. The file may contain passwords.\n",
         properties_text(others),
         *(server_properties.comment(f"MISSING: {key!a}") for key, value in common.items() if value is None),
     ]
@@ -256,8 +256,8 @@ def _check_choices(
     for diff in differences(controllers, before, Handover.MIGRATION) if brokers else ():
         if diff.key in choices.settings and diff.blocks(Handover.MIGRATION):
             message = (
-                f"{diff.key} is {shown(diff.key, diff.new)} there, and {shown(diff.key, diff.old)} on the brokers: "
-                f"{rule_of(diff.key).why}"
+                f"{diff.key} is {shown(diff.key, diff.new)} on the controllers, "
+                f"and {shown(diff.key, diff.old)} on the brokers: {rule_of(diff.key).why}"
             )
             remedy = "If that is not intended, leave this key out of --controller-set"
             issues.warn(Category.BROKER_CONFIGS, _WHERE, "accepted-difference", message, remedy)
@@ -268,12 +268,15 @@ def _check_complete(settings: Configs, of: ControllersOf, issues: FindingCollect
     in_jaas_file = [key for key in missing if of is ControllersOf.KAFKA and key.endswith(".jaas.config")]
     if in_jaas_file:
         message, remedy = (
-            f"They lack {', '.join(in_jaas_file)}",
-            f"Start them with a JAAS file. Or: {_GIVE_FILE}",
+            f"The files lack {', '.join(in_jaas_file)}",
+            f"Start the controllers with a JAAS file. Or: {_GIVE_FILE}",
         )
         issues.warn(Category.CLUSTER, _WHERE, "controller-jaas", message, remedy)
     if lacking := [key for key in missing if key not in in_jaas_file]:
-        message = f"They lack {', '.join(lacking)}: secrets come only from a broker's file, not from JAAS or --override"
+        message = (
+            f"The files lack {', '.join(lacking)}: "
+            "secrets come only from a broker's file, not from JAAS or --override"
+        )
         remedy = f"{_GIVE_FILE}. An empty value leaves a key out"
         issues.block(Category.CLUSTER, _WHERE, "controller-secret", message, remedy)
 
@@ -335,7 +338,10 @@ def _kafka_only_settings(values: Configs, old: OldConfig, issues: FindingCollect
     """
     plugins = dict(_java_classes(values))
     if plugins:
-        message = f"They need the archives of {', '.join(sorted(set(plugins.values())))}, and the keys that these read"
+        message = (
+            f"The controllers need the JAR files of {', '.join(sorted(set(plugins.values())))}, "
+            "and the keys that these plugins read"
+        )
         issues.warn(
             Category.CLUSTER, _WHERE, "java-plugin", message, "Add the keys with --controller-set KEY=VALUE"
         )
@@ -364,10 +370,13 @@ def _listener(
         if is_own and base.startswith(kinds) and (of is ControllersOf.KAFKA or base in SECURITY_KEYS):
             settings[key] = value
     if protocol.endswith("SSL"):
-        message = "They name a broker's stores. Each controller needs them at those paths, with a key for its own host"
+        message = (
+            "The files name a broker's keystore and truststore. "
+            "Each controller needs them at those paths, with a key for its own host"
+        )
         message += ", as PKCS12 or PEM" * (of is ControllersOf.QUORATE)
         issues.warn(
-            Category.CLUSTER, _WHERE, "controller-tls", message, "Or name others with --controller-set"
+            Category.CLUSTER, _WHERE, "controller-tls", message, "Or set other paths with --controller-set"
         )
     if protocol.startswith("SASL"):
         mechanism = broker.get(_MECHANISM) or "GSSAPI"
@@ -429,8 +438,9 @@ def _super_users(settings: dict[str, str | None], nodes: str | None, issues: Fin
         settings[SUPER_USERS] = ";".join([*users, nodes])
     if _ANONYMOUS in principals(settings.get(SUPER_USERS)):
         message = (
-            f"{_ANONYMOUS} {'becomes' if is_new and nodes == _ANONYMOUS else 'is'} a super user there: a client "
-            "without credentials may change all metadata, also through a broker's listener without authentication"
+            f"{_ANONYMOUS} {'becomes' if is_new and nodes == _ANONYMOUS else 'is'} a super user "
+            "on the controllers: a client without credentials may change all metadata, "
+            "also through a broker's listener without authentication"
         )
         remedy = "Keep clients away from such listeners, or give the nodes credentials: --controller-security"
         issues.warn(Category.ACLS, _WHERE, "anonymous-super-user", message, remedy)

@@ -79,7 +79,7 @@ def static_voters() -> Incompatibility:
         VoterSeverity.NO_VOTE,
         "The quorum has static voters (kraft.version 0).",
         why="controller.quorum.voters fixes its voters, so none can be added or replaced",
-        remedy="for a vote, run `quorate features upgrade --feature kraft.version=1` on Kafka 4.1 or newer; that "
+        remedy="to be a voter, run `quorate features upgrade --feature kraft.version=1` on Kafka 4.1 or newer; that "
         "cannot be undone. A standby needs only a node.id and an address that no voter has",
     )
 

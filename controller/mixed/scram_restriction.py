@@ -17,7 +17,7 @@ SCRAM_RESTRICTION: Final = Incompatibility(
     "The controller logs in by SCRAM.",
     why="a controller cannot look up SCRAM credentials before it is in the quorum, so voters that have all stopped "
     "could not elect a leader",
-    remedy="for a vote, use certificates, or PLAIN over TLS in sasl.mechanism.controller.protocol",
+    remedy="to be a voter, use certificates, or PLAIN over TLS in sasl.mechanism.controller.protocol",
 )
 """Commands compare this with the reports of earlier releases, so its texts must not change."""
 

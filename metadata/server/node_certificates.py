@@ -295,5 +295,7 @@ class NodeCertificates:
 
 def _provider_error(why: str) -> TlsConfigError:
     return TlsConfigError(
-        "Cannot read a store from its config provider", why=why, remedy="correct the provider's file"
+        "Cannot read a keystore or truststore from its config provider",
+        why=why,
+        remedy="correct the provider's file",
     )

@@ -194,7 +194,7 @@ def test_a_ticket_is_good_for_one_login(realm):
     [
         (b"\x04\x00\x10\x00", True, "security layer"),
         (b"", True, "security layer"),
-        (b"\x01\x00\x00\x00", False, "signature is wrong"),
+        (b"\x01\x00\x00\x00", False, "signature cannot be verified"),
     ],
 )
 def test_a_wrong_last_message_gives_no_identity(realm, choice, is_signed, why):

@@ -50,6 +50,6 @@ FOR_MEMBERS: Final = Remedies(
     other_cluster="a server line or dataDir is wrong, or one of the two was recovered or restored. `quorate quorum "
     "status` names the members that differ",
     replaced_voters=f"If all other members got new disks while this one was down: {_RESET_MEMBER}",
-    replaced_peer="If that member has a new disk, it gets its vote back by itself while the others are a majority",
+    replaced_peer="If that member has a new disk, it rejoins as a voter by itself while the others are a majority",
     wrong_address="is this server line, or that member's myid, a mistake?",
 )

@@ -136,7 +136,7 @@ async def test_remove_warns_that_a_stopped_voter_may_join_again(run):
         ran = await remove(run, kafka, node_id=72)
 
     assert ran.code == 0
-    assert "takes its vote back" in ran.err
+    assert "rejoins as a voter" in ran.err
 
 
 @pytest.mark.parametrize(

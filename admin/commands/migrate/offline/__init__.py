@@ -4,9 +4,7 @@ from quorate.admin.cli.lazy import Entry, lazy_group
 
 app = lazy_group(
     (
-        Entry(
-            "inspect", "Writes the inventory of a stopped broker's disks.", "migrate.offline.inspect:inspect"
-        ),
+        Entry("inspect", "Writes the inventory of a broker's disks.", "migrate.offline.inspect:inspect"),
         Entry(
             "convert",
             "Converts ZooKeeper's metadata for the new controllers.",

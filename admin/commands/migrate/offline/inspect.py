@@ -28,11 +28,11 @@ def inspect(
     ],
     out: Annotated[pathlib.Path, typer.Option("--out", metavar="FILE", help="The inventory to write.")],
 ) -> None:
-    """Writes the inventory of a stopped broker's disks.
+    """Writes the inventory of a broker's disks.
 
     Run it on each broker's host. It only reads the log directories. After the first start in KRaft mode the broker
-    may be running, and the inventory lists its stray directories for `verify`. A rollback needs an inventory of the
-    stopped broker.
+    may be running, and the inventory lists its stray directories for `verify`. Before that, and for a rollback, the
+    broker must be stopped.
     """
     check_replaceable(out)
     config = pathlib.Path(os.path.abspath(server_properties))

@@ -156,7 +156,7 @@ class _Context:
             return bytes(_gssapi().wrap(self._context, message, confidential=False).message)
 
     def unwrap(self, token: bytes) -> bytes:
-        with _as_kerberos_error("a signature is wrong"):
+        with _as_kerberos_error("a message's signature cannot be verified"):
             return bytes(_gssapi().unwrap(self._context, token).message)
 
 
