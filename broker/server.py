@@ -24,7 +24,7 @@ from quorate.metadata.protocol.table import APIS
 from quorate.metadata.raft.status.quorum import QuorumStatus
 from quorate.metadata.server.access.actions import image_to_read
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
-from quorate.metadata.server.authorizer_loading import load_hook
+from quorate.metadata.server.authorizer_loading import load_custom_authorizer
 from quorate.metadata.server.queries.api_versions import api_versions_response, rebootstrap_response
 from quorate.metadata.server.queries.configs import DescribingNode
 from quorate.metadata.server.queries.coordinators import find_coordinator_response, is_redirect
@@ -72,7 +72,7 @@ class BrokerServer:
             published,
             at_controller=False,
             former_grants=config.former_spelling_grants,
-            hook=load_hook(config),
+            hook=load_custom_authorizer(config),
         )
         self._kraft_version = kraft_version
         self._quorum = quorum

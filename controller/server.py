@@ -41,7 +41,7 @@ from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
-from quorate.metadata.server.authorizer_loading import load_hook
+from quorate.metadata.server.authorizer_loading import load_custom_authorizer
 from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.log_levels import LOG_LEVELS
@@ -148,7 +148,7 @@ class ControllerServer:
             lambda: machine.caught_up_image,
             at_controller=True,
             former_grants=config.former_spelling_grants,
-            hook=load_hook(config),
+            hook=load_custom_authorizer(config),
             on_denied=self._on_denied,
         )
         self._migration_requests = migration_requests

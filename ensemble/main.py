@@ -565,11 +565,11 @@ async def _probes_while_waiting(
     """
     async with background_tasks() as nursery:
         if sources:
-            from quorate.metadata.server.metrics.endpoint import Endpoint
+            from quorate.metadata.server.metrics.endpoint import MetricsServer
 
             checks = {"quorum": why or f"member {config.member_id} waits for its peers"}
             copies = [trio.SocketListener(source.socket.dup()) for source in sources]
-            endpoint = Endpoint(
+            endpoint = MetricsServer(
                 lambda: b"", readiness=lambda: checks, content_type="text/plain"
             )  # no metrics yet
             await nursery.start(endpoint.serve, copies)

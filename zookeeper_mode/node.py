@@ -13,7 +13,7 @@ import trio
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.policy_loading import load_policies
 from quorate.metadata.network.security.tls_contexts import TlsContexts
-from quorate.metadata.server.authorizer_loading import load_hook
+from quorate.metadata.server.authorizer_loading import load_custom_authorizer
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config import settings
@@ -119,7 +119,7 @@ async def run_zookeeper_node(
 
 
 def controller_factory(node: ZooKeeperNode, policies: Policies) -> ControllerFactory:
-    hook = load_hook(node.controller)
+    hook = load_custom_authorizer(node.controller)
 
     def make(zookeeper: ZooKeeper, cluster_id: str) -> ZooKeeperController:
         return ZooKeeperController(

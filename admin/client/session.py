@@ -15,7 +15,7 @@ import trio
 from quorate.admin.errors import belongs_to_ensemble
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
 from quorate.library.cluster.access import Access
-from quorate.library.cluster.node_client import API_VERSIONS, CLIENT_ID, call_node, is_member
+from quorate.library.cluster.node_client import API_VERSIONS, CLIENT_ID, call_node, is_zookeeper_server
 from quorate.library.reporting import Reporter
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
@@ -65,7 +65,7 @@ class Session(Access):
     async def refuse_ensemble(self) -> None:
         """Raises `Refused` if the servers respond as members of a ZooKeeper ensemble."""
         with contextlib.suppress(NoResponse, CallFailed, RequestRejected):
-            if is_member(await self.client.call_any(API_VERSIONS, self.timeout_ms)):
+            if is_zookeeper_server(await self.client.call_any(API_VERSIONS, self.timeout_ms)):
                 raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
 
     async def read(self, request: Any) -> Any:

@@ -16,7 +16,7 @@ from quorate.metadata.raft.log.directory import DirectoryInfo, describe_director
 from quorate.metadata.raft.log.errors import QuorumStateRefused
 from quorate.metadata.raft.log.files import File, RealFiles, read_whole
 from quorate.metadata.raft.log.identity import MetaProperties, locked_by, read_meta
-from quorate.metadata.raft.log.layout import BOOTSTRAP, FLUSHED, segment_base, unpack_mark
+from quorate.metadata.raft.log.layout import BOOTSTRAP, FLUSHED, segment_base, unpack_flushed_offset
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile, check_against_log
 from quorate.metadata.raft.log.scan import Stop, prefixes_from, scan
 from quorate.metadata.raft.log.snapshot_files import SnapshotReader, read_batches
@@ -61,7 +61,7 @@ def flushed_to(directory: pathlib.Path) -> Offset:
     """Returns the highest flushed offset in the flush mark or in the batch prefixes of the last written segment."""
     mark = bound = Offset(0)
     with contextlib.suppress(OSError):
-        mark = unpack_mark(read_whole(_FILES, directory / FLUSHED)) or mark
+        mark = unpack_flushed_offset(read_whole(_FILES, directory / FLUSHED)) or mark
     segments = [name for name in _FILES.names(directory) if segment_base(name) is not None]
     while segments and not bound:
         with contextlib.suppress(OSError):

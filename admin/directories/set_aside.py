@@ -144,7 +144,7 @@ def _has_records(directory: Path) -> bool:
             return True
         if layout.segment_base(path.name) is not None:
             with failing_storage("Reading the log", path), path.open("rb") as segment:
-                if any(segment.read(layout.SEALED_HEAD_BYTES)):
+                if any(segment.read(layout.PREFIX_CHECK_BYTES)):
                     return True
     return False
 

@@ -59,7 +59,7 @@ from quorate.metadata.network.security.certificates import FaultKind
 from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord
-from quorate.metadata.server.authorizer_loading import load_hook
+from quorate.metadata.server.authorizer_loading import load_custom_authorizer
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.server.node_certificates import NodeCertificates
@@ -109,7 +109,7 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
     try:
         config, warnings = ControllerConfig.from_file(raw, os.environ, socket.gethostname())
         load_policies(config)
-        load_hook(config)
+        load_custom_authorizer(config)
         certificates = NodeCertificates(config)
         if config.auto_join:
             check_voter_authentication(config)

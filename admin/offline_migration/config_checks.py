@@ -176,7 +176,7 @@ def controller_differences(
     """Compares the controllers' configs with the old brokers'. Returns the number of values and the differences."""
     old_configs = [manifest.old_config(broker) for broker in manifest.brokers if broker.config is not None]
     new = [server_properties.migrated_values(old, manifest.target) for old in old_configs]
-    expected = controller_config.shared(new, FindingCollector(frozenset()))
+    expected = controller_config.merge_broker_settings(new, FindingCollector(frozenset()))
     before = ComparedSettings.of(-1, expected)
     keys = _CONTROLLER_KEYS - {*accepted, *(key for key, value in known(expected).items() if "${" in value)}
     if not manifest.tokens:

@@ -101,13 +101,13 @@ def old_brokers(
 ) -> list[OldBroker]:
     """Returns the brokers' old configurations, with secrets from matching `files`. Brokers with a file come first."""
     secrets = (file.get(key, "") for file in files for key in (TOKEN_SECRET, "delegation.token.master.key"))
-    by_mark = {secret_hash(secret): secret for secret in secrets if secret}
+    secrets_by_hash = {secret_hash(secret): secret for secret in secrets if secret}
     with_file, without = list[OldBroker](), list[OldBroker]()
     for inventory in inventories:
         matching_file = next((file for file in files if _belongs_to(file, inventory)), None)
         file = {**(inventory.file if matching_file is None else matching_file)}
         if inventory.token_secret is not None:
-            file[TOKEN_SECRET] = by_mark.get(inventory.token_secret)
+            file[TOKEN_SECRET] = secrets_by_hash.get(inventory.token_secret)
         (without if matching_file is None else with_file).append(
             OldBroker(
                 where=f"broker {inventory.broker_id}, {inventory.server_properties}",
@@ -121,7 +121,7 @@ def old_brokers(
 def controller_settings(
     brokers: Sequence[OldBroker],
     target: Target,
-    of: ControllersOf,
+    controllers_of: ControllersOf,
     choices: ControllerChoices,
     count: int,
     issues: FindingCollector,
@@ -138,24 +138,26 @@ def controller_settings(
     new = [
         server_properties.migrated_values(broker.config, target, choices.for_brokers) for broker in brokers
     ]
-    if of is ControllersOf.QUORATE:
+    if controllers_of is ControllersOf.QUORATE:
         for broker, values in zip(brokers, new, strict=True):
             _check_plugins(broker.where, values, choices, issues)
-    settings: dict[str, str | None] = {**shared(new, issues)}
-    if of is ControllersOf.KAFKA and new:
+    settings: dict[str, str | None] = {**merge_broker_settings(new, issues)}
+    if controllers_of is ControllersOf.KAFKA and new:
         settings |= _kafka_only_settings(new[0], brokers[0].config, issues)
-    node_principal = _listener(settings, {**(new[0] if new else {}), **choices.settings}, of, issues)
+    node_principal = _add_listener_security(
+        settings, {**(new[0] if new else {}), **choices.settings}, controllers_of, issues
+    )
     if has_tokens and new:
         settings.setdefault(TOKEN_SECRET, None)
     settings |= choices.settings
     if settings.get(AUTHORIZER):
-        _super_users(
+        _extend_super_users(
             settings, node_principal if count > 1 and SUPER_USERS not in choices.settings else None, issues
         )
     if any("${" in value for value in known(settings).values()) and new:
         providers = {key: value for key, value in new[0].items() if key.startswith("config.providers")}
         settings = providers | settings
-    _check_complete(settings, of, issues)
+    _check_complete(settings, controllers_of, issues)
     _check_choices(settings, new, choices, issues)
     return {key: value for key, value in settings.items() if value != "" or key.endswith(".algorithm")}
 
@@ -197,7 +199,7 @@ def check_stores(
             issues.block(Category.CLUSTER, _WHERE, JAVA_STORE, message, remedy)
 
 
-def shared(brokers: Sequence[Configs], issues: FindingCollector) -> dict[str, str | None]:
+def merge_broker_settings(brokers: Sequence[Configs], issues: FindingCollector) -> dict[str, str | None]:
     """Chooses one value for each key that moves to the controllers, from the brokers' new configurations."""
     moving = {*MIGRATED_KEYS, *inherited_keys()}
     settings: dict[str, str | None] = {}
@@ -252,7 +254,7 @@ def _check_choices(
 ) -> None:
     """Warns about the protections that the operator gives up with --controller-set."""
     controllers = ComparedSettings.of(-1, {key: value for key, value in settings.items() if value != ""})
-    before = ComparedSettings.of(-1, shared(brokers, FindingCollector(frozenset())))
+    before = ComparedSettings.of(-1, merge_broker_settings(brokers, FindingCollector(frozenset())))
     for diff in differences(controllers, before, Handover.MIGRATION) if brokers else ():
         if diff.key in choices.settings and diff.blocks(Handover.MIGRATION):
             message = (
@@ -263,9 +265,11 @@ def _check_choices(
             issues.warn(Category.BROKER_CONFIGS, _WHERE, "accepted-difference", message, remedy)
 
 
-def _check_complete(settings: Configs, of: ControllersOf, issues: FindingCollector) -> None:
+def _check_complete(settings: Configs, controllers_of: ControllersOf, issues: FindingCollector) -> None:
     missing = [key for key, value in settings.items() if value is None]
-    in_jaas_file = [key for key in missing if of is ControllersOf.KAFKA and key.endswith(".jaas.config")]
+    in_jaas_file = [
+        key for key in missing if controllers_of is ControllersOf.KAFKA and key.endswith(".jaas.config")
+    ]
     if in_jaas_file:
         message, remedy = (
             f"The files lack {', '.join(in_jaas_file)}",
@@ -352,8 +356,8 @@ def _kafka_only_settings(values: Configs, old: OldConfig, issues: FindingCollect
     return threads | ({PRINCIPAL_BUILDER: builders[0]} if builders else {})
 
 
-def _listener(
-    settings: dict[str, str | None], broker: Configs, of: ControllersOf, issues: FindingCollector
+def _add_listener_security(
+    settings: dict[str, str | None], broker: Configs, controllers_of: ControllersOf, issues: FindingCollector
 ) -> str | None:
     """Adds the listener's security, as the brokers' new files expect it. Returns the nodes' principal, if known."""
     listener_name = (broker.get(LISTENER_NAMES) or "CONTROLLER").partition(",")[0].strip().upper()
@@ -367,20 +371,24 @@ def _listener(
     for key, value in broker.items():
         base = base_name(key)
         is_own = key.startswith(prefix) or (key == base and "inter.broker" not in key)
-        if is_own and base.startswith(kinds) and (of is ControllersOf.KAFKA or base in SECURITY_KEYS):
+        if (
+            is_own
+            and base.startswith(kinds)
+            and (controllers_of is ControllersOf.KAFKA or base in SECURITY_KEYS)
+        ):
             settings[key] = value
     if protocol.endswith("SSL"):
         message = (
             "The files name a broker's keystore and truststore. "
             "Each controller needs them at those paths, with a key for its own host"
         )
-        message += ", as PKCS12 or PEM" * (of is ControllersOf.QUORATE)
+        message += ", as PKCS12 or PEM" * (controllers_of is ControllersOf.QUORATE)
         issues.warn(
             Category.CLUSTER, _WHERE, "controller-tls", message, "Or set other paths with --controller-set"
         )
     if protocol.startswith("SASL"):
         mechanism = broker.get(_MECHANISM) or "GSSAPI"
-        if of is ControllersOf.QUORATE:
+        if controllers_of is ControllersOf.QUORATE:
             _check_credentials(broker, prefix, mechanism, issues)
         return _configure_sasl(settings, prefix, mechanism)
     client_auth = settings.get(f"{prefix}ssl.client.auth") or settings.get("ssl.client.auth") or "none"
@@ -430,7 +438,7 @@ def _configure_sasl(settings: dict[str, str | None], prefix: str, mechanism: str
     return None if named is None else f"User:{named[1]}"
 
 
-def _super_users(settings: dict[str, str | None], nodes: str | None, issues: FindingCollector) -> None:
+def _extend_super_users(settings: dict[str, str | None], nodes: str | None, issues: FindingCollector) -> None:
     """Adds the nodes' principal to super.users, because controllers elect a leader before they know any ACL."""
     users = principals(settings.get(SUPER_USERS))
     is_new = nodes is not None and nodes not in users

@@ -153,7 +153,7 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
                 await session.client.call_at(placement.brokers[id], request, session.timeout_ms)
             ).results:
                 topics[resource.resource_name] = _configs(resource, ConfigSource.TOPIC)
-                of_topics[resource.resource_name] = id, _running(resource)
+                of_topics[resource.resource_name] = id, _effective_configs(resource)
     defaults = await session.read(_configs_request(ResourceType.BROKER, [""]))
     brokers = {"": _configs(defaults.results[0], ConfigSource.DYNAMIC_DEFAULT_BROKER)}
     for id, address in placement.brokers.items():
@@ -161,7 +161,7 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
         response = await session.client.call_at(address, request, session.timeout_ms)
         brokers[str(id)] = _configs(response.results[0], ConfigSource.DYNAMIC_BROKER)
         if response.results[0].error_code is ErrorCode.none:
-            of_brokers[id] = _running(response.results[0])
+            of_brokers[id] = _effective_configs(response.results[0])
     users = await session.read(DescribeUserScramCredentialsRequest(users=None))
     check_response("Could not describe the users.", users.error_code, users.error_message, _USE_SUPER_USER)
     quotas = await session.read(DescribeClientQuotasRequest())
@@ -188,13 +188,13 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
 
 
 async def observe_controllers(
-    session: Session, manifest: Manifest, ways: Sequence[RequestOptions]
+    session: Session, manifest: Manifest, connection_options: Sequence[RequestOptions]
 ) -> Controllers:
-    """Queries each controller's authorizer and configs, trying the connection options in `ways` in turn."""
+    """Queries each controller's authorizer and configs, trying each of `connection_options` in turn."""
     has_authorizer: dict[int, bool] = {}
     configs: dict[int, RunningConfigs] = {}
     running: set[int] = set()
-    for options in ways:
+    for options in connection_options:
         remaining = {
             controller.id: Address(controller.host, controller.port)
             for controller in manifest.controllers
@@ -216,7 +216,7 @@ async def observe_controllers(
         }
         for id, response in (await call_nodes(requests, options)).items():
             if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:
-                configs[id] = _running(response.results[0])
+                configs[id] = _effective_configs(response.results[0])
     active = None
     if manifest.had_authorizer and len(has_authorizer) < len(manifest.controllers):
         # Brokers answer all reads themselves. This is forwarded, and no ACL has that principal.
@@ -264,7 +264,7 @@ def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfig
     )
 
 
-def _running(result: Any) -> RunningConfigs:
+def _effective_configs(result: Any) -> RunningConfigs:
     """Returns the effective configs in a DescribeConfigs result. A rejected dynamic value appears only among the
     synonyms.
     """

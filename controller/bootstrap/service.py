@@ -19,7 +19,7 @@ from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
 from quorate.metadata.raft.bootstrap.machine import Bootstrap, Query
 from quorate.metadata.raft.core.election_state import NOT_BEGUN
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
-from quorate.metadata.server.authorizer_loading import load_hook
+from quorate.metadata.server.authorizer_loading import load_custom_authorizer
 from quorate.metadata.server.queries.api_versions import api_versions_response
 from quorate.metadata.server.queries.image_reads import IMAGE_ONLY_READS
 
@@ -58,7 +58,7 @@ class WaitingService:
             lambda: None,
             at_controller=True,
             former_grants=config.former_spelling_grants,
-            hook=load_hook(config),
+            hook=load_custom_authorizer(config),
         )
 
     def api_versions(

@@ -40,11 +40,11 @@ class SimBroker(BrokerMachine):
         node: SimNode,
         options: WorldOptions,
         images: ImageInvariants,
-        parcels: EnvelopePayloads,
-        wires: RpcConnections,
+        payloads: EnvelopePayloads,
+        rpcs: RpcConnections,
         rng: random.Random,
     ) -> None:
-        self._node, self._images, self._parcels, self._wires = node, images, parcels, wires
+        self._node, self._images, self._payloads, self._rpcs = node, images, payloads, rpcs
         self.incarnation_id = random_uuid(rng)
         directory_id = node.key.directory_id
         self._directories = () if directory_id is None else (directory_id,)
@@ -204,7 +204,7 @@ class SimBroker(BrokerMachine):
         if self._controller is None:
             self._step_lifecycle(lifecycle.RequestFailed(attempt, "no active controller is known"))
             return
-        self._wires.ask(self._node, self._node.network.nodes[self._controller.port], request, on_response)
+        self._rpcs.ask(self._node, self._node.network.nodes[self._controller.port], request, on_response)
 
     # ---- client requests ---------------------------------------------------------------------------------
 
@@ -217,7 +217,7 @@ class SimBroker(BrokerMachine):
         ticket = Ticket(self._tickets)
         self._waiting[ticket] = (request, respond)
         now_ms = self._node.clock_ms
-        wrapped = envelope.EnvelopeRequest(request_data=self._parcels.wrap(request), client_host_address=b"")
+        wrapped = envelope.EnvelopeRequest(request_data=self._payloads.wrap(request), client_host_address=b"")
         unsent_timeout_ms = forwarding.unsent_timeout_ms(timeout_of(request))
         self._forward(
             forwarding.Submitted(
@@ -234,12 +234,12 @@ class SimBroker(BrokerMachine):
             match effect:
                 case forwarding.Send():
                     target = self._node.network.nodes[effect.controller.endpoint.port]
-                    self._wires.ask(
+                    self._rpcs.ask(
                         self._node, target, effect.envelope, self._response_handler(effect.attempt)
                     )
                 case forwarding.Deliver():
                     request, respond = self._waiting.pop(effect.ticket)
-                    response = self._parcels.open(effect.response_data)
+                    response = self._payloads.open(effect.response_data)
                     if code_of(response) is ErrorCode.none:
                         self._images.on_acknowledged(self._node.name, self.image, request)
                     respond(response)

@@ -84,10 +84,10 @@ class SimController(ControllerMachine):
         node: SimNode,
         config: ControllerConfig,
         images: ImageInvariants,
-        parcels: EnvelopePayloads,
+        payloads: EnvelopePayloads,
         rng: random.Random,
     ) -> None:
-        self._node, self._images, self._parcels, self._rng = node, images, parcels, rng
+        self._node, self._images, self._payloads, self._rng = node, images, payloads, rng
         wall_offset_ms = rng.randint(0, WALL_CLOCKS_APART_MS)
         active = self.engine_class(
             config=config,
@@ -146,7 +146,7 @@ class SimController(ControllerMachine):
 
     def serve(self, request: Any, respond: Respond, connected: Connected) -> None:
         if isinstance(request, envelope.EnvelopeRequest):
-            self.serve(self._parcels.open(request.request_data), self._into_envelope(respond), connected)
+            self.serve(self._payloads.open(request.request_data), self._into_envelope(respond), connected)
         elif isinstance(request, ReadTopic):
             self._read(request, respond)
         elif type(request) in HANDLERS:
@@ -185,7 +185,7 @@ class SimController(ControllerMachine):
             else:
                 respond(
                     envelope.EnvelopeResponse(
-                        response_data=self._parcels.wrap(response), required_offset=self.image.offset
+                        response_data=self._payloads.wrap(response), required_offset=self.image.offset
                     )
                 )
 

@@ -103,7 +103,7 @@ class Configurations:
     def _request_settings(self, source: SimNode, question: SettingsQuery, respond: Respond) -> None:
         target = self.processes.get(question.key.id)
         if target is not None:
-            self._world.wires.ask(source, target, question, respond)
+            self._world.rpcs.ask(source, target, question, respond)
 
 
 class ConfiguredProcess:

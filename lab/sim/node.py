@@ -17,7 +17,7 @@ from quorate.lab.sim.disk import Disk
 from quorate.lab.sim.machine import SimMachine
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.replica import FLOOR_BYTES, SimReplica
+from quorate.lab.sim.replica import MIN_FREE_DISK_BYTES, SimReplica
 from quorate.lab.sim.safety_checks import RaftInvariants
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
@@ -134,7 +134,7 @@ class SimNode:
         """The node's local time, with drift."""
         return self.schedule.now_ms * self._rate // 1000 + self._clock_offset_ms
 
-    def when(self, clock_ms: int) -> int:
+    def simulated_time_at(self, clock_ms: int) -> int:
         """Returns the earliest simulated time at which the local clock reaches `clock_ms`."""
         return -(-(clock_ms - self._clock_offset_ms) * 1000 // self._rate)
 
@@ -329,8 +329,8 @@ class SimNode:
         """Lowers the free disk space below the minimum, or restores it. With `is_full`, it goes below the reserve
         too.
         """
-        low_bytes = FLOOR_BYTES // 8 if is_full else FLOOR_BYTES * 3 // 4
-        self.disk.log.room = low_bytes if is_low else 100 * FLOOR_BYTES
+        low_bytes = MIN_FREE_DISK_BYTES // 8 if is_full else MIN_FREE_DISK_BYTES * 3 // 4
+        self.disk.log.room = low_bytes if is_low else 100 * MIN_FREE_DISK_BYTES
         if self.up:
             self.when_running(self.replica.check_space)
 

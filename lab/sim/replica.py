@@ -38,7 +38,7 @@ STALL_MS: Final = (1_000, 12_000)
 DISK_CALL_STALL_MS: Final = (1, 4_000)
 MAX_TURNS_PER_MS: Final = 2_000
 """More turns than this in one millisecond count as a busy loop."""
-FLOOR_BYTES: Final = 1_000_000
+MIN_FREE_DISK_BYTES: Final = 1_000_000
 
 
 class Process(Protocol):
@@ -64,7 +64,7 @@ class Process(Protocol):
     @property
     def clock_ms(self) -> int: ...
 
-    def when(self, clock_ms: int) -> int: ...
+    def simulated_time_at(self, clock_ms: int) -> int: ...
 
     def run(self, action: Callable[[], None]) -> None: ...
 
@@ -120,7 +120,7 @@ class SimReplica(Replica):
             log=process.disk.log,
             machine=machine,
             schedule=SnapshotSchedule.of(core.id, options.snapshot_bytes, options.snapshot_interval_ms),
-            free_space_floor_bytes=FLOOR_BYTES,
+            free_space_floor_bytes=MIN_FREE_DISK_BYTES,
             retention_limits=RetentionLimits(
                 max_bytes=options.retention_bytes, max_age_ms=options.retention_ms
             ),
@@ -174,7 +174,8 @@ class SimReplica(Replica):
         self._in_turn = False
         if self._process.replay_ms:
             self.after(
-                self._process.when(self._slow_until_ms) - self._process.schedule.now_ms, self.turn_soon
+                self._process.simulated_time_at(self._slow_until_ms) - self._process.schedule.now_ms,
+                self.turn_soon,
             )
         self.turn_soon()
 
@@ -238,7 +239,7 @@ class SimReplica(Replica):
         if deadline is None:
             return
         now = self._process.schedule.now_ms
-        due = max(now, self._process.when(deadline))
+        due = max(now, self._process.simulated_time_at(deadline))
         if self._timer_at is None or due < self._timer_at:
             self._timer_at = due
             self.after(due - now, partial(self._on_timer, due), during_pause=True)

@@ -140,7 +140,7 @@ class Sessions:
         options: WorldOptions,
         *,
         images: ImageInvariants,
-        wires: RpcConnections,
+        rpcs: RpcConnections,
         schedule: Schedule,
         trace: Trace,
         marks: Counter[str],
@@ -153,7 +153,7 @@ class Sessions:
         self.other_topics: set[str] = set()
         """Topics that a scenario creates. They are not part of the clients' history."""
         self.acknowledged: list[Operation] = []
-        self._options, self._images, self._wires = options, images, wires
+        self._options, self._images, self._rpcs = options, images, rpcs
         self._schedule, self._trace, self._marks, self._rng = schedule, trace, marks, rng
         self._controllers: list[SimNode] = []
         self._brokers: list[SimNode] = []
@@ -195,7 +195,7 @@ class Sessions:
                 self._conclude(client, operation, Ending.UNKNOWN)
 
         self._schedule.after(self._rng.randint(*self._options.patience_ms), give_up)
-        self._wires.ask(
+        self._rpcs.ask(
             client,
             target,
             request_of(operation),

@@ -186,12 +186,12 @@ class World:
         self.safety_checks.images = self.images = ImageInvariants(
             self.marks, brokers_are_well=self.options.brokers_are_well
         )
-        self.parcels = EnvelopePayloads()
-        self.wires = RpcConnections(self.network, self.schedule, self.marks, self._fork_rng())
+        self.payloads = EnvelopePayloads()
+        self.rpcs = RpcConnections(self.network, self.schedule, self.marks, self._fork_rng())
         sessions = Sessions(
             self.options,
             images=self.images,
-            wires=self.wires,
+            rpcs=self.rpcs,
             schedule=self.schedule,
             trace=self.trace,
             marks=self.marks,
@@ -286,9 +286,9 @@ class World:
         from quorate.lab.sim.controllers import controller_config
 
         if node.is_broker:
-            return SimBroker(node, self.options, self.images, self.parcels, self.wires, self._fork_rng())
+            return SimBroker(node, self.options, self.images, self.payloads, self.rpcs, self._fork_rng())
         config = controller_config(node.id, self.options)
-        controller = _controller_class(node)(node, config, self.images, self.parcels, self._fork_rng())
+        controller = _controller_class(node)(node, config, self.images, self.payloads, self._fork_rng())
         if self.options.eligible_leaders:
             controller.active.step(BootstrapRead(_WITH_ELIGIBLE_LEADERS), 0)
         if self.failover is not None:

@@ -79,7 +79,7 @@ async def call_node(address: Address, request: Any, options: RequestOptions) -> 
         return error.failure
 
 
-def is_member(versions: ApiVersionsResponse) -> bool:
+def is_zookeeper_server(versions: ApiVersionsResponse) -> bool:
     """Returns whether a node is a running ZooKeeper ensemble member. Only those support the Forward request."""
     from quorate.metadata.protocol.ensemble import ForwardRequest  # most commands never ask
 

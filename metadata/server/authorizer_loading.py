@@ -9,7 +9,7 @@ from quorate.metadata.server.config.python_classes import import_class
 from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem
 
 
-def load_hook(config: NodeConfig) -> AuthorizerHook | None:
+def load_custom_authorizer(config: NodeConfig) -> AuthorizerHook | None:
     """Loads the Python authorizer that `authorizer.class.name` names. Returns None if it names no Python class.
 
     Raises:

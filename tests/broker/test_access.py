@@ -12,7 +12,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import cluster
 from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
-from quorate.metadata.server.queries.read_scheduler import SLOW_PARTITIONS, ReadScheduler
+from quorate.metadata.server.queries.read_scheduler import SLOW_READ_COST, ReadScheduler
 from tests.broker.authorizing_broker import CLUSTER, AuthorizingBroker, with_rights
 from tests.controller.server_rig import Sent
 from tests.metadata.network.security.cases import BROKER_READS, READS, SECRET, WRITES, Case
@@ -129,7 +129,7 @@ def test_only_super_users_are_authorized_before_the_first_image() -> None:
 
 def test_a_cached_response_is_never_sent_to_another_principal() -> None:
     """A cached response is sent again only to the same principal, and under the same ACLs."""
-    many = tuple(Partition(replicas=(1,), isr=(1,), leader=1) for _ in range(SLOW_PARTITIONS + 1))
+    many = tuple(Partition(replicas=(1,), isr=(1,), leader=1) for _ in range(SLOW_READ_COST + 1))
     image = Cluster(brokers=CLUSTER.brokers, topics={SECRET: many}).image()
     asked: list[Any] = []
 

@@ -51,7 +51,7 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsResponse,
     DescribeTopicPartitionsRequest,
 )
-from quorate.metadata.server.queries.read_scheduler import SLOW_PARTITIONS
+from quorate.metadata.server.queries.read_scheduler import SLOW_READ_COST
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.broker.server_rig import CONFIG, QUORUM, TEXTS, inner, serving
 from tests.broker.wire import Sent, failure, leader
@@ -126,19 +126,19 @@ async def test_a_large_response_keeps_its_place_in_the_order_of_responses() -> N
     one = Partition(replicas=(1,), isr=(1,), leader=1)
     async with serving() as rig:
         rig.image = Cluster(
-            brokers={}, topics={"large": (one,) * (SLOW_PARTITIONS + 1), "small": (one,)}
+            brokers={}, topics={"large": (one,) * (SLOW_READ_COST + 1), "small": (one,)}
         ).image()
         large, small = (MetadataRequest(topics=(MetadataRequestTopic(name=n),)) for n in ("large", "small"))
         for number, request in enumerate((small, large, small)):
             await rig.client.send(request, 12, number)
         answers = [await rig.client.response(MetadataRequest.api_key, 12) for _ in range(3)]
         assert [number for number, _ in answers] == [0, 1, 2]
-        assert [len(response.topics[0].partitions) for _, response in answers] == [1, SLOW_PARTITIONS + 1, 1]
+        assert [len(response.topics[0].partitions) for _, response in answers] == [1, SLOW_READ_COST + 1, 1]
 
 
 async def test_a_large_read_uses_the_latest_image() -> None:
     one = Partition(replicas=(1,), isr=(1,), leader=1)
-    topics = {"large": (one,) * (SLOW_PARTITIONS + 1)}
+    topics = {"large": (one,) * (SLOW_READ_COST + 1)}
     alone, joined = Broker(listeners={"PLAINTEXT": 1}), Broker(listeners={"PLAINTEXT": 2})
     everything = MetadataRequest(topics=None)
     async with serving() as rig:

@@ -33,7 +33,7 @@ from quorate.metadata.raft.log.layout import (
     PREFIX_BYTES,
     QUORUM_STATE,
     snapshot_name,
-    unpack_mark,
+    unpack_flushed_offset,
 )
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.texts import check_golden, last_text, log_lines
@@ -109,7 +109,7 @@ def _has_a_marked_tail(node: NodeFiles) -> bool:
     """
     log = LogFiles.at(node.data)
     *_, last = log.batches()
-    mark = unpack_mark((node.data / FLUSHED).read_bytes())
+    mark = unpack_flushed_offset((node.data / FLUSHED).read_bytes())
     return len(log.segments) == 1 and log.snapshots[-1].offset < last.end_offset == mark
 
 

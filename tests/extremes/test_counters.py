@@ -88,7 +88,7 @@ def test_the_last_offset_epoch_and_broker_epoch_can_be_stored(tmp_path):
     assert (batch.end, batch.records()) == (end, (record,))
     assert layout.snapshot_id_of(layout.snapshot_name(end)) == end
     assert layout.segment_base(layout.segment_name(INT64_MAX)) == INT64_MAX
-    assert layout.unpack_mark(layout.pack_mark(INT64_MAX)) == INT64_MAX
+    assert layout.unpack_flushed_offset(layout.pack_flushed_offset(INT64_MAX)) == INT64_MAX
     assert QuorumStateFile(RealFiles(), tmp_path).read().epoch == INT32_MAX
 
 

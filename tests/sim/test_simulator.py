@@ -15,7 +15,7 @@ from quorate.lab.sim.history import Ending, Kind
 from quorate.lab.sim.kinds import KINDS
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.replica import FLOOR_BYTES
+from quorate.lab.sim.replica import MIN_FREE_DISK_BYTES
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.transitions import RoleName
 from tests.rigs.sizes import FULL, size
@@ -217,7 +217,7 @@ def test_a_snapshot_that_fails_on_a_full_disk_is_written_later() -> None:
     world = World(1, WorldOptions(snapshot_bytes=300, propose_every_ms=None))
     world.run_until(1_000)
     node = world.leader()
-    node.disk.log.room = FLOOR_BYTES + 10
+    node.disk.log.room = MIN_FREE_DISK_BYTES + 10
     for _ in range(10):
         world.clients.propose(node)
     world.run_until(2_000)

@@ -47,7 +47,7 @@ class Ensemble:
         self.safety_checks: Final = EnsembleInvariants(marks)
         self.clients: list[Client] = []
         self._options, self._marks, self._rng = options, marks, rng
-        self._wires = RpcConnections(network, schedule, marks, random.Random(rng.getrandbits(64)))
+        self._rpcs = RpcConnections(network, schedule, marks, random.Random(rng.getrandbits(64)))
         self.timeliness: Final = Timeliness(
             self.safety_checks, schedule, marks, applies=options.is_undisturbed
         )
@@ -64,7 +64,7 @@ class Ensemble:
         self.safety_checks.on_expiry = self._check_expiry
 
     def member(self, node: SimNode) -> SimMember:
-        return SimMember(node, self._settings, self.safety_checks, self._wires, self._fork_rng())
+        return SimMember(node, self._settings, self.safety_checks, self._rpcs, self._fork_rng())
 
     def begin(self, nodes: Sequence[SimNode]) -> None:
         workloads = generate_workloads(self._options, self._rng)
@@ -81,7 +81,7 @@ class Ensemble:
         return random.Random(self._rng.getrandbits(64))
 
     def _on_node_exit(self, node_id: NodeId) -> None:
-        self._wires.died(node_id)
+        self._rpcs.died(node_id)
         for client in self.clients:
             if client.pipe is not None and client.pipe.node.id == node_id:
                 client.pipe.reset()

@@ -57,13 +57,13 @@ class SimMember(Member):
         node: SimNode,
         settings: MemberSettings,
         ensemble_invariants: EnsembleInvariants,
-        wires: RpcConnections,
+        rpcs: RpcConnections,
         rng: random.Random,
     ) -> None:
         super().__init__(
             settings, send=self._forward_to_leader, warn=lambda event, **_: node.note(event), rng=rng
         )
-        self._node, self._invariants, self._wires = node, ensemble_invariants, wires
+        self._node, self._invariants, self._rpcs = node, ensemble_invariants, rpcs
         self._paid_steps = 0
 
     @property
@@ -89,7 +89,7 @@ class SimMember(Member):
                 on_result(_FAILURES[result] if isinstance(result, NoResponse) else result)
 
         target = node.network.nodes[FIRST_PORT + (leader.leader_id or 0)]
-        self._wires.ask(_Party(node), _Party(target), forward, finish)
+        self._rpcs.ask(_Party(node), _Party(target), forward, finish)
         node.replica.after(node.config.request_timeout_ms, lambda: finish(NotAccepted.UNKNOWN))
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:

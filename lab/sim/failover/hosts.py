@@ -84,8 +84,8 @@ class Hosts:
         world.network.on_arrival = self._on_raft_request
         world.network.on_reset = self._on_reset
         world.network.on_node_exit = self._on_exit
-        self._other_connection = world.wires.connection_of
-        world.wires.connection_of = self._connection_of
+        self._other_connection = world.rpcs.connection_of
+        world.rpcs.connection_of = self._connection_of
 
     def attach(self, node: SimNode, controller: SimController) -> None:
         assert isinstance(controller.active, _CheckedEngine)
@@ -122,14 +122,14 @@ class Hosts:
         return self._connections.setdefault(route, _Connection())
 
     def _on_reset(self, source: NodeId, target: NodeId) -> None:
-        self._world.wires.reset(source, target)
+        self._world.rpcs.reset(source, target)
         for route in list(self._connections):
             if (route.broker_id, route.controller_id) == (source, target):
                 self._close(route, self._connections.pop(route))
 
     def _on_exit(self, node_id: NodeId) -> None:
         world, node = self._world, self._node(node_id)
-        world.wires.died(node_id)
+        world.rpcs.died(node_id)
         if not isinstance(node.machine, SimBroker):
             return
         self._exited_ms[node.machine.incarnation_id] = world.schedule.now_ms

@@ -57,12 +57,12 @@ class FailoverScenario:
             if broker.id not in epochs:
                 continue
             if topic is None:
-                world.wires.ask(
+                world.rpcs.ask(
                     broker, controller, topics.CreateTopicsRequest(topics=(self._topic,)), lambda _: None
                 )
                 return
             if broker.is_kafka and (request := _isr_expansion(topic, broker.id, epochs)) is not None:
-                world.wires.ask(broker, controller, request, lambda _: None)
+                world.rpcs.ask(broker, controller, request, lambda _: None)
 
     def _serving_brokers(self) -> dict[int, int]:
         """Returns the broker epochs of the running processes that are registered and active, by broker id."""

@@ -309,7 +309,7 @@ class ScramClientSide:
         except ScramException as error:
             raise ValueError(str(error)) from None
         self._by_token = by_token
-        self._finished = False
+        self._sent_final = False
 
     def first(self) -> bytes:
         message = str(self._scram.get_client_first())
@@ -320,10 +320,10 @@ class ScramClientSide:
 
     def next(self, token: bytes) -> bytes | None:
         try:
-            if self._finished:
+            if self._sent_final:
                 self._scram.set_server_final(token.decode())
                 return None
-            self._finished = True
+            self._sent_final = True
             self._take_server_first(token.decode())
             return str(self._scram.get_client_final()).encode()
         except (ScramException, ValueError) as error:

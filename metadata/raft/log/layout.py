@@ -62,7 +62,7 @@ _MARK: Final = struct.Struct(">qI")
 PREFIX_BYTES: Final = _PREFIX.size
 MARK_BYTES: Final = _MARK.size
 _BATCH_HEAD: Final = 8
-SEALED_HEAD_BYTES: Final = PREFIX_BYTES + _BATCH_HEAD
+PREFIX_CHECK_BYTES: Final = PREFIX_BYTES + _BATCH_HEAD
 """The number of bytes that are needed to check a prefix."""
 
 
@@ -111,22 +111,22 @@ def unpack_prefix(base: Offset, position: int, buffer: bytes | memoryview) -> Of
     Raises:
         BadPrefix: this node wrote no batch there.
     """
-    if len(buffer) < SEALED_HEAD_BYTES:
+    if len(buffer) < PREFIX_CHECK_BYTES:
         raise BadPrefix(f"only {len(buffer)} bytes are left")
     magic, flushed_to, crc = _PREFIX.unpack_from(buffer)
     if magic != MAGIC:
         raise BadPrefix("no batch begins here")
-    head = bytes(buffer[PREFIX_BYTES:SEALED_HEAD_BYTES])
+    head = bytes(buffer[PREFIX_BYTES:PREFIX_CHECK_BYTES])
     if crc32c(_COVERED.pack(base, position, flushed_to, head)) != crc:
         raise BadPrefix("the crc of the batch prefix does not match")
     return Offset(flushed_to)
 
 
-def pack_mark(flushed_to: Offset) -> bytes:
+def pack_flushed_offset(flushed_to: Offset) -> bytes:
     return _MARK.pack(flushed_to, crc32c(_MARK.pack(flushed_to, 0)))
 
 
-def unpack_mark(content: bytes) -> Offset | None:
+def unpack_flushed_offset(content: bytes) -> Offset | None:
     """Returns the offset in the `flushed` file, or None if it is invalid.
 
     A crash can leave it invalid, because appends do not fsync it. A write that lowers the offset does.

@@ -27,11 +27,11 @@ from quorate.metadata.raft.log.layout import (
     FLUSHED,
     PART_SUFFIX,
     TEMPORARY_SUFFIX,
-    pack_mark,
+    pack_flushed_offset,
     segment_base,
     segment_name,
     snapshot_name,
-    unpack_mark,
+    unpack_flushed_offset,
 )
 from quorate.metadata.raft.log.scan import ScannedBatch, prefixes_from, scan
 from quorate.metadata.raft.log.segment import Segment
@@ -161,9 +161,9 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
         names = files.names(directory)
         snapshots = stored_snapshots(files, directory, names, mode)
         newest = snapshots[-1].id if snapshots else None
-        mark = (unpack_mark(read_whole(files, directory / FLUSHED)) if FLUSHED in names else None) or Offset(
-            0
-        )
+        mark = (
+            unpack_flushed_offset(read_whole(files, directory / FLUSHED)) if FLUSHED in names else None
+        ) or Offset(0)
         surveyor = _Surveyor(files, directory, mode, replayed_from=newest.offset if newest else Offset(0))
         try:
             for base in sorted(base for name in names if (base := segment_base(name)) is not None):
@@ -228,7 +228,7 @@ def write_mark(files: Files, directory: Path, flushed_to: Offset, *, durable: bo
     """Writes the flushed mark. It must be durable if it decreases: above the log end it would look like lost data."""
     file = files.open(directory / FLUSHED, "update")
     try:
-        write_fully(file, [pack_mark(flushed_to)], 0)
+        write_fully(file, [pack_flushed_offset(flushed_to)], 0)
         if durable:
             file.fsync()
     finally:

@@ -10,7 +10,7 @@ import attrs
 
 from quorate.metadata.ids import Offset
 from quorate.metadata.raft.log.files import File, only_zeros, read_fully
-from quorate.metadata.raft.log.layout import MAGIC, PREFIX_BYTES, SEALED_HEAD_BYTES, BadPrefix, unpack_prefix
+from quorate.metadata.raft.log.layout import MAGIC, PREFIX_BYTES, PREFIX_CHECK_BYTES, BadPrefix, unpack_prefix
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch, RecordBatch
 
 _CHUNK: Final = 1024 * 1024
@@ -75,7 +75,7 @@ def scan(file: File, base: Offset, position: int, size: int) -> Iterator[Scanned
 
 
 def _read_one(window: Window, base: Offset, position: int) -> ScannedBatch:
-    head = window.at(position, SEALED_HEAD_BYTES)
+    head = window.at(position, PREFIX_CHECK_BYTES)
     flushed_to = unpack_prefix(base, position, head)
     length = _LENGTH_BYTES + int.from_bytes(head[PREFIX_BYTES : PREFIX_BYTES + _LENGTH_BYTES], "big")
     whole = window.at(position, PREFIX_BYTES + min(length, MAX_STORED_BATCH_BYTES))
@@ -88,13 +88,13 @@ def prefixes_from(file: File, base: Offset, position: int, size: int) -> Iterato
     A batch after a corrupt one may prove that the corrupt one had been flushed: its prefix has the flushed end offset
     of the time when it was written.
     """
-    overlap = SEALED_HEAD_BYTES - 1
+    overlap = PREFIX_CHECK_BYTES - 1
     while position < size:
         chunk = read_fully(file, min(_CHUNK + overlap, size - position), position)
         at = chunk.find(MAGIC)
         while 0 <= at < _CHUNK:
             try:
-                flushed_to = unpack_prefix(base, position + at, chunk[at : at + SEALED_HEAD_BYTES])
+                flushed_to = unpack_prefix(base, position + at, chunk[at : at + PREFIX_CHECK_BYTES])
             except BadPrefix:
                 pass  # the magic number by chance, inside other data
             else:

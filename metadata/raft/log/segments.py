@@ -36,7 +36,7 @@ from quorate.metadata.raft.log.batch_run import BatchRun
 from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, check_same_file, checking
 from quorate.metadata.raft.log.files import Files, failing_storage, storage_failed, write_fully
 from quorate.metadata.raft.log.history import StoredSnapshot
-from quorate.metadata.raft.log.layout import FLUSHED, PREFIX_BYTES, pack_mark, snapshot_name
+from quorate.metadata.raft.log.layout import FLUSHED, PREFIX_BYTES, pack_flushed_offset, snapshot_name
 from quorate.metadata.raft.log.recovery import (
     RecoveryReport,
     Survey,
@@ -248,7 +248,7 @@ class SegmentedLog:
             if unflushed:
                 # Before the flush ends: a mark written during a truncation could exceed the new end.
                 try:
-                    write_fully(self._mark, [pack_mark(end)], 0)
+                    write_fully(self._mark, [pack_flushed_offset(end)], 0)
                 except OSError as error:
                     raise self._failed("Writing the flushed mark", self._directory, error) from error
         finally:

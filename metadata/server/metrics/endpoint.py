@@ -159,7 +159,7 @@ class HttpServer(abc.ABC):
         """Returns the response to any request without a body."""
 
 
-class Endpoint(HttpServer):
+class MetricsServer(HttpServer):
     """The server of the metrics and the probes."""
 
     def __init__(

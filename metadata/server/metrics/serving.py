@@ -9,7 +9,7 @@ import trio
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.server.metrics.certificate_metrics import HasCertificates, certificate_samples
-from quorate.metadata.server.metrics.endpoint import Endpoint
+from quorate.metadata.server.metrics.endpoint import MetricsServer
 from quorate.metadata.server.metrics.families import Source
 from quorate.metadata.server.metrics.health import Checks, shutdown_check
 from quorate.metadata.server.metrics.image_metrics import image_samples
@@ -48,7 +48,7 @@ async def serve_metrics(
             lambda: listener_samples([*listeners(), endpoint]),
         ]
     )
-    endpoint: Endpoint = Endpoint(
+    endpoint: MetricsServer = MetricsServer(
         partial(render, registry),
         readiness=lambda: {**readiness(), **shutdown_check(stopping=stop.is_set())},
         content_type=CONTENT_TYPE,

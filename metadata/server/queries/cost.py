@@ -25,17 +25,17 @@ from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest
 from quorate.metadata.server.queries.topic_partitions import MAX_PARTITIONS_PER_PAGE
 
-SLOW_PARTITIONS: Final = 2_000
+SLOW_READ_COST: Final = 2_000
 """A read that costs more (about 20 ms) is a slow one."""
 SLOW_RESOURCES: Final = 50
 """The configs of more topics are a slow read; `kafka-topics --describe` asks for those of all topics."""
 SLOW_ACLS: Final = 500
 """Filtering and listing more ACLs, quotas, credentials or tokens is a slow read."""
 
-_SLOW: Final = SLOW_PARTITIONS + 1
-_PER_RESOURCE: Final = SLOW_PARTITIONS // SLOW_RESOURCES
+_SLOW: Final = SLOW_READ_COST + 1
+_PER_RESOURCE: Final = SLOW_READ_COST // SLOW_RESOURCES
 _PER_BROKER_RESOURCE: Final = 10 * _PER_RESOURCE
-_PER_ENTRY: Final = SLOW_PARTITIONS // SLOW_ACLS
+_PER_ENTRY: Final = SLOW_READ_COST // SLOW_ACLS
 _PER_AUTHORIZED_TOPIC: Final = 5
 """The authorized operations of a topic take eight decisions."""
 _KEY_CHARACTERS_PER_UNIT: Final = 50
@@ -81,7 +81,7 @@ def _listing_cost(request: Any, image: MetadataImage) -> int:
             return len(image.cluster.brokers)
         case DescribeQuorumRequest():
             # It lists up to 10,000 observers, and reads the node's state, which a thread may not do.
-            return SLOW_PARTITIONS
+            return SLOW_READ_COST
         case DescribeAclsRequest():
             return len(image.acls) * _PER_ENTRY
         case DescribeClientQuotasRequest():

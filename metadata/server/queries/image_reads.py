@@ -27,7 +27,7 @@ from quorate.metadata.server.queries.acls import describe_acls_response
 from quorate.metadata.server.queries.cluster import describe_cluster_response
 from quorate.metadata.server.queries.config_resources import list_config_resources_response
 from quorate.metadata.server.queries.configs import DescribingNode, describe_configs_response
-from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
+from quorate.metadata.server.queries.cost import SLOW_READ_COST, cost_of
 from quorate.metadata.server.queries.credentials import user_scram_credentials_response
 from quorate.metadata.server.queries.metadata import auto_creatable_topic_names, may_create, metadata_response
 from quorate.metadata.server.queries.quotas import client_quotas_response
@@ -103,7 +103,7 @@ class ImageReads:
         ):
             self._create_topics(call, image, create_topic)
         cost = cost_of(request, image, authorizes=context.authorizer.authorizes)
-        if cost > SLOW_PARTITIONS:
+        if cost > SLOW_READ_COST:
             client_key = (
                 context.viewpoint(call),
                 context.authorizer.cache_key(call),
@@ -121,7 +121,7 @@ class ImageReads:
                 create_topic(name)
 
         find = partial(self._topics_to_create, call, image)
-        if call.uses_workers and call.elements > SLOW_PARTITIONS:
+        if call.uses_workers and call.elements > SLOW_READ_COST:
             # The next large request waits for the same worker, which limits how many of these jobs queue up.
             Worker.DECODER.submit(find, create_all, partial(survive, "creating topics automatically"))
         else:

@@ -37,9 +37,9 @@ from quorate.metadata.protocol.framing import with_correlation_id
 from quorate.metadata.protocol.table import decode_header
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.metadata.protocol.writing import TooLongToWrite
-from quorate.metadata.server.queries.cost import SLOW_PARTITIONS
+from quorate.metadata.server.queries.cost import SLOW_READ_COST
 
-MAX_COST_PER_TURN: Final = 3 * SLOW_PARTITIONS
+MAX_COST_PER_TURN: Final = 3 * SLOW_READ_COST
 """The limit for the quick reads of one turn."""
 _COST_OF_ANY_READ: Final = 5
 MAX_WAITING: Final = 100

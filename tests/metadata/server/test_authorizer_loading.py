@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.server.authorizer_loading import load_hook
+from quorate.metadata.server.authorizer_loading import load_custom_authorizer
 from quorate.metadata.server.config.settings import InvalidSettings
 from tests.controller.cluster_state import config
 from tests.metadata.server.access import authorizers
@@ -23,7 +23,7 @@ from tests.metadata.server.access import authorizers
 )
 def test_an_unusable_authorizer_prevents_the_start(name, why):
     with pytest.raises(InvalidSettings, match=why):
-        load_hook(config(authorizer_class=name))
+        load_custom_authorizer(config(authorizer_class=name))
 
 
 @pytest.mark.parametrize("separator", [":", "."])
@@ -46,7 +46,7 @@ def test_an_authorizer_gets_its_own_keys_and_clients_cannot_describe_them(tmp_pa
     file.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
     loaded, warnings = ControllerConfig.load(file, {"TOKEN": "hunter2"})
 
-    load_hook(loaded)
+    load_custom_authorizer(loaded)
 
     assert authorizers.NoSecrets.configs["authorizer.token"] == "hunter2"
     assert "hunter2" not in repr((loaded, loaded.static))

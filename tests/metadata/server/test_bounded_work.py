@@ -15,7 +15,7 @@ from quorate.metadata.server.metrics.quorum_metrics import (
     REPLICA_LAG,
     quorum_samples,
 )
-from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
+from quorate.metadata.server.queries.cost import SLOW_READ_COST, cost_of
 from quorate.metadata.server.queries.read_scheduler import MAX_COST_PER_TURN
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.controller.cluster_state import ClusterState
@@ -80,4 +80,4 @@ def test_describe_quorum_takes_linear_work_for_silent_observers() -> None:
 
 
 def test_describe_quorum_runs_on_the_event_loop_at_most_three_times_in_a_turn() -> None:
-    assert MAX_COST_PER_TURN / 3 <= cost_of(DESCRIBE_QUORUM, MetadataImage.EMPTY) <= SLOW_PARTITIONS
+    assert MAX_COST_PER_TURN / 3 <= cost_of(DESCRIBE_QUORUM, MetadataImage.EMPTY) <= SLOW_READ_COST

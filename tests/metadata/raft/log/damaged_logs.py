@@ -9,7 +9,7 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.layout import (
     FLUSHED,
     PREFIX_BYTES,
-    pack_mark,
+    pack_flushed_offset,
     pack_prefix,
     segment_name,
     snapshot_name,
@@ -42,7 +42,7 @@ def log_of(
 
 
 def mark(directory: Path, flushed: int) -> None:
-    (directory / FLUSHED).write_bytes(pack_mark(Offset(flushed)))
+    (directory / FLUSHED).write_bytes(pack_flushed_offset(Offset(flushed)))
 
 
 def segment(directory: Path, base: int = 0) -> Path:

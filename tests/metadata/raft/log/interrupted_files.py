@@ -4,7 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from quorate.metadata.raft.log.files import Mode, read_whole
-from quorate.metadata.raft.log.layout import FLUSHED, unpack_mark
+from quorate.metadata.raft.log.layout import FLUSHED, unpack_flushed_offset
 from tests.metadata.raft.log.faulty_files import FaultyFile, FaultyFiles
 
 HERE = Path("/directory")
@@ -38,4 +38,4 @@ class InterruptedFiles(FaultyFiles):
         return _File(self, file._inode, path)
 
     def mark(self) -> int | None:
-        return unpack_mark(read_whole(self, HERE / FLUSHED))
+        return unpack_flushed_offset(read_whole(self, HERE / FLUSHED))

@@ -23,7 +23,7 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.layout import (
     FLUSHED,
     PREFIX_BYTES,
-    pack_mark,
+    pack_flushed_offset,
     pack_prefix,
     segment_name,
     snapshot_name,
@@ -234,11 +234,11 @@ def test_every_flush_updates_the_flushed_mark(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path)
     for index, one in enumerate(row(4)):
         log.append([one], Offset(0))
-        assert (tmp_path / FLUSHED).read_bytes() == pack_mark(Offset(2 * index))
+        assert (tmp_path / FLUSHED).read_bytes() == pack_flushed_offset(Offset(2 * index))
         log.flush()
-        assert (tmp_path / FLUSHED).read_bytes() == pack_mark(Offset(2 * index + 2))
+        assert (tmp_path / FLUSHED).read_bytes() == pack_flushed_offset(Offset(2 * index + 2))
     log.truncate_to(Offset(4))
-    assert (tmp_path / FLUSHED).read_bytes() == pack_mark(Offset(4))
+    assert (tmp_path / FLUSHED).read_bytes() == pack_flushed_offset(Offset(4))
     log.close()
 
 
@@ -247,8 +247,8 @@ def test_flush_reports_durability_before_it_writes_the_mark(tmp_path: Path) -> N
     marks = []
     log.append(row(1), Offset(0))
     log.flush(lambda: marks.append((tmp_path / FLUSHED).read_bytes()))
-    assert marks == [pack_mark(Offset(0))]
-    assert (tmp_path / FLUSHED).read_bytes() == pack_mark(Offset(2))
+    assert marks == [pack_flushed_offset(Offset(0))]
+    assert (tmp_path / FLUSHED).read_bytes() == pack_flushed_offset(Offset(2))
     log.close()
 
 
@@ -259,11 +259,13 @@ def test_truncation_does_not_raise_the_mark_above_the_flushed_end(tmp_path: Path
     log.flush()
     log.append(row(3, base=2), Offset(2))
     log.truncate_to(Offset(6))
-    assert (tmp_path / FLUSHED).read_bytes() == pack_mark(Offset(2))
+    assert (tmp_path / FLUSHED).read_bytes() == pack_flushed_offset(Offset(2))
     log.close()
 
 
-@pytest.mark.parametrize("content", [b"", b"\1", bytes(12), b"\xff" * 12, pack_mark(Offset(6))[:-1]])
+@pytest.mark.parametrize(
+    "content", [b"", b"\1", bytes(12), b"\xff" * 12, pack_flushed_offset(Offset(6))[:-1]]
+)
 def test_recovery_ignores_an_invalid_flushed_mark(tmp_path: Path, content: bytes) -> None:
     log_of(tmp_path, row(3))
     (tmp_path / FLUSHED).write_bytes(content)

@@ -9,7 +9,7 @@ import structlog.testing
 import trio
 import trio.testing
 
-from quorate.metadata.server.metrics.endpoint import Endpoint, HttpLimits
+from quorate.metadata.server.metrics.endpoint import HttpLimits, MetricsServer
 from tests.metadata.network.streams import Client, MemorySource
 
 Clock = trio.testing.MockClock
@@ -30,7 +30,7 @@ class Pages:
 
 
 class ServedEndpoint:
-    def __init__(self, endpoint: Endpoint, source: MemorySource, pages: Pages) -> None:
+    def __init__(self, endpoint: MetricsServer, source: MemorySource, pages: Pages) -> None:
         self.endpoint = endpoint
         self.source = source
         self.pages = pages
@@ -109,7 +109,7 @@ async def serving(
     render: Callable[[], bytes] | None = None, limits: HttpLimits | None = None
 ) -> AsyncIterator[ServedEndpoint]:
     pages, source = Pages(), MemorySource()
-    endpoint = Endpoint(render or pages, readiness=lambda: CHECKS, content_type=TYPE, limits=limits)
+    endpoint = MetricsServer(render or pages, readiness=lambda: CHECKS, content_type=TYPE, limits=limits)
     async with trio.open_nursery() as nursery:
         await nursery.start(endpoint.serve, [source])
         yield ServedEndpoint(endpoint, source, pages)

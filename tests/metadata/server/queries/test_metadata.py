@@ -18,7 +18,7 @@ from quorate.metadata.protocol.cluster import (
 )
 from quorate.metadata.protocol.table import decode_response, encode_response
 from quorate.metadata.protocol.writing import TooLongToWrite
-from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
+from quorate.metadata.server.queries.cost import SLOW_READ_COST, cost_of
 from quorate.metadata.server.queries.metadata import auto_creatable_topic_names, metadata_response
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from tests.metadata.server.queries import naive
@@ -214,7 +214,7 @@ def test_a_streamed_list_of_all_topics_equals_the_visible_topics_by_name(large, 
 
     visible = tuple(MetadataRequestTopic(name=name) for name in large.topics.names() if name != "t07")
 
-    assert cost_of(ALL, large) > SLOW_PARTITIONS
+    assert cost_of(ALL, large) > SLOW_READ_COST
     assert frame(ALL) == frame(MetadataRequest(topics=visible))
 
 

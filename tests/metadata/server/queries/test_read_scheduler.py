@@ -30,7 +30,7 @@ from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsTopics,
 )
 from quorate.metadata.records import PartitionChangeRecord, RemoveTopicRecord
-from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, SLOW_RESOURCES, cost_of
+from quorate.metadata.server.queries.cost import SLOW_READ_COST, SLOW_RESOURCES, cost_of
 from quorate.metadata.server.queries.metadata import metadata_response
 from quorate.metadata.server.queries.read_scheduler import (
     MAX_CACHED_BYTES,
@@ -46,7 +46,7 @@ from tests.controller.server_rig import Sent
 from tests.metadata.server.queries.small_clusters import Cluster, Partition
 
 ONE = Partition(replicas=(1,), isr=(1,), leader=1)
-LARGE = Cluster(brokers={}, topics={"large": (ONE,) * SLOW_PARTITIONS, "small": (ONE,)})
+LARGE = Cluster(brokers={}, topics={"large": (ONE,) * SLOW_READ_COST, "small": (ONE,)})
 VERSION = 13
 ALL = MetadataRequest(topics=None)
 NAMED = MetadataRequest(topics=(MetadataRequestTopic(name="large"),))
@@ -82,7 +82,7 @@ class ResponseSink:
 
 
 def is_slow(request, image) -> bool:
-    return cost_of(request, image) > SLOW_PARTITIONS
+    return cost_of(request, image) > SLOW_READ_COST
 
 
 def asking_for(*names: str | None) -> MetadataRequest:
@@ -112,8 +112,8 @@ def test_the_configs_of_many_topics_are_a_slow_read() -> None:
 
 @pytest.mark.parametrize("more", [0, 1])
 def test_the_cost_of_listing_reassignments_grows_with_the_partitions_visited(more: int) -> None:
-    image = Cluster(brokers={}, topics={"t": (ONE,) * (SLOW_PARTITIONS + more)}).image()
-    named = ListPartitionReassignmentsTopics(name="t", partition_indexes=(0,) * (SLOW_PARTITIONS + more))
+    image = Cluster(brokers={}, topics={"t": (ONE,) * (SLOW_READ_COST + more)}).image()
+    named = ListPartitionReassignmentsTopics(name="t", partition_indexes=(0,) * (SLOW_READ_COST + more))
 
     assert is_slow(ListPartitionReassignmentsRequest(), image) is bool(more)
     assert is_slow(ListPartitionReassignmentsRequest(topics=(named,)), image) is bool(more)
@@ -322,7 +322,7 @@ async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads:
     sink = ResponseSink()
     calls = [sink.call() for _ in range(10)]
     for call in calls:
-        reads.submit_quick(call, lambda _: MetadataResponse(), SLOW_PARTITIONS)
+        reads.submit_quick(call, lambda _: MetadataResponse(), SLOW_READ_COST)
     calls[-1].gone()
     counts = [len(sink.values)]
 
@@ -339,7 +339,7 @@ async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads:
 
 
 def test_many_unknown_names_are_a_slow_read() -> None:
-    assert is_slow(asking_for(*["nowhere"] * (SLOW_PARTITIONS + 1)), Cluster(brokers={}, topics={}).image())
+    assert is_slow(asking_for(*["nowhere"] * (SLOW_READ_COST + 1)), Cluster(brokers={}, topics={}).image())
 
 
 async def test_cached_metadata_has_the_bytes_of_a_new_response_after_each_change(
