@@ -91,9 +91,9 @@ class Listener:
     ) -> None:
         """Creates a listener. All listeners of a node share `limiter`. `decoder` creates each connection's decoder."""
         self.name = name
-        self.refused = 0
+        self.closed_at_limit = 0
         """Connections closed because there were too many."""
-        self.cut = 0
+        self.closed_for_errors = 0
         """Connections closed because of their client's behaviour."""
         self.on_connection_closed: Callable[[], None] = lambda: None
         """Is called after any connection has closed."""
@@ -181,7 +181,7 @@ class Listener:
             nursery.start_soon(self._serve_connection, connection)
 
     def _record_refusal(self, refusal: Refusal, connection: "_Connection") -> None:
-        self.refused += 1
+        self.closed_at_limit += 1
         if refusal.first:
             self._warnings.warn(refusal.what, client=connection.client_host, limit=refusal.limit)
 
@@ -189,7 +189,7 @@ class Listener:
         try:
             await connection.run(self._security)
         except RemoteProtocolError as error:
-            self.cut += 1
+            self.closed_for_errors += 1
             self._warnings.connection_closed(connection.client_host, str(error))
         except Exception as error:  # noqa: BLE001  `survive` decides
             survive(f"serving {connection.client_host} on {self.name}", error)

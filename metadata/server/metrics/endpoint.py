@@ -93,9 +93,9 @@ class HttpServer(abc.ABC):
 
     def __init__(self, name: str, limits: HttpLimits | None = None) -> None:
         self.name = name
-        self.refused = 0
+        self.closed_at_limit = 0
         """Connections closed because there were too many."""
-        self.cut = 0
+        self.closed_for_errors = 0
         """Connections closed because of what their client sent, or did not send in time."""
         self._open: list[trio.CancelScope] = []
         """The cancel scope of each open connection, the oldest first."""
@@ -130,7 +130,7 @@ class HttpServer(abc.ABC):
         limit = self._limits.connections
         if self.connections >= limit:
             self._warnings.warn("too many connections; the oldest are closed", limit=limit)
-            self.refused += 1
+            self.closed_at_limit += 1
             self._open.pop(0).cancel()
 
     async def _serve_connection(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> None:
@@ -139,7 +139,7 @@ class HttpServer(abc.ABC):
             with scope:
                 await _HttpConnection(stream, self._respond, self._refusal, self._limits).run()
         except RemoteProtocolError as error:
-            self.cut += 1
+            self.closed_for_errors += 1
             self._warnings.connection_closed(client, str(error))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass  # the client disconnected

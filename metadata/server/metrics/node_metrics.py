@@ -89,10 +89,10 @@ class CountedListener(Protocol):
     def connections(self) -> int: ...
 
     @property
-    def refused(self) -> int: ...
+    def closed_at_limit(self) -> int: ...
 
     @property
-    def cut(self) -> int: ...
+    def closed_for_errors(self) -> int: ...
 
 
 def node_samples(node: RaftNode) -> Iterator[Sample]:
@@ -116,5 +116,5 @@ def node_samples(node: RaftNode) -> Iterator[Sample]:
 def listener_samples(listeners: Sequence[CountedListener]) -> Iterator[Sample]:
     for listener in listeners:
         yield CONNECTIONS.of(listener.connections, listener.name)
-        yield REFUSED.of(listener.refused, listener.name)
-        yield CUT.of(listener.cut, listener.name)
+        yield REFUSED.of(listener.closed_at_limit, listener.name)
+        yield CUT.of(listener.closed_for_errors, listener.name)

@@ -158,7 +158,7 @@ async def test_invalid_bytes_close_only_the_connection_of_their_sender(bad: byte
             await evil.stream.send_all(bad)
             assert await evil.is_closed()
 
-        assert served.listener.cut == 1
+        assert served.listener.closed_for_errors == 1
         assert [line["event"] for line in logs] == ["connection closed"]
         assert logs[0]["why"]
         await good.send(unregister(1), 0, 1)
@@ -274,7 +274,7 @@ async def test_excess_connections_are_closed_with_one_warning() -> None:
             for _ in range(3):
                 assert await served.connect().is_closed()
 
-        assert served.listener.refused == 3
+        assert served.listener.closed_at_limit == 3
         assert [(line["event"], line["limit"]) for line in logs] == [
             ("too many connections; new ones are closed", 2)
         ]
@@ -424,7 +424,7 @@ async def test_disconnect_during_authentication_is_not_counted_as_an_error() -> 
         client = served.connect()
         await client.stream.aclose()
         await settled(lambda: served.listener.connections == 0)
-        assert served.listener.cut == 0
+        assert served.listener.closed_for_errors == 0
 
 
 async def test_fatal_error_of_the_service_ends_the_listener() -> None:

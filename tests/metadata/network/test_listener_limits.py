@@ -22,7 +22,7 @@ async def test_connections_above_the_limit_of_one_address_are_refused() -> None:
             for _ in range(3):
                 assert await served.connect().is_closed()
 
-        assert served.listener.refused == 3
+        assert served.listener.closed_at_limit == 3
         assert [(line["event"], line["client"], line["limit"]) for line in logs] == [
             ("too many connections from one address; its new ones are closed", "local", 2)
         ]
@@ -43,7 +43,7 @@ async def test_connections_beyond_the_rate_are_accepted_later(
             await client.send(unregister(number), 0, number)
             assert (await client.response(UNREGISTER, 0))[0] == number
         assert 1.9 < trio.current_time() - began < 2.5
-        assert served.listener.refused == 0
+        assert served.listener.closed_at_limit == 0
 
 
 async def test_client_is_not_read_from_while_it_leaves_too_much_unread() -> None:
@@ -77,7 +77,7 @@ async def test_client_with_most_unread_bytes_is_closed_and_its_memory_released()
                 assert served.limiter.unread_bytes <= 220_000
             await settled(lambda: served.listener.connections == 1)
 
-        assert served.listener.cut == 1
+        assert served.listener.closed_for_errors == 1
         assert served.limiter.unread_bytes == 0
         (line,) = logs
         assert "bytes of unread responses" in line["why"]
@@ -96,6 +96,6 @@ async def test_warnings_about_closed_connections_are_rate_limited(
                 await client.stream.send_all(b"\x16\x03\x01\x02\x00")
                 assert await client.is_closed()
                 await trio.sleep(pause_s)
-            await settled(lambda: served.listener.cut == 101)
+            await settled(lambda: served.listener.closed_for_errors == 101)
 
     assert [line.get("omitted") for line in logs] == [*[None] * 30, 70]

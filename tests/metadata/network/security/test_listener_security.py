@@ -93,7 +93,7 @@ async def test_wrong_password_is_rejected_after_a_delay_and_closes_the_connectio
             assert await client.is_closed()
         assert "mechanism PLAIN" in logs[-1]["why"]
         assert "guess" not in str(logs)
-        assert served.listener.cut == 1
+        assert served.listener.closed_for_errors == 1
 
 
 async def test_only_api_versions_and_sasl_are_served_before_authentication(
@@ -458,7 +458,7 @@ async def test_certificate_without_a_matching_rule_is_refused(
         with pytest.raises(ConnectFailed):
             async with connected(served, tls=TlsSettings(identity=alice, trusted=authority)):
                 pass
-        assert served.listener.cut == 1
+        assert served.listener.closed_for_errors == 1
 
 
 @pytest.mark.parametrize("whose", ["nobody's", "a stranger's", "an expired one"])
@@ -553,7 +553,7 @@ async def test_port_probe_is_not_a_failed_authentication(
             await served.connect().stream.aclose()
             await settled(lambda: served.listener.accepted == 1 and served.listener.connections == 0)
 
-        assert (logs, served.listener.cut) == ([], 0)
+        assert (logs, served.listener.closed_for_errors) == ([], 0)
 
 
 async def test_tls_client_fails_at_a_plaintext_listener(

@@ -176,7 +176,7 @@ async def test_each_path_and_method_gets_the_expected_status(
         ((found, _),) = await served.responses(line + b" HTTP/1.1\r\nHost: x\r\n\r\n", method)
 
         assert found == status
-        assert served.endpoint.cut == 0
+        assert served.endpoint.closed_for_errors == 0
 
 
 async def test_a_probe_lists_its_checks_with_reasons(autojump_clock: Clock) -> None:
@@ -283,7 +283,7 @@ async def test_a_bad_client_gets_an_error_and_loses_only_its_own_connection(
         ]
         assert "exc_info" not in logs[0]
         assert len(logs[0]["why"]) < 100, "what it sent is no text for a log"
-        assert (served.endpoint.connections, served.endpoint.cut) == (1, 1)
+        assert (served.endpoint.connections, served.endpoint.closed_for_errors) == (1, 1)
         assert (await ask(kept, reader))[0] == 200
 
 
@@ -315,7 +315,7 @@ async def test_a_slow_request_gets_408(autojump_clock: Clock) -> None:
 
         assert statuses_and_bodies(data)[0][0] == 408
         assert trio.current_time() - began < 12
-        assert served.endpoint.cut == 1
+        assert served.endpoint.closed_for_errors == 1
 
 
 async def test_the_request_timeout_also_applies_after_an_idle_period(autojump_clock: Clock) -> None:
@@ -348,7 +348,7 @@ async def test_a_connection_without_a_request_is_closed_without_a_response(autoj
             await trio.testing.wait_all_tasks_blocked()
 
         assert trio.current_time() == pytest.approx(10)
-        assert (served.endpoint.connections, served.endpoint.cut, logs) == (0, 0, [])
+        assert (served.endpoint.connections, served.endpoint.closed_for_errors, logs) == (0, 0, [])
 
 
 async def test_an_idle_connection_is_closed_after_the_idle_timeout(autojump_clock: Clock) -> None:
@@ -359,7 +359,7 @@ async def test_an_idle_connection_is_closed_after_the_idle_timeout(autojump_cloc
 
         assert await everything(client) == b""
         assert trio.current_time() - began == pytest.approx(120)
-        assert served.endpoint.cut == 0
+        assert served.endpoint.closed_for_errors == 0
 
 
 async def test_a_client_that_does_not_read_its_response_is_disconnected(autojump_clock: Clock) -> None:
@@ -369,7 +369,7 @@ async def test_a_client_that_does_not_read_its_response_is_disconnected(autojump
         await client.stream.send_all(GET)
         await trio.sleep(11)
 
-        assert (served.endpoint.connections, served.endpoint.cut) == (0, 1)
+        assert (served.endpoint.connections, served.endpoint.closed_for_errors) == (0, 1)
 
 
 async def test_a_client_that_disconnects_early_is_not_logged(autojump_clock: Clock) -> None:
@@ -380,7 +380,7 @@ async def test_a_client_that_disconnects_early_is_not_logged(autojump_clock: Clo
             await client.stream.aclose()
             await trio.testing.wait_all_tasks_blocked()
 
-        assert (served.endpoint.connections, served.endpoint.cut, logs) == (0, 0, [])
+        assert (served.endpoint.connections, served.endpoint.closed_for_errors, logs) == (0, 0, [])
 
 
 async def test_the_oldest_idle_connection_is_closed_for_a_probe(autojump_clock: Clock) -> None:
@@ -393,7 +393,7 @@ async def test_the_oldest_idle_connection_is_closed_for_a_probe(autojump_clock: 
         with structlog.testing.capture_logs() as logs:
             assert (await served.responses(GET.replace(b"metrics", b"livez")))[0][0] == 200
 
-        assert served.endpoint.refused == 1
+        assert served.endpoint.closed_at_limit == 1
         assert [line["event"] for line in logs] == ["too many connections; the oldest are closed"]
         with trio.fail_after(1):
             assert await everything(first) == b""
