@@ -1,5 +1,5 @@
-"""Defines the exceptions of the public Python API, and converts internal errors to them. The classes are stable,
-but the messages may change.
+"""Defines the exceptions of the public Python APIs for locks, leader elections and the metadata feed, and converts
+internal errors to them. The classes are stable, but the messages may change.
 """
 
 from typing import Final
