@@ -70,4 +70,4 @@ def _why_not_serving(member: Member, rivals: Rivals) -> str | None:
         return rivals.why_not_serving
     if not member.state.is_bootstrapped:
         return "not every member has joined yet"
-    return member.why_leader_unreachable or "the member has no leader, or has not caught up with it"
+    return member.why_leader_unreachable or "the member has no leader, or is still loading its tree"
