@@ -26,7 +26,7 @@ from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 
 LEVEL: Final = 25
-"""The metadata.version of Kafka controllers, and of Quorate's beside them."""
+"""The metadata.version of Kafka controllers, and of Quorate controllers beside them."""
 DATA: Final = "data"
 """The metadata.log.dir, inside a controller's directory."""
 LISTENER: Final = "CONTROLLER"

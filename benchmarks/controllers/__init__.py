@@ -1,1 +1,1 @@
-"""The same work on Kafka controllers and Quorate's, through the wire protocol only. `phases` has the method."""
+"""The same work on Kafka and Quorate controllers, through the wire protocol only. `phases` has the method."""

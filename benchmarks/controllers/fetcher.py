@@ -17,7 +17,7 @@ from quorate.metadata.protocol import raft
 
 _MAX_BYTES: Final = 1024 * 1024
 _MAX_WAIT_MS: Final = 500
-"""Both as Kafka brokers."""
+"""Both values are those of Kafka brokers."""
 _HEADER: Final = struct.Struct(">qii7xi34x")
 """Base offset, length, epoch, last offset delta."""
 _BEFORE_LENGTH_ENDS: Final = 12

@@ -23,7 +23,7 @@ PARTS: Final = {
     "feed-of-kafka": Part(reading.feed_of_kafka),
     "listing": Part(reading.listing, has_kafka_side=True),
 }
-"""They run in this order. The listing is last, because the Kafka brokerstays registered."""
+"""They run in this order. The listing is last, because the Kafka broker stays registered."""
 
 
 async def run(part: Part, setup: Setup, sides: Mapping[str, Side], times: int) -> report.Rounds:

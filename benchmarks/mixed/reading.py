@@ -34,7 +34,7 @@ _FEED_READER: Final = pathlib.Path(__file__).with_name("feed_reader.py")
 async def listing(setup: Setup, side: Side) -> AsyncIterator[Turn]:
     """A client receives the Metadata of all topics. CPU time and memory are those of the server.
 
-    Kafka controllers do not serve Metadata, so its side is a warm broker without replicas.
+    Kafka controllers do not serve Metadata, so the Kafka side is a warm broker without replicas.
     """
 
     async def turn() -> Figures:
