@@ -327,7 +327,7 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
 def _reject_options_of_program(
     ctx: Any, command: Any, args: Sequence[str], takes_value: Mapping[str, bool]
 ) -> None:
-    """Rejects a program's options unless they follow "--", as in `lock PATH sh -c …`.
+    """Rejects a program's options unless they follow "--", as in `lock PATH -- sh -c …`.
 
     Quorate's options may follow the program, except -h, which is often meant for the program.
     """

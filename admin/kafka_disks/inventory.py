@@ -98,7 +98,7 @@ class DirectoryInventory:
 
 @attrs.frozen(kw_only=True)
 class Inventory:
-    """What `inspect` found on the disks of one stopped broker."""
+    """What `inspect` found on one broker's disks."""
 
     broker_id: Int32
     cluster_id: str | None

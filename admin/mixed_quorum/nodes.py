@@ -1,4 +1,7 @@
-"""Asks running Kafka and Quorate controllers for their settings, and checks a new one's id and address."""
+"""Asks running Kafka and Quorate controllers for their settings, to check a joining controller against them.
+
+It also checks that controller's address and auto-join setting.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -125,7 +128,7 @@ def unchecked_node_findings(nodes: Iterable[DescribedNode]) -> Iterator[Incompat
 def id_and_address_findings(
     settings: ComparedSettings, address: Address, report: VoterReport, *, voting: bool
 ) -> Iterator[Incompatibility]:
-    """Checks a new controller's id and advertised address against those of the voters."""
+    """Reports a standby with auto-join, an address that another voter uses, or a replacement's changed address."""
     node_id = settings.node_id
     voter_endpoint = report.endpoints.get(node_id) if node_id in report.voters else None
     if voter_endpoint is None and not voting and settings.values[AUTO_JOIN] == "true":

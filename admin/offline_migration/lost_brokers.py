@@ -1,7 +1,7 @@
 """Handles missing brokers in an offline migration (pure). It removes those named in --lost-broker from replica
 assignments and ISRs, reports the resulting data loss, and reports other brokers that are offline.
 
-A partition without a leader cannot be reassigned in either mode, so a lost broker leaves its partitions here.
+A partition without a leader cannot be reassigned in either mode, so the migration itself must remove them.
 """
 
 from collections import Counter
@@ -83,7 +83,7 @@ def without_lost(
 
     `copies` includes unassigned replicas on any disk. `others` lists the remaining brokers, and must not be empty.
 
-    A reassignment ends, and keeps all its replicas: its target may have had a lost broker.
+    If a replica is lost, any reassignment ends and keeps the surviving replicas, because its target may be lost.
     """
     replicas = tuple(id for id in state.replicas if id not in lost)
     if replicas == state.replicas:

@@ -1,5 +1,7 @@
-"""Reads the surviving node directories and backups for `storage recover`, checks that they belong to one cluster
-and that their controllers are stopped, and ranks them by last epoch and end offset.
+"""Reads and ranks the sources for `storage recover`: backups, and directories of controllers, brokers or members.
+
+It checks that they belong to one cluster and that their controllers are stopped, and ranks them by last epoch and end
+offset. An *unserved attempt* is the log of an earlier recovery that no broker has served under.
 """
 
 import glob
@@ -85,7 +87,10 @@ class Source:
 
     @property
     def history_end(self) -> OffsetAndEpoch:
-        """The end of the cluster history that this source knows. An unserved attempt knows only its source's."""
+        """The end of the history that this source knows.
+
+        For a recovered log that no broker has served under, it is the end of the original log.
+        """
         return self.end if self.attempt is None else source_end(self.attempt)
 
     @property
@@ -426,7 +431,7 @@ def _with_identity(candidate: Source, cluster_id: str) -> Source:
 
 
 def longest(sources: Sequence[Source]) -> Source:
-    """The directory with the longest log by Raft's rule; of equal ones the first."""
+    """Returns the usable directory or backup with the highest `rank`."""
     return max((source for source in sources if source.may_be_chosen), key=lambda source: source.rank)
 
 

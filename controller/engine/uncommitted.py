@@ -154,7 +154,7 @@ class UncommittedState:
         return sealed
 
     def committed(self, batch: RecordBatch) -> PendingBatch | None:
-        """The pending batch that was committed; None if this leadership did not append it."""
+        """Removes and returns the committed batch, or None if this leadership did not append it."""
         if not self._pending_batches:
             return None
         first = self._pending_batches[0].batch

@@ -127,7 +127,9 @@ class Reconciler:
         progress.done, progress.total, progress.last_ms = done, total, self.now_ms()
 
     def require_few_deletions(self, tree: Tree, image: MetadataImage) -> None:
-        """Checks that the log has most of ZooKeeper's topics: otherwise it is probably the wrong log.
+        """Blocks a sync that would delete more than a few topics, and more than `max_deleted_percent` of all.
+
+        Such a log probably belongs to another cluster.
 
         Raises:
             StepBlocked

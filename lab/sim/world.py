@@ -402,7 +402,7 @@ class World:
     ) -> int:
         """Runs while the condition holds and returns the elapsed milliseconds.
 
-        With `behind`, the goal waits for a backlog in the log. Each commit then restarts the timeout, up to a
+        Set `behind` if a backlog in the log must commit first. Each commit then restarts the timeout, up to a
         limit.
         """
         began = since = self.schedule.now_ms

@@ -75,7 +75,7 @@ class Election:
     """A candidacy in a leader election, for `for` and `async for`. `Coordinator.election` creates it.
 
     Each iteration waits until this candidate is the leader, and yields a `Tenure`. The next iteration resigns and
-    rejoins the queue. Leaving the loop resigns permanently. The loop ends when the election or its `Coordinator` is
+    rejoins the queue. Leaving the loop resigns. The loop ends when the election or its `Coordinator` is
     closed. The body of an `async for` loop must begin with `async with tenure`.
 
     Raises:

@@ -21,7 +21,10 @@ class UncleanElection(NamedTuple):
 
 
 def uncleanly_elected(before: PartitionRegistration, change: PartitionChangeRecord) -> int | None:
-    """Returns the replica that this record elects uncleanly, if any. Such a record changes more than ISR and leader."""
+    """Returns the replica that this record elects uncleanly, if any.
+
+    Such a record sets RECOVERING, or cancels a reassignment.
+    """
     if change.leader_recovery_state == RECOVERING and isinstance(change.leader, int) and change.leader >= 0:
         return change.leader
     if change.leader_recovery_state == RECOVERING and change.isr is not UNCHANGED:

@@ -11,8 +11,9 @@ has it. Observers, such as brokers, only copy the log. The usual ways through th
 A change of role replaces the whole object (`CoreState.become`), so no count of votes or acknowledgements survives into
 another epoch. Roles are not stored. The epoch and the vote, which must survive a restart, are in `ElectionState`.
 
-All times are milliseconds of the clock that `RaftCore.step` gets. A name in parentheses, such as (`pacing`), is the
-module of this folder that uses the field; a first reading can skip those fields.
+Except for the wall-clock `began_ms` and `accepted_by`, times are milliseconds of the clock that `RaftCore.step` gets.
+A name in parentheses, such as (`pacing`), is the module of this folder that uses the field; a first reading can skip
+those fields.
 """
 
 import attrs

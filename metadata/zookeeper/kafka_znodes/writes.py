@@ -76,7 +76,7 @@ class Write:
 
     @property
     def removes(self) -> tuple[str, ...]:
-        """The znodes that it removes, with all below them."""
+        """The roots of the subtrees that it removes."""
         return tuple(step.path for step in self.steps if isinstance(step, Remove))
 
     def resolved(self, tree: Tree) -> "Write":
