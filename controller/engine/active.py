@@ -582,7 +582,7 @@ class ActiveController:
         return ControllerEffects(publications=publications, responses=tuple(responses))
 
     def _own_batch(self, batch: RecordBatch) -> PendingBatch | None:
-        return None if self._leadership is None else self._leadership.uncommitted.committed(batch)
+        return None if self._leadership is None else self._leadership.uncommitted.pop_committed(batch)
 
     def _on_snapshot_loaded(self, event: SnapshotLoaded) -> ControllerEffects:
         check(self._leadership is None, "a leader never loads a snapshot")

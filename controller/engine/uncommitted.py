@@ -153,7 +153,7 @@ class UncommittedState:
         self._sealed.clear()
         return sealed
 
-    def committed(self, batch: RecordBatch) -> PendingBatch | None:
+    def pop_committed(self, batch: RecordBatch) -> PendingBatch | None:
         """Removes and returns the committed batch, or None if this leadership did not append it."""
         if not self._pending_batches:
             return None
