@@ -421,8 +421,8 @@ def _tokens(args: Sequence[str], takes_value: Mapping[str, bool]) -> Iterator[_T
             return
         arg = _DASHES.sub("--", arg, count=1) if _DASHES.match(arg) else arg
         name = _option_name(arg)
-        is_alone = "=" in arg if name.startswith("--") else len(arg) > 2
-        end = position + (2 if takes_value.get(name, False) and not is_alone else 1)
+        has_attached_value = "=" in arg if name.startswith("--") else len(arg) > 2
+        end = position + (2 if takes_value.get(name, False) and not has_attached_value else 1)
         yield _Token(name, (arg, *args[position + 1 : end]), tuple(args[position:end]))
         position = end
 

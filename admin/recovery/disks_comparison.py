@@ -50,7 +50,7 @@ _Holders = Mapping[int, StoredReplica]
 """The stored replicas of one partition, by broker id."""
 
 
-def compare(
+def reconcile_with_disks(
     image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool
 ) -> tuple[MetadataImage, list[RecoveryRisk]]:
     """Returns the corrected image, and what the operator must confirm. Only the remarks depend on the time.

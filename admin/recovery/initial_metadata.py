@@ -192,7 +192,7 @@ def _from_inventories(
     missing_brokers.check_named_once(copy, absent, lost)
     was_held = recovery.holds_kafka_brokers(copy) or absence.holds_absent_brokers(copy)
     is_current = disks.confirm_is_current(copy, end) and not was_held
-    image, remarks = disks_comparison.compare(copy, disks, now_ms, is_current=is_current)
+    image, remarks = disks_comparison.reconcile_with_disks(copy, disks, now_ms, is_current=is_current)
     state = attrs.evolve(
         _with_counters_from_disks(state, disks), holds_absent_brokers=bool(absent) and not is_current
     )

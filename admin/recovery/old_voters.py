@@ -13,7 +13,7 @@ from quorate.admin.directories.salvage import (
 )
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.recover import Choice
-from quorate.admin.recovery.sources import Source, longest
+from quorate.admin.recovery.sources import Source, most_up_to_date
 from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
 from quorate.metadata.ids import NodeId
@@ -51,7 +51,7 @@ def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
     if not alive:
         return
     leaders = {response.controller_id for response in alive.values()} - {-1}
-    role = "member" if longest(sources).is_member else "controller"
+    role = "member" if most_up_to_date(sources).is_member else "controller"
     replace = (
         "by starting it with an empty dataDir"
         if role == "member"

@@ -28,7 +28,7 @@ from quorate.admin.directories.salvage import (
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery.attempts import RESTORE, abandoned_at, is_later
-from quorate.admin.recovery.sources import Source, longest
+from quorate.admin.recovery.sources import Source, most_up_to_date
 from quorate.ensemble.storage.new_ensemble import first_zxid
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import InvariantViolated
@@ -137,13 +137,15 @@ def choose(sources: tuple[Source, ...], requested_dir: pathlib.Path | None, epoc
     Raises:
         WrongUsage: the requested one was not given. Refused: it is unusable.
     """
-    chosen = longest(sources) if requested_dir is None else _source_at(sources, requested_dir.absolute())
+    chosen = (
+        most_up_to_date(sources) if requested_dir is None else _source_at(sources, requested_dir.absolute())
+    )
     if not chosen.may_be_chosen:
         raise Refused(
             "This directory cannot be chosen.",
             where=str(chosen.directory),
             why="its log is empty" if chosen.problem is None else chosen.problem.why,
-            remedy=f"choose a readable directory, such as {longest(sources).directory}",
+            remedy=f"choose a readable directory, such as {most_up_to_date(sources).directory}",
         )
     if chosen.salvage is None:
         return _choice_of(chosen, chosen.image(), sources, epoch_above)

@@ -12,7 +12,7 @@ from quorate.admin.recovery.member_backup import TreeSummary
 from quorate.admin.recovery.recover import Choice, Comparison
 from quorate.admin.recovery.recovered_controller import NewVoter, Recovered
 from quorate.admin.recovery.restore import LOST_SINCE
-from quorate.admin.recovery.sources import longest
+from quorate.admin.recovery.sources import most_up_to_date
 from quorate.admin.text.record_text import time_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -96,7 +96,7 @@ def _reason(choice: Choice) -> str:
     others = [source for source in choice.sources if source is not choice.chosen and source.may_be_chosen]
     if not others:
         return "it is the only usable source"
-    best = longest(others)
+    best = most_up_to_date(others)
     if is_later(best.history_end, chosen_end):
         return f"--from names it, although {best.directory} is newer"
     if best.history_end.epoch < chosen_end.epoch:

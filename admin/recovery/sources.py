@@ -200,7 +200,7 @@ class Source:
             "node_id": None if self.salvage is None else self.salvage.info.meta.node_id,
             "directory_id": None if info is None else uuid_to_text(info.meta.directory_id),
             "recovery_id": None if info is None else _id_text(info.meta),
-            "voter": None if info is None else votes(info),
+            "voter": None if info is None else is_voter(info),
             "log_start": None if info is None else info.log.start,
             "log_end": None if info is None else info.log.end.offset,
             "last_epoch": None if info is None else info.log.end.epoch,
@@ -238,7 +238,7 @@ def _id_text(meta: MetaProperties) -> str | None:
     return None if meta.recovery_id is None else uuid_to_text(meta.recovery_id)
 
 
-def votes(info: DirectoryInfo) -> bool:
+def is_voter(info: DirectoryInfo) -> bool:
     """Whether this directory id is a voter's, according to its own log."""
     key = info.voters.keys.get(info.meta.node_id)
     return key is not None and key.directory_id == info.meta.directory_id
@@ -299,8 +299,8 @@ def read_sources(
             remedy="name the metadata.log.dir of a controller or a broker, or a member's dataDir (its dataLogDir,\n"
             "if it has one). If it is damaged, restore a copy of it, or a backup (`quorate storage restore`)",
         )
-    if not clusters and not longest(sources).is_member:  # a recovered ensemble gets a new id anyway
-        raise cluster_unknown(longest(sources).directory)
+    if not clusters and not most_up_to_date(sources).is_member:  # a recovered ensemble gets a new id anyway
+        raise cluster_unknown(most_up_to_date(sources).directory)
     return tuple(_with_identity(source, min(clusters, default=UNKNOWN_CLUSTER)) for source in sources)
 
 
@@ -320,7 +320,7 @@ def _replacement_logs(named_source: Source) -> list[Source]:
     if named_source.may_be_chosen or named_source.is_member:
         return []
     old_logs = logs_set_aside([named_source.directory])
-    return [longest(old_logs)] if old_logs else []
+    return [most_up_to_date(old_logs)] if old_logs else []
 
 
 def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[Source]:
@@ -430,12 +430,12 @@ def _with_identity(candidate: Source, cluster_id: str) -> Source:
     )
 
 
-def longest(sources: Sequence[Source]) -> Source:
+def most_up_to_date(sources: Sequence[Source]) -> Source:
     """Returns the usable directory or backup with the highest `rank`."""
     return max((source for source in sources if source.may_be_chosen), key=lambda source: source.rank)
 
 
-def missing_paths(sources: Sequence[Source]) -> list[str]:
+def missing_path_warnings(sources: Sequence[Source]) -> list[str]:
     """Returns a warning for each path that does not exist. It is no error, because its disk may be lost."""
     return [
         f"{source.directory} does not exist. If that is a typing error, the newest log may have been left out"

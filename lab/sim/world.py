@@ -260,21 +260,23 @@ class World:
     # ---- building ----------------------------------------------------------------------------------------
 
     def _voter(self, key: ReplicaKey) -> SimNode:
-        return self._node(key, durable=True, formatted=True)
+        return self._node(key, durable=True, with_initial_voters=True)
 
     def _observer(self, index: int) -> SimNode:
         key = ReplicaKey(NodeId(100 + index), random_uuid(self.rng))
         return self._node(
-            key, durable=index % 2 == 1 or self.options.is_whole or bool(self.ensemble), formatted=False
+            key,
+            durable=index % 2 == 1 or self.options.is_whole or bool(self.ensemble),
+            with_initial_voters=False,
         )
 
     def _spare(self, index: int) -> SimNode:
         key = ReplicaKey(NodeId(FIRST_SPARE + index), random_uuid(self.rng))
-        return self._node(key, durable=True, formatted=False)
+        return self._node(key, durable=True, with_initial_voters=False)
 
     def _broker(self, index: int) -> SimNode:
         key = ReplicaKey(NodeId(FIRST_BROKER + index), random_uuid(self.rng))
-        return self._node(key, durable=False, formatted=False)
+        return self._node(key, durable=False, with_initial_voters=False)
 
     def _machine(self, node: SimNode) -> SimMachine:
         if self.ensemble is not None:
@@ -295,10 +297,15 @@ class World:
             self.failover.hosts.attach(node, controller)
         return controller
 
-    def _node(self, key: ReplicaKey, *, durable: bool, formatted: bool) -> SimNode:
+    def _node(self, key: ReplicaKey, *, durable: bool, with_initial_voters: bool) -> SimNode:
         config = self._config(key, durable=durable)
         node = self._new_node(
-            config, self._disk(formatted), self.safety_checks, self._machine, self.marks, self._fork_rng()
+            config,
+            self._disk(with_initial_voters),
+            self.safety_checks,
+            self._machine,
+            self.marks,
+            self._fork_rng(),
         )
         self._choose_kind(node)
         return node
@@ -346,19 +353,22 @@ class World:
             rng=rng,
         )
 
-    def _disk(self, formatted: bool) -> Disk:
+    def _disk(self, with_initial_voters: bool) -> Disk:
         """Builds a disk as `storage format` does. A voter's bootstrap snapshot lists the voters."""
         log = SimLog(self.options.segment_bytes)
-        if formatted:
+        if with_initial_voters:
             log.format(KRaftVersionRecord(k_raft_version=1), self._voters)
-        return Disk(attrs.evolve(ElectionState.primordial(), origin=FIRST_OFFSET if formatted else None), log)
+        return Disk(
+            attrs.evolve(ElectionState.primordial(), origin=FIRST_OFFSET if with_initial_voters else None),
+            log,
+        )
 
     def _wipe(self, node: SimNode) -> None:
         """Gives the node a new directory with no initial voters."""
         self.safety_checks.on_disk_lost(node.key, node.disk)
         key = ReplicaKey(node.id, random_uuid(self.rng))
         node.config = attrs.evolve(node.config, replica=key)
-        node.disk = self._disk(formatted=False)
+        node.disk = self._disk(with_initial_voters=False)
         self._choose_kind(node)
 
     # ---- running -----------------------------------------------------------------------------------------

@@ -237,7 +237,7 @@ def _read_sources(
         read_inventory(order.inventories[0], "storage inspect").cluster_id if order.inventories else None
     )
     shown = sources.read_sources(paths, cluster_id, printer.warn, inspected_cluster=inspected)
-    printer.warn(sources.missing_paths(shown))
+    printer.warn(sources.missing_path_warnings(shown))
     return shown
 
 
@@ -430,7 +430,7 @@ def _recover_member(
     new = recover_member(choice.chosen.directory, choice.info, tree, choice.epoch << 32, order.into)
     document |= {**new.document(), "old_directory": str(new.aside or choice.chosen.directory)}
     printer.show(document, *report, *new.lines())
-    if choice.chosen.has_identity and not sources.votes(choice.info):
+    if choice.chosen.has_identity and not sources.is_voter(choice.info):
         printer.warn([f"member {new.meta.node_id} did not vote: its server line must not say :observer"])
 
 

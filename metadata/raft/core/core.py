@@ -154,7 +154,7 @@ class RaftCore(CoreState):
                     deadlines.append(role.read_round.retry_at_ms)
                 deadlines += [
                     progress.parked.deadline_ms
-                    for progress in role.prompt.values()
+                    for progress in role.unpaced_replicas.values()
                     if progress.parked is not None
                 ]
             case Follower():

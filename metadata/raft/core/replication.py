@@ -208,7 +208,7 @@ def _advance_high_watermark(core: CoreState, now_ms: int) -> None:
         core.note(f"leads epoch {core.election.epoch}: its first record is committed")
     core.high_watermark = majority_end
     core.effects.committed = majority_end
-    observers = len(role.progress) - len(role.prompt)
+    observers = len(role.progress) - len(role.unpaced_replicas)
     role.pace.on_commit(now_ms, observers)
     if observers and role.pace.is_busy(now_ms):
         role.pace.wake_by(now_ms + pacing.STEP_MS)
@@ -290,9 +290,9 @@ def _park(core: CoreState, role: Leader, progress: Progress, parked: Parked, now
     request, progress.parked = parked.request, parked
     paced = is_paced(core, request)
     if paced:
-        role.prompt.pop(progress.key, None)
+        role.unpaced_replicas.pop(progress.key, None)
     else:
-        role.prompt[progress.key] = progress
+        role.unpaced_replicas[progress.key] = progress
     _record_valid_fetch(core, role, progress, request, now_ms)
     if paced and role.pace.is_busy(now_ms) and request.offset == progress.high_watermark_sent:
         role.pace.wake_by(now_ms + pacing.STEP_MS)
@@ -508,7 +508,7 @@ def complete_prompt(core: CoreState, now_ms: int) -> None:
     """Completes the waiting Fetches that are ready and are not paced."""
     role = core.role
     if isinstance(role, Leader):
-        for progress in role.prompt.values():
+        for progress in role.unpaced_replicas.values():
             _complete_if_ready(core, role, progress, now_ms)
 
 
@@ -520,7 +520,7 @@ def _complete_all(core: CoreState, now_ms: int) -> None:
     role.pace.due_ms = None
     for key, progress in role.progress.items():
         _complete_if_ready(core, role, progress, now_ms)
-        if progress.parked is not None and key not in role.prompt:
+        if progress.parked is not None and key not in role.unpaced_replicas:
             role.pace.wake_by(progress.parked.deadline_ms)
 
 
@@ -528,7 +528,7 @@ def poll(core: CoreState, role: Leader, now_ms: int) -> None:
     """Completes the fetches that are due; removes observers that no longer fetch."""
     if role.pace.due_ms is not None and role.pace.due_ms <= now_ms:
         _complete_all(core, now_ms)
-    for progress in role.prompt.values():
+    for progress in role.unpaced_replicas.values():
         if progress.parked is not None and progress.parked.deadline_ms <= now_ms:
             _complete_if_ready(core, role, progress, now_ms)
     if now_ms < role.forget_at_ms:
@@ -541,7 +541,7 @@ def poll(core: CoreState, role: Leader, now_ms: int) -> None:
         )
         if is_silent and not core.voters.contains(key):
             del role.progress[key]
-            role.prompt.pop(key, None)
+            role.unpaced_replicas.pop(key, None)
             role.holds.forget(key)
 
 

@@ -102,7 +102,7 @@ class Leader:
     """The voters whose logs contradict this one (`reverted_log`)."""
     progress: "dict[ReplicaKey, Progress]" = attrs.Factory(dict)
     """How much of the log each other replica has. The high watermark is computed from this."""
-    prompt: "dict[ReplicaKey, Progress]" = attrs.Factory(dict)
+    unpaced_replicas: "dict[ReplicaKey, Progress]" = attrs.Factory(dict)
     """The replicas whose last Fetch is not paced (`pacing`)."""
     pace: Pace = attrs.Factory(Pace)
     holds: SnapshotHolds = attrs.Factory(SnapshotHolds)

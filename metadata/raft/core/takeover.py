@@ -33,7 +33,7 @@ def ready_voters(core: CoreState, role: Leader) -> list[NodeId]:
         return []
     return [
         key.id
-        for key, progress in role.prompt.items()
+        for key, progress in role.unpaced_replicas.items()
         if role.replaying.get(key.id) is False
         and core.voters.contains(key)
         and progress.parked is not None

@@ -115,7 +115,7 @@ def test_recover_prefers_a_later_epoch_to_a_longer_log(disks):
     shown = sources.read_sources([other.path, one.path])
 
     assert other.path != one.path
-    assert sources.longest(shown).directory == one.path
+    assert sources.most_up_to_date(shown).directory == one.path
 
 
 def test_choose_reports_the_lost_topics_and_a_new_epoch(disks, tmp_path):
@@ -177,7 +177,7 @@ def test_a_damaged_directory_is_reported_and_not_chosen(disks):
     shown = sources.read_sources([one.path, other.path])
 
     assert [each.is_complete for each in shown] == [False, True]
-    assert sources.longest(shown).directory == other.path
+    assert sources.most_up_to_date(shown).directory == other.path
 
 
 def test_recover_refuses_while_a_controller_is_running(disks):
