@@ -68,7 +68,7 @@ def test_committed_batch_returns_its_image_and_deltas() -> None:
     second = made.add([setting(2)], atomic=True, wall_ms=5)
     (batch,) = sealed(made)
 
-    pending = made.committed(batch)
+    pending = made.pop_committed(batch)
 
     assert pending is not None
     assert pending.image is made.image
@@ -83,10 +83,10 @@ def test_committed_returns_none_for_a_batch_of_another_writer() -> None:
     made.add([setting(1)], atomic=True, wall_ms=5)
     sealed(made)
 
-    assert made.committed(control_batch(99, 3)) is None
-    assert uncommitted_state().committed(control_batch(100, 3)) is None
+    assert made.pop_committed(control_batch(99, 3)) is None
+    assert uncommitted_state().pop_committed(control_batch(100, 3)) is None
     with pytest.raises(InvariantViolated):
-        made.committed(data_batch(100, 4, [setting(1)]))
+        made.pop_committed(data_batch(100, 4, [setting(1)]))
 
 
 def test_failed_operation_leaves_the_state_unchanged() -> None:
@@ -177,7 +177,7 @@ def test_every_split_into_batches_gives_the_same_image(operations: list[tuple[in
     replayed.replay_all(everything)
     assert replayed.apply(made.image.provenance) == made.image
     assert made.image.offset == offset - 1
-    links = [made.committed(batch) for batch in batches]
+    links = [made.pop_committed(batch) for batch in batches]
     assert links[-1] is not None
     assert links[-1].image is made.image
     assert not made.is_pending
