@@ -58,15 +58,19 @@ class Firewall:
         finally:
             _change_set("delete", "silent", elements)
 
-    def forget(self, ports: Collection[int] | None = None, *, pid: int | None = None) -> int:
+    def forget(
+        self, ports: Collection[int] | None = None, *, pid: int | None = None, spared: Collection[int] = ()
+    ) -> int:
         """Drops the packets of existing connections for good, like a NAT that has lost its table. New ones pass.
 
-        `ports` and `pid` select the connections with such an end. Returns the number of connections.
+        `ports` and `pid` select the connections with such an end, and the `spared` ports exclude them.
+        Returns the number of connections.
         """
         pairs = {
             pair
             for socket in _sockets(pid)
             if socket.state != _LISTENING and (ports is None or socket.port in ports)
+            if socket.port not in spared and socket.peer_port not in spared
             for pair in (f"{socket.port} . {socket.peer_port}", f"{socket.peer_port} . {socket.port}")
         }
         _change_set("add", "forgotten", ", ".join(pairs))

@@ -355,7 +355,7 @@ class _Nemesis:
         if kind == OUTAGE:
             undo.enter_context(self._firewall.dropping())
         elif kind == FORGOTTEN:
-            self._firewall.forget()
+            self._firewall.forget(spared=self._stage.links.election_ports)
         else:
             (victim,) = victims
             member = self._stage.members[victim]

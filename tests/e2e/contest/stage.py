@@ -30,6 +30,8 @@ class Links:
         self._networks: list[Network] = []
         self.proxy_ports: dict[str, list[int]] = {}
         """The ports of all proxies in front of each member."""
+        self.election_ports: list[int] = []
+        """The election ports of Apache's servers, which elect no leader after these connections were forgotten."""
 
     def free_port(self) -> int:
         return self._ports.reserve(random.Random())
@@ -112,6 +114,7 @@ def _apache_peers(links: Links) -> dict[str, dict[str, object]]:
     """
     real = {member: links.free_port() for member in MEMBERS}
     for_votes = {member: links.free_port() for member in MEMBERS}
+    links.election_ports += for_votes.values()
     keys: dict[str, dict[str, object]] = {}
     for caller in MEMBERS:
         ports = real | links.proxies(caller, {member: real[member] for member in MEMBERS if member != caller})
