@@ -85,7 +85,7 @@ class Raft(Model):
         self.world = self.build_world(seed, options)
         super().__init__(seed, self.world.schedule)
         trace = cast(RaftTrace, self.world.trace)
-        trace.after_step, trace.uses_paper_terms = self._after_step, bool(options.get("paper_words"))
+        trace.after_step, trace.uses_paper_roles = self._after_step, bool(options.get("paper_words"))
         self.messages, self.lines = trace.messages, trace.lines
         self.nodes = {node.name: node for node in self.world.nodes}
         self.voters = [node.name for node in self.world.nodes if node.is_voter]

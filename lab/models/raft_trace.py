@@ -35,7 +35,7 @@ class RaftTrace(Trace):
         self.messages: list[Message] = []
         self.lines: list[Line] = []
         self.after_step: Callable[[SimNode], None] = lambda node: None
-        self.uses_paper_terms = False
+        self.uses_paper_roles = False
         self.successors: set[tuple[str, int]] = set()
         """The nodes that became candidates because a resigning leader named them, each with that epoch."""
         self._pre_voters: set[str] = set()
@@ -51,7 +51,7 @@ class RaftTrace(Trace):
         elif " its vote in " in text:
             self._pre_voters.discard(who)
         text = text.replace("->", "→")
-        if text := paper_roles.narration(text) if self.uses_paper_terms else text:
+        if text := paper_roles.narration(text) if self.uses_paper_roles else text:
             self.lines.append(Line(self._schedule.now_ms, who, text))
 
     def fault(self, who: str, text: str) -> None:
@@ -65,7 +65,7 @@ class RaftTrace(Trace):
     ) -> recording.Message | None:
         if isinstance(message, raft.VersionsRequest | raft.VersionsResponse):
             return None  # these look for voters that have moved, and no voter moves here
-        if self.uses_paper_terms and self._is_pre_vote(source, message):
+        if self.uses_paper_roles and self._is_pre_vote(source, message):
             return None
         now_ms = self._schedule.now_ms
         label, kind = self._label(source, target, message)
@@ -116,4 +116,4 @@ class RaftTrace(Trace):
             return ", ".join(map(value_of, response.batches)), "data"
         if high_watermark > before:
             return "committed", "data"
-        return "heartbeat", "announce" if self.uses_paper_terms else "heartbeat"
+        return "heartbeat", "announce" if self.uses_paper_roles else "heartbeat"

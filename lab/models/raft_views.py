@@ -31,7 +31,7 @@ class RaftViews:
         self._logs: dict[SimNode, tuple[object, tuple[Entry, ...]]] = {}
         self._value_of = functools.cache(value_of)
         self._committed: dict[SimNode, int] = {}
-        self.epoch_name = paper_roles.EPOCH if trace.uses_paper_terms else "epoch"
+        self.epoch_name = paper_roles.EPOCH if trace.uses_paper_roles else "epoch"
 
     def note_commits(self, node: SimNode) -> None:
         """Records the node's highest high watermark.
@@ -63,7 +63,7 @@ class RaftViews:
     def _role(self, node: SimNode) -> str:
         if node not in self._voters:
             return "observer"
-        return paper_roles.role(node) if self._trace.uses_paper_terms else node.core.role.name.value
+        return paper_roles.role(node) if self._trace.uses_paper_roles else node.core.role.name.value
 
     def log(self, node: SimNode) -> tuple[Entry, ...]:
         log = node.disk.log
@@ -135,7 +135,7 @@ class RaftViews:
         match node.core.role:
             case Candidate(granted=granted):
                 return f"Has {len(granted)} of the {self._majority} votes that it needs."
-            case Prospective() if self._trace.uses_paper_terms:
+            case Prospective() if self._trace.uses_paper_roles:
                 return "Its timer has run out."
             case Prospective(granted=granted):
                 return f"Pre-votes so far: {len(granted)}. It needs {self._majority}."
@@ -152,7 +152,7 @@ class RaftViews:
         match node.core.role:
             case Leader(check_quorum_at_ms=deadline):
                 pass
-            case Prospective() if self._trace.uses_paper_terms:
+            case Prospective() if self._trace.uses_paper_roles:
                 return None
             case Follower() as follower:
                 deadline = follower.suspect_at_ms or follower.fetch_deadline_ms
