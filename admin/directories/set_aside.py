@@ -35,6 +35,7 @@ _NODE_FILES: Final = (
     METADATA_LOG,
     TRACE,
     layout.BOOTSTRAP,
+    layout.DISCARDED,
     layout.FLUSHED,
     layout.IMAGE_CACHE,
     layout.JOINS,

@@ -45,6 +45,10 @@ class EffectHandler(Protocol):
         """Returns when no flush is running: the log must not be truncated during one."""
         ...
 
+    def save_discarded(self, start: Offset | None) -> None:
+        """Saves a copy of the records from `start` on, or with None of the whole log, before they are removed."""
+        ...
+
     def write_snapshot_chunk(self, chunk: SnapshotChunk) -> None:
         """Stores the next part of the leader's snapshot."""
         ...
@@ -107,6 +111,8 @@ def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall 
         handler.log.append(effects.append, effects.flushed_to)
     if effects.send:
         _send(effects, handler)
+    if effects.committed is not None:
+        handler.log.mark_committed(effects.committed)  # before the flush, which stores it
     if effects.flush is not None:
         handler.start_flush(effects.flush)
     if effects.committed is not None:
@@ -123,11 +129,13 @@ def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall 
 
 def _truncate(handler: EffectHandler, end: Offset) -> None:
     handler.wait_for_flush()
+    handler.save_discarded(end)
     handler.log.truncate_to(end)
 
 
 def _install(handler: EffectHandler, snapshot_id: OffsetAndEpoch) -> None:
     handler.wait_for_flush()
+    handler.save_discarded(None)
     try:
         handler.log.install_snapshot(snapshot_id)
     except CorruptBatch as problem:

@@ -17,6 +17,7 @@ import trio
 
 from quorate.metadata import system
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.ids import Offset
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Flush, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -30,6 +31,7 @@ from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.flush_thread import FlushThread
 from quorate.metadata.raft.fetched_snapshot import ChooseConverter
 from quorate.metadata.raft.limits import ReplicaLimits
+from quorate.metadata.raft.log.discarded import DiscardedRecords
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import REST_IF_QUIET, SnapshotSchedule, SnapshotWrite
@@ -78,6 +80,7 @@ class RaftNode(Replica):
         disk_speed: DiskSpeed | None = None,
         check_files: Callable[[], None] = lambda: None,
         convert_snapshot: ChooseConverter | None = None,
+        discarded: DiscardedRecords | None = None,
     ) -> None:
         """`check_files` raises StorageFailed if the files of the log were removed or replaced."""
         super().__init__(
@@ -94,6 +97,7 @@ class RaftNode(Replica):
         self._elections = elections
         self._transport = transport
         self._check_files = check_files
+        self._discarded = discarded
         self._clock: Callable[[], float] = trio.current_time
         self._wake = trio.Event()
         self._sleeping: trio.CancelScope | None = None
@@ -252,6 +256,24 @@ class RaftNode(Replica):
     def join_flush(self) -> None:
         self.flushes.wait()
 
+    def save_discarded(self, start: Offset | None) -> None:
+        """Saves records before they are removed. A failure only causes a warning: the quorum may need this voter."""
+        if self._discarded is None:
+            return
+        try:
+            folder = self._discarded.save_log() if start is None else self._discarded.save_tail(start)
+        except OSError as error:
+            self.warn(f"cannot save a copy of the records that it discards: {error}")
+            return
+        if folder is not None:
+            self.note(f"saved a copy of the records that it discards in {folder}")
+
+    def _delete_expired_copies(self) -> None:
+        if self._discarded is not None:
+            spare_bytes = self.space.check() - self.space.floor.clears_at_bytes
+            for folder in self._discarded.delete_expired(self.wall_ms(), spare_bytes):
+                self.note(f"deleted the copy of discarded records in {folder}")
+
     def call_disk(self, call: Callable[[], None]) -> DiskCall:
         self._disk_call = DiskCall(call, self._on_disk_call_ended)
         return self._disk_call
@@ -277,6 +299,7 @@ class RaftNode(Replica):
                 self._logger.warning(status_change)
             if self._suspended is None:  # otherwise a thread is changing the files
                 self._check_files()
+                self._delete_expired_copies()
                 self.check_space()
 
     async def _watch_retention(self) -> None:

@@ -518,6 +518,9 @@ class Replica(ABC):
         check(self._core.log.end.offset >= self.applied, "the log is truncated below the applied offset")
         self.join_flush()
 
+    def save_discarded(self, start: Offset | None) -> None:
+        """Does nothing. A subclass with a directory saves the records there."""
+
     def write_snapshot_chunk(self, chunk: SnapshotChunk) -> None:
         self._fetched_snapshot.write(chunk)
 

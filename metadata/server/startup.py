@@ -43,6 +43,7 @@ from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.fetched_snapshot import ChooseConverter
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.directory import OpenDirectory, discard_copy, open_directory
+from quorate.metadata.raft.log.discarded import DiscardedRecords
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties
 from quorate.metadata.raft.log.layout import IMAGE_CACHE
@@ -182,7 +183,7 @@ def explaining_reverted_log(directory: Path, rejoin: str) -> Iterator[None]:
             "This node stops: its log has records that the quorum does not have",
             where=directory,
             why=f"{first_error(reverted)}.\nThis happens when voters were reverted to older copies of their disks, "
-            "such as volume snapshots",
+            "such as volume snapshots,\nor when a voter's directory was created again with its old directory id",
             remedy="keep this directory: it may have the last copy of acknowledged changes. To go on with the\n"
             f"quorum's log, {rejoin}.\n"
             'To keep those changes instead, see "Disks that were set back" in docs/recovery.md',
@@ -254,6 +255,7 @@ def assemble(
         limits=limits,
         check_files=directory.check_files,
         convert_snapshot=convert_snapshot,
+        discarded=DiscardedRecords(directory.path, directory.log) if quorum.durable else None,
     )
     return NodeParts(directory=directory, node=node, links=links, client_security=client_security)
 

@@ -181,6 +181,8 @@ class ScriptedNode:
     def write_election(self, election: ElectionState) -> None:
         self.election = election
 
+    def save_discarded(self, start) -> None: ...
+
     def wait_for_flush(self) -> None:
         """A flush that runs proves nothing after a cut: the generation says so."""
 

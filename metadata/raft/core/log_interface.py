@@ -11,7 +11,7 @@ from typing import Final, Protocol
 import attrs
 
 from quorate.metadata.errors import FatalError
-from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.declare import Record
 
@@ -56,6 +56,8 @@ class LogSummary:
     """Ids of the complete snapshots, oldest first, including the bootstrap snapshot 0-0 if there is one."""
     control: tuple[tuple[Offset, Record], ...]
     """KRaftVersion and Voters records: those of the newest snapshot (at its end offset - 1), then the log's."""
+    high_watermark: Offset = attrs.field(default=FIRST_OFFSET, eq=False)
+    """A lower bound of the committed end. Comparisons ignore it, because a restart may lower it."""
 
 
 @attrs.frozen
@@ -140,6 +142,10 @@ class Log(Protocol):
         Raises:
             StorageFailed: a failed fsync. Never retried: the pages may be marked clean.
         """
+        ...
+
+    def mark_committed(self, high_watermark: Offset) -> None:
+        """Notes that the records below this offset are committed. The next flush of new batches stores that."""
         ...
 
     def truncate_to(self, end: Offset) -> None:

@@ -9,7 +9,8 @@ Safety rule: a participant without any record neither votes nor stands for elect
 leader. Otherwise: A commits x with W, and stops. W is restored again and elects B, which lacks x.
 
 Committed records are never truncated, so the rule cannot affect a voter with an intact disk. It does not help if B has
-never heard that W took part: B and W then have exactly the state of a quorum in which W starts late.
+never heard that W took part: B and W then have exactly the state of a quorum in which W starts late. A
+then keeps x when it returns (`reverted_log`, `log.discarded`).
 
 Writes: `election`.
 """

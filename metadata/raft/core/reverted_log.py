@@ -10,7 +10,8 @@ then has other records at equal offsets and epochs, and Raft's log matching no l
   lookup. A leader with the same id and epoch but another name asks for the append time again.
 - A replica with records of a later epoch may have reached a deposed leader. The leader first confirms that it still
   leads (`read_index`).
-- A replica whose committed records the leader lacks objects, instead of truncating them.
+- A replica whose committed records the leader lacks objects, instead of truncating them. The log stores the high
+  watermark, so this also holds after a restart.
 
 The side without a majority stops, and keeps its log: it may be the last copy of acknowledged records. Kafka brokers
 and earlier releases send none of these fields. A controller judges the former by `lacks_record`, before Raft sees them.
@@ -182,7 +183,7 @@ def handle_rejection(core: CoreState, peer: Peer, response: FetchResponse, now_m
 def committed_end(core: CoreState) -> Offset:
     """The end of the records that are known to be committed. A broker only gets such records."""
     if core.config.durable or core.is_voter or core.election.was_voter:
-        return core.high_watermark or FIRST_OFFSET
+        return max(core.high_watermark or FIRST_OFFSET, core.log.stored_high_watermark)
     return core.log.end.offset
 
 

@@ -418,6 +418,8 @@ class LogState:
     snapshots: tuple[OffsetAndEpoch, ...]
     voters: VoterHistory
     flushed_end: Offset
+    stored_high_watermark: Offset
+    """The end of what was known to be committed before the restart. Only `reverted_log` uses it."""
     generation: int = 0
     """Raised by each truncation, install and reset: flushes that began earlier are ignored."""
     flush_running: bool = False
@@ -433,6 +435,7 @@ class LogState:
             snapshots=summary.snapshots,
             voters=VoterHistory.of(summary.control),
             flushed_end=summary.end.offset,
+            stored_high_watermark=summary.high_watermark,
         )
 
     @property

@@ -57,11 +57,12 @@ class LogHistory:
     It is mutable, and one log owns it. Another thread may call only `add_snapshot` and `remove_snapshots`.
     """
 
-    __slots__ = ("_control", "_epochs", "_snapshots", "_summary", "end_offset", "start")
+    __slots__ = ("_control", "_epochs", "_snapshots", "_summary", "end_offset", "high_watermark", "start")
 
     def __init__(self) -> None:
         self.start = Offset(0)
         self.end_offset = Offset(0)
+        self.high_watermark = Offset(0)
         self._epochs = EpochHistory()
         self._control: list[tuple[Offset, Record]] = []
         self._snapshots: tuple[StoredSnapshot, ...] = ()
@@ -72,6 +73,7 @@ class LogHistory:
         clone = type(self)()
         clone.start = self.start
         clone.end_offset = self.end_offset
+        clone.high_watermark = self.high_watermark
         clone._epochs = self._epochs
         clone._control = list(self._control)
         clone._snapshots = self._snapshots
@@ -126,6 +128,12 @@ class LogHistory:
         self.end_offset = batch.end_offset
         self._summary = None
 
+    def on_commit(self, high_watermark: Offset) -> None:
+        """Raises the high watermark. A restarted replica first reports a lower one, that of its snapshot."""
+        if high_watermark > self.high_watermark:
+            self.high_watermark = high_watermark
+            self._summary = None
+
     def on_truncate(self, end: Offset) -> None:
         check(
             self.start <= end <= self.end_offset,
@@ -136,11 +144,13 @@ class LogHistory:
         self._epochs = self._epochs.truncated_to(end)
         self._control = [entry for entry in self._control if entry[0] < end]
         self.end_offset = end
+        self.high_watermark = min(self.high_watermark, end)
         self._summary = None
 
     def on_reset(self, offset: Offset) -> None:
         """Empties the log; it restarts at `offset`, where the newest snapshot ends."""
         self.start = self.end_offset = offset
+        self.high_watermark = min(self.high_watermark, offset)
         self._epochs = EpochHistory()
         self._control = []
         self._summary = None
@@ -173,6 +183,7 @@ class LogHistory:
             epochs=self._all_epochs(snapshots),
             snapshots=tuple(snapshot.id for snapshot in snapshots),
             control=self._all_control(snapshots),
+            high_watermark=self.high_watermark,
         )
         self._summary = (snapshots, summary)
         return summary

@@ -8,7 +8,9 @@ file.
     bootstrap.checkpoint                            the cluster's first records, for its first leader
     <20-digit base offset>.log                      a segment: (prefix, batch), (prefix, batch), …, zeros
     <20-digit end offset>-<10-digit epoch>.checkpoint   a snapshot: batches, with the same bytes as on the wire
-    flushed                                         a lower bound of the flushed end offset; appends do not fsync it
+    flushed                                         lower bounds of the flushed end offset and of the high watermark;
+                                                    appends do not fsync it
+    .discarded/<end offset>-<epoch>/                records that were removed because the leader's log differs
     reserve                                         disk space for a controlled shutdown when the disk is full
     successor                                       a recovered quorum has replaced this node's, so it must not serve
     joins                                           from `storage join`: the controller makes itself a voter, once
@@ -28,7 +30,7 @@ from typing import Final
 
 from crc32c import crc32c
 
-from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 
 META_PROPERTIES: Final = "meta.properties"
 STAGED_META: Final = f".{META_PROPERTIES}.new"
@@ -46,6 +48,7 @@ REFUSED_LOGS: Final = "refused-logs"
 SETTING_ASIDE: Final = ".setting-aside"
 """The folder into which `storage set-aside` is moving the files."""
 SET_ASIDE_PREFIX: Final = ".set-aside-"
+DISCARDED: Final = ".discarded"
 RESERVED_ID: Final = ".reserved-id"
 TEMPORARY_SUFFIX: Final = ".tmp"
 OWN_PART_SUFFIX: Final = ".own.part"
@@ -59,6 +62,7 @@ MAGIC: Final = b"\xf1Qb1"
 _PREFIX: Final = struct.Struct(">4sqI")
 _COVERED: Final = struct.Struct(">qqq8s")  # segment, position, flushed_to, the batch's length and CRC
 _MARK: Final = struct.Struct(">qI")
+_BOTH_OFFSETS: Final = struct.Struct(">qq")
 PREFIX_BYTES: Final = _PREFIX.size
 MARK_BYTES: Final = _MARK.size
 _BATCH_HEAD: Final = 8
@@ -122,8 +126,24 @@ def unpack_prefix(base: Offset, position: int, buffer: bytes | memoryview) -> Of
     return Offset(flushed_to)
 
 
-def pack_flushed_offset(flushed_to: Offset) -> bytes:
-    return _MARK.pack(flushed_to, crc32c(_MARK.pack(flushed_to, 0)))
+def pack_flushed_offset(flushed_to: Offset, high_watermark: Offset = FIRST_OFFSET) -> bytes:
+    """Returns the content of the `flushed` file: the flushed end offset, then the end of the committed part.
+
+    Releases before 0.6.0 overwrite only the first half. The second CRC covers both halves, so a high watermark is
+    ignored once such a release has changed the log.
+    """
+    first = _MARK.pack(flushed_to, crc32c(_MARK.pack(flushed_to, 0)))
+    committed = min(high_watermark, flushed_to)
+    return first + _MARK.pack(committed, crc32c(_BOTH_OFFSETS.pack(flushed_to, committed)))
+
+
+def unpack_high_watermark(content: bytes) -> Offset:
+    """Returns the high watermark in the `flushed` file, or 0 if it has no valid one."""
+    flushed_to = unpack_flushed_offset(content)
+    if flushed_to is None or len(content) < 2 * MARK_BYTES:
+        return FIRST_OFFSET
+    committed = Offset(max(0, _MARK.unpack_from(content, MARK_BYTES)[0]))
+    return committed if content.startswith(pack_flushed_offset(flushed_to, committed)) else FIRST_OFFSET
 
 
 def unpack_flushed_offset(content: bytes) -> Offset | None:

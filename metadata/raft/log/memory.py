@@ -73,6 +73,9 @@ class MemoryLog:
         self._flushed_end = self.end_offset
         durable()
 
+    def mark_committed(self, high_watermark: Offset) -> None:
+        self._history.on_commit(high_watermark)
+
     def truncate_to(self, end: Offset) -> None:
         if end == self.end_offset:
             return

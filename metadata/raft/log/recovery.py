@@ -19,7 +19,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.raft.log.errors import REPLACE, CorruptLog, LogStartsTooLate, UnknownRecord
 from quorate.metadata.raft.log.files import Files, Mode, failing_storage, read_whole, write_fully
 from quorate.metadata.raft.log.history import LogHistory
@@ -32,6 +32,7 @@ from quorate.metadata.raft.log.layout import (
     segment_name,
     snapshot_name,
     unpack_flushed_offset,
+    unpack_high_watermark,
 )
 from quorate.metadata.raft.log.scan import ScannedBatch, prefixes_from, scan
 from quorate.metadata.raft.log.segment import Segment
@@ -161,14 +162,13 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
         names = files.names(directory)
         snapshots = stored_snapshots(files, directory, names, mode)
         newest = snapshots[-1].id if snapshots else None
-        mark = (
-            unpack_flushed_offset(read_whole(files, directory / FLUSHED)) if FLUSHED in names else None
-        ) or Offset(0)
+        mark = read_whole(files, directory / FLUSHED) if FLUSHED in names else b""
         surveyor = _Surveyor(files, directory, mode, replayed_from=newest.offset if newest else Offset(0))
         try:
             for base in sorted(base for name in names if (base := segment_base(name)) is not None):
                 surveyor.take(base)
-            surveyed = surveyor.finish(mark, newest)
+            surveyed = surveyor.finish(unpack_flushed_offset(mark) or FIRST_OFFSET, newest)
+            surveyed.history.on_commit(unpack_high_watermark(mark))
             for snapshot in snapshots:
                 surveyed.history.add_snapshot(snapshot)
             _compare_with_snapshot(surveyed, newest, directory)
@@ -202,7 +202,9 @@ def recover(files: Files, directory: Path, surveyed: Survey) -> Survey:
         if not surveyed.segments:
             surveyed.segments = [Segment.open(files, directory, surveyed.history.end_offset, "new")]
         _make_durable(files, directory, surveyed)
-        write_mark(files, directory, surveyed.history.end_offset, durable=False)
+        write_mark(
+            files, directory, surveyed.history.end_offset, surveyed.history.high_watermark, durable=False
+        )
     return surveyed
 
 
@@ -224,11 +226,13 @@ def reset_segments(files: Files, directory: Path, segments: list[Segment], base:
     return fresh
 
 
-def write_mark(files: Files, directory: Path, flushed_to: Offset, *, durable: bool) -> None:
+def write_mark(
+    files: Files, directory: Path, flushed_to: Offset, high_watermark: Offset = FIRST_OFFSET, *, durable: bool
+) -> None:
     """Writes the flushed mark. It must be durable if it decreases: above the log end it would look like lost data."""
     file = files.open(directory / FLUSHED, "update")
     try:
-        write_fully(file, [pack_flushed_offset(flushed_to)], 0)
+        write_fully(file, [pack_flushed_offset(flushed_to, high_watermark)], 0)
         if durable:
             file.fsync()
     finally:

@@ -248,7 +248,7 @@ class SegmentedLog:
             if unflushed:
                 # Before the flush ends: a mark written during a truncation could exceed the new end.
                 try:
-                    write_fully(self._mark, [pack_flushed_offset(end)], 0)
+                    write_fully(self._mark, [pack_flushed_offset(end, self._history.high_watermark)], 0)
                 except OSError as error:
                     raise self._failed("Writing the flushed mark", self._directory, error) from error
         finally:
@@ -286,6 +286,9 @@ class SegmentedLog:
             with contextlib.suppress(OSError):
                 segment.allocate(upto)
 
+    def mark_committed(self, high_watermark: Offset) -> None:
+        self._history.on_commit(high_watermark)
+
     def truncate_to(self, end: Offset) -> None:
         self._raise_if_failed()
         self._check_no_flush("truncated")
@@ -301,7 +304,8 @@ class SegmentedLog:
             position = last.position_of(end)
             # First the mark: if it exceeded the new end, the truncation would look like lost data. It must not exceed
             # the flushed end either: a crash may still lose what is left below the new end.
-            write_mark(self._files, self._directory, min(self._flushed_end, end), durable=True)
+            flushed_to = min(self._flushed_end, end)
+            write_mark(self._files, self._directory, flushed_to, self._history.high_watermark, durable=True)
             remove_segments(self._files, self._directory, removed)
             last.truncate(position, end)
         self._segments = remaining

@@ -123,6 +123,8 @@ class Process:
         self._burn()
         self.opened.elections.write(election)
 
+    def save_discarded(self, start) -> None: ...
+
     def wait_for_flush(self) -> None: ...
 
     def send_request(self, request: SendRequest) -> None:

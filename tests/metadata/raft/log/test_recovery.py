@@ -264,7 +264,7 @@ def test_truncation_does_not_raise_the_mark_above_the_flushed_end(tmp_path: Path
 
 
 @pytest.mark.parametrize(
-    "content", [b"", b"\1", bytes(12), b"\xff" * 12, pack_flushed_offset(Offset(6))[:-1]]
+    "content", [b"", b"\1", bytes(12), b"\xff" * 12, pack_flushed_offset(Offset(6))[:11]]
 )
 def test_recovery_ignores_an_invalid_flushed_mark(tmp_path: Path, content: bytes) -> None:
     log_of(tmp_path, row(3))
