@@ -518,7 +518,7 @@ class Replica(ABC):
         check(self._core.log.end.offset >= self.applied, "the log is truncated below the applied offset")
         self.join_flush()
 
-    def save_discarded(self, start: Offset | None) -> None:
+    def save_discarded(self, start: Offset | None) -> None:  # noqa: B027
         """Does nothing. A subclass with a directory saves the records there."""
 
     def write_snapshot_chunk(self, chunk: SnapshotChunk) -> None:

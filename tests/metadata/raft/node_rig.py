@@ -334,6 +334,7 @@ async def running(
     floor_bytes: int = 0,
     limits: ReplicaLimits | None = None,
     check_files: Callable[[], None] = lambda: None,
+    discarded=None,
 ) -> AsyncIterator[NodeRig]:
     """Node 1 of these voters, over a log with these batches, already durable."""
     log, elections, peers, machine = Disk(), Elections(), Peers(), Machine()
@@ -364,6 +365,7 @@ async def running(
         free_space_floor_bytes=floor_bytes,
         limits=limits,
         check_files=check_files,
+        discarded=discarded,
     )
     rig = NodeRig(clock, node, core, log, elections, peers, machine)
     prepare(rig)
