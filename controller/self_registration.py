@@ -116,6 +116,7 @@ async def _register(
             timeout_ms=_TIMEOUT_MS,
             client_id=str(registration.controller_id),
             security=security,
+            may_be_slow=True,
         )
     except ConnectFailed:
         return False

@@ -74,17 +74,31 @@ def describe_member(config: MemberConfig, cluster_id: str, rivals: "Rivals") -> 
     )
 
 
-async def ask(config: MemberConfig, member_id: NodeId, security: ClientSecurity, timeout_ms: int) -> Answer:
+async def ask(
+    config: MemberConfig,
+    member_id: NodeId,
+    security: ClientSecurity,
+    timeout_ms: int,
+    *,
+    is_repeat: bool = False,
+) -> Answer:
     """Asks the process at the address of this member's server line who it is.
 
     A host name can have several addresses, which need not all lead to the member. They are tried in turn until the
     member itself responds. If it is at none of them, the result is the last answer, or the reason for the failure.
+
+    Only a repeated query waits for a slow handshake, so that a paused peer does not delay this member's start.
     """
     request = DescribeMemberRequest(member_id=config.member_id)
     tried_hosts: set[str] = set()
     while True:
         try:
-            connection = await connect(config.address(member_id), timeout_ms=timeout_ms, security=security)
+            connection = await connect(
+                config.address(member_id),
+                timeout_ms=timeout_ms,
+                security=security,
+                may_be_slow=is_repeat,
+            )
         except ConnectFailed as error:
             return _why_not_connected(config, error)
         if connection.version_of(SaslHandshakeRequest.api_key) is not None:
@@ -119,13 +133,15 @@ async def _call(connection: Connection, request: DescribeMemberRequest, timeout_
 
 
 async def describe_peers(
-    config: MemberConfig, security: ClientSecurity, timeout_ms: int | None = None
+    config: MemberConfig, security: ClientSecurity, timeout_ms: int | None = None, *, is_repeat: bool = False
 ) -> Answers:
     """Asks all peers at once, and returns their answers in the order of their ids."""
     answers: dict[NodeId, Answer] = {}
 
     async def ask_peer(peer: NodeId) -> None:
-        answers[peer] = await ask(config, peer, security, timeout_ms or config.quorum.request_timeout_ms)
+        answers[peer] = await ask(
+            config, peer, security, timeout_ms or config.quorum.request_timeout_ms, is_repeat=is_repeat
+        )
 
     async with trio.open_nursery() as nursery:
         for peer in config.peers:
@@ -459,7 +475,9 @@ class Findings:
 
         async def poll_peer(peer: NodeId) -> None:
             while True:
-                answer = await ask(config, peer, security, config.quorum.request_timeout_ms)
+                answer = await ask(
+                    config, peer, security, config.quorum.request_timeout_ms, is_repeat=peer in self._answers
+                )
                 why_before = self.rivals.why_not_serving
                 self._answers[peer] = answer
                 self.rivals.note(peer, answer)

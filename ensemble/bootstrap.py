@@ -71,7 +71,9 @@ async def wait_for_peers(
     async with background_tasks() as nursery:
         await nursery.start(security.listener(service, config).serve, sources)
         while True:
-            answers = await describe_peers(config, security.client_security)
+            answers = await describe_peers(
+                config, security.client_security, is_repeat=pause_s > _FIRST_PAUSE_S
+            )
             findings.update(answers)
             answers = without_unrelated(config, cluster_id, answers)
             config = with_reported_host(config, answers)

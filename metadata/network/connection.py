@@ -64,7 +64,6 @@ _SASL_HANDSHAKE: Final = 17
 """The API key of SaslHandshake. A client without SASL need not import its messages."""
 _SASL_API_KEYS: Final = (_SASL_HANDSHAKE, 36)
 _CORRELATION_ID_BYTES: Final = 4
-"""The size of a correlation id."""
 _REAUTH_TIMEOUT_MS: Final = 10_000
 """The timeout of one step of a reauthentication."""
 
@@ -143,12 +142,13 @@ async def connect(
     security: ClientSecurity | None = None,
     check: Check | None = None,
     lookup_ms: int | None = None,
+    may_be_slow: bool = False,
 ) -> "Connection":
     """Connects, authenticates, negotiates versions. The caller must then `run` the connection.
 
     All addresses of a name are tried, until one has a node that responds and passes `check`.
     `lookup_ms` limits the wait for DNS, and is `timeout_ms` by default. A later answer serves the next attempt, so only
-    a caller that does not try again needs more.
+    a caller that does not try again needs more. See `connect_to_host` for `may_be_slow`.
 
     Raises:
         ConnectFailed: with the failed step and a remedy.
@@ -162,7 +162,7 @@ async def connect(
         return connection
 
     connection, route = await connect_to_host(
-        address, timeout_ms, greet, Connection.discard, lookup_ms or timeout_ms
+        address, timeout_ms, greet, Connection.discard, lookup_ms or timeout_ms, may_be_slow=may_be_slow
     )
     connection.route = route
     return connection

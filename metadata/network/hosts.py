@@ -23,6 +23,8 @@ HEAD_START_S: Final = 0.25
 """The longest head start of an address before the next one is tried."""
 RESOLVE_AGAIN_AFTER_S: Final = 10.0
 """A name with one address is resolved again once its node has been unable to serve the caller for this long."""
+_SLOW_HANDSHAKE_MS: Final = 10_000
+"""Kafka's default `socket.connection.setup.timeout.ms`."""
 _MAX_TRIED_LAST: Final = 1024
 _MOST_INFORMATIVE_FIRST: Final = (
     FailureKind.AUTHENTICATION_FAILED,
@@ -79,11 +81,14 @@ async def connect_to_host(
     greet: Callable[[trio.abc.Stream], Awaitable[T]],
     discard: Callable[[T], Awaitable[None]],
     lookup_ms: int,
+    *,
+    may_be_slow: bool = False,
 ) -> tuple[T, Route]:
     """Connects to the addresses of a name, and returns the first result of `greet`. `discard` gets later ones.
 
     `greet` raises ConnectFailed, and closes its stream unless it returns. `timeout_ms` begins after the lookup of the
-    name, for which it waits at most `lookup_ms`.
+    name, for which it waits at most `lookup_ms`. `may_be_slow` raises the timeout to `_SLOW_HANDSHAKE_MS`
+    once a host has accepted the connection. A paused process then delays the caller for that long too.
 
     Raises:
         ConnectFailed: all addresses failed; with the reason that tells most.
@@ -96,9 +101,10 @@ async def connect_to_host(
             why=f"the name does not resolve ({lookup.problem})",
             remedy="Check the name, and the name servers in /etc/resolv.conf.",
         )
-    race = _Race(address, timeout_ms, greet, discard)
+    handshake_ms = max(timeout_ms, _SLOW_HANDSHAKE_MS) if may_be_slow else timeout_ms
+    race = _Race(address, timeout_ms, handshake_ms, greet, discard)
     try:
-        with trio.move_on_after(timeout_ms / 1000):
+        with race.timeout:
             await race.run(_in_order(address, lookup.results))
     except BaseException:
         if race.winner is not None:
@@ -137,10 +143,14 @@ class _Race(Generic[T]):
         self,
         address: Address,
         timeout_ms: int,
+        handshake_ms: int,
         greet: Callable[[trio.abc.Stream], Awaitable[T]],
         discard: Callable[[T], Awaitable[None]],
     ) -> None:
         self._address, self._timeout_ms, self._greet, self._discard = address, timeout_ms, greet, discard
+        self._handshake_ms = handshake_ms
+        self._began = trio.current_time()
+        self.timeout: Final = trio.move_on_at(self._began + timeout_ms / 1000)
         self._count = 0
         self._attempted: list[str] = []
         self._accepted: set[str] = set()
@@ -171,6 +181,7 @@ class _Race(Generic[T]):
         try:
             stream = await trio.open_tcp_stream(host, self._address.port)
             self._accepted.add(host)
+            self.timeout.deadline = self._began + self._handshake_ms / 1000
             if isinstance(stream, trio.SocketStream):
                 configure_keepalive(stream.socket)
             greeted = await self._greet(stream)
@@ -213,6 +224,6 @@ class _Race(Generic[T]):
         symptom = "accepted the connection but did not respond" if accepted else "did not accept a connection"
         return ConnectFailed(
             FailureKind.TIMED_OUT,
-            f"{self._address} {symptom} within {self._timeout_ms} ms",
+            f"{self._address} {symptom} within {self._handshake_ms if accepted else self._timeout_ms} ms",
             remedy="Check whether the node is overloaded, paused or behind a firewall",
         )

@@ -5,11 +5,13 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
+import attrs
 import pytest
 import trio
 import trio.testing
 
 from quorate.metadata.network.call import Call
+from quorate.metadata.network.connection import Plaintext
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.table import API_VERSIONS, APIS, offered
@@ -35,6 +37,15 @@ class Stub:
         self.requests.append(call.request)
         if (response := self.respond(call.request)) is not None:
             call.respond(response)
+
+
+@attrs.frozen
+class SlowHandshake(Plaintext):
+    setup_s: float
+
+    async def handshake(self, stream, buffer, address):
+        await trio.sleep(self.setup_s)
+        return await super().handshake(stream, buffer, address)
 
 
 class Names(trio.abc.HostnameResolver):

@@ -22,7 +22,7 @@ from quorate.metadata.protocol.brokers import (
 )
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse, MetadataResponseBroker
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from tests.metadata.network.names import NAME, Stub, names
+from tests.metadata.network.names import NAME, SlowHandshake, Stub, names
 
 __all__ = ["names"]
 
@@ -164,3 +164,20 @@ async def test_a_controllers_second_registration_goes_to_another_address(names, 
     results = [await self_registration._register(leader, REGISTRATION, None, is_voter=True) for _ in range(2)]
 
     assert results == [False, True]
+
+
+async def test_a_controller_registers_despite_a_slow_handshake(names, autojump_clock):
+    names.serve(Stub(lambda _: ControllerRegistrationResponse()))
+    leader = LeaderAndEpoch(Epoch(1), NodeId(2), ENDPOINT)
+
+    assert await self_registration._register(leader, REGISTRATION, SlowHandshake(8), is_voter=True)
+
+
+@pytest.mark.parametrize(("host", "waited_s"), [("drops", 2), ("paused", 10)])
+async def test_only_a_host_that_accepts_gets_time_for_a_slow_handshake(names, autojump_clock, host, waited_s):
+    names.serve(host)
+
+    with pytest.raises(ConnectFailed, match=f"within {waited_s}000 ms"):
+        await connect(ADDRESS, timeout_ms=2_000, may_be_slow=True)
+
+    assert trio.current_time() == waited_s

@@ -7,7 +7,6 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.metadata.network.connection import Plaintext
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.state import QuorumConfig
@@ -16,7 +15,7 @@ from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.raft.service import RaftService
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VotersRecord
-from tests.metadata.network.names import Names
+from tests.metadata.network.names import Names, SlowHandshake
 from tests.metadata.raft.log.building import voters
 from tests.metadata.raft.node_rig import Disk, Elections, Machine
 from tests.paper.rig import KEYS, endpoint
@@ -29,15 +28,6 @@ VOTERS = tuple(
     )
     for voter in voters(1, 2, 3).voters
 )
-
-
-@attrs.frozen
-class SlowHandshake(Plaintext):
-    setup_s: float
-
-    async def handshake(self, stream, buffer, address):
-        await trio.sleep(self.setup_s)
-        return await super().handshake(stream, buffer, address)
 
 
 async def start_node(nursery, node_id, machine, security):
