@@ -56,16 +56,20 @@ def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixtu
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("steps", "passing"), [(2, 1), pytest.param(None, 8, marks=pytest.mark.full)])
 def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
-    capfd: pytest.CaptureFixture[str],
+    capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, steps: int | None, passing: int
 ) -> None:
+    matrix = full.matrix
+    monkeypatch.setattr(full, "matrix", lambda *args, **options: matrix(*args, **options)[:steps])
+
     code = full.main(["--first-seed", "11", "--seeds", "1", *ONLY_TWO_STEPS, "--", "--no-such-option"])
 
     said = capfd.readouterr()
     assert code == 4  # pytest's "usage"
     assert "exit code 4" in said.out
     assert "seed 11:" in said.out
-    assert said.out.count("          ok  ") == 8
+    assert said.out.count("          ok  ") == passing
 
 
 def test_a_step_that_a_signal_ended_counts_as_a_failure() -> None:

@@ -48,10 +48,10 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
     ("query", "expected"),
     [
         ("decommission", "moving-replicas"),
-        ("graceful shutdown", "operations"),
-        ("throughput", "benchmarks"),
-        ("authentication", "security"),
-        ("backup", "operations"),
+        pytest.param("graceful shutdown", "operations", marks=pytest.mark.full),
+        pytest.param("throughput", "benchmarks", marks=pytest.mark.full),
+        pytest.param("authentication", "security", marks=pytest.mark.full),
+        pytest.param("backup", "operations", marks=pytest.mark.full),
         ("split brain", "concepts"),
     ],
 )

@@ -5,6 +5,7 @@ import pathlib
 import random
 import shutil
 import tarfile
+from collections.abc import Iterator
 from typing import Any, Final
 
 import pytest
@@ -21,7 +22,9 @@ from tests.rigs.ports import PORTS
 
 def _recorded(release: str) -> dict[str, Any]:
     with tarfile.open(archive("release", release)) as opened:
-        return json.load(opened.extractfile("command-lines.json"))
+        # A lookup by name would decompress the whole archive, in each worker's collection.
+        member = next(member for member in opened if member.name == "command-lines.json")
+        return json.load(opened.extractfile(member))
 
 
 RECORDED: Final = {release: _recorded(release) for release in since("0.1.0")}
@@ -45,6 +48,14 @@ def stored(release: str, tmp_path: pathlib.Path) -> pathlib.Path:
     return tmp_path / "stored"
 
 
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[pathlib.Path]:
+    """A directory in which tests that only read share the unpacked releases."""
+    directory = tmp_path_factory.mktemp("releases")
+    yield directory
+    shutil.rmtree(directory)
+
+
 def _without_topic_ids(printed: list[Any]) -> list[Any]:
     (document,) = printed
     return [document | {"topics": [topic | {"id": None} for topic in document.get("topics", ())]}]
@@ -61,9 +72,11 @@ def test_the_recorded_log_has_the_records_of_metadata_versions_31_to_33(release:
 
 @pytest.mark.parametrize("line", RECORDED["0.1.0"]["offline"])
 def test_offline_commands_print_the_same_for_released_files(
-    release: str, line: str, stored: pathlib.Path, run: Run, monkeypatch: pytest.MonkeyPatch
+    release: str, line: str, shared: pathlib.Path, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.chdir(stored)
+    if not (shared / release).exists():
+        unpack(archive("release", release), shared / release)
+    monkeypatch.chdir(shared / release)
     recorded = RECORDED[release]["offline"][line]
 
     assert without_new_members(run(line), recorded) == recorded

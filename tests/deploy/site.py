@@ -19,10 +19,13 @@ from typing import IO, Any, Final
 
 import yaml
 
+from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.network.addresses import Address
 from tests.deploy.files import CONTROLLERS, DEPLOY, Deployment, instruction, pod_variables, prometheus_file
 from tests.e2e.scraping import ask
+from tests.rigs.fork_server import read_at_start
+from tests.rigs.sizes import FULL
 from tests.rigs.waiting import wait_until
 
 PODS: Final = range(CONTROLLERS.stateful_set["replicas"])
@@ -149,7 +152,11 @@ class Site:
             **pod_variables(self.of, pod),
         }
         environment = {name: self._local(value, pod) for name, value in variables.items()}
-        return self._spawn([self._local(word, pod) for word in command], environment, log)
+        command = [self._local(word, pod) for word in command]
+        if command[0] == "quorate" and pod != PODS[-1] and not FULL:  # all pods but one use the fork server
+            command[:1] = QUORATE
+            environment = read_at_start(os.environ) | environment
+        return self._spawn(command, environment, log)
 
     def _spawn(
         self, command: list[str], environment: dict[str, str] | None = None, log: IO[str] | None = None

@@ -17,10 +17,12 @@ from quorate.admin.clusters.kafka_distribution import from_maven
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.network.addresses import Address
 from tests import ROOT
-from tests.deploy.site import wait_for_site
+from tests.deploy.site import WITHIN_S, wait_for_site
 from tests.deploy.terminal import Terminal, shows
 from tests.e2e.conftest import needs
 from tests.e2e.scraping import ask
+from tests.rigs.commands import quorate
+from tests.rigs.sizes import FULL
 
 _PROMPT: Final = re.compile(r"^    \$ (.*)\n((?:    (?!\$ ).*\n)*)", re.MULTILINE)
 """A command, and the output below it."""
@@ -101,8 +103,13 @@ def test_getting_started_runs_the_configs_creates_a_topic_migrates_and_cleans_up
             assert terminal.output.split() == ["5"], "a node has exited"
             # Only a broker that serves needs the controllers to shut down, and a reader is slower than this test.
             wait_for_site(lambda: (tmp_path / "data/brokers.log").read_text().count("] serving ") == 2)
-        terminal.run(with_free_ports(command))
-        assert shows(terminal.output, shown), command
+        if command == "quorate migrate demo" and not FULL:
+            # The demo starts dozens of nodes, and a shell cannot use the fork server.
+            output = quorate(*command.split()[1:], cwd=tmp_path, within_s=3 * WITHIN_S).checked().output
+        else:
+            terminal.run(with_free_ports(command))
+            output = terminal.output
+        assert shows(output, shown), command
         _check_no_timeout(tmp_path, command)
 
     assert "quorate migrate demo" in dict(steps)

@@ -121,7 +121,7 @@ def check_labels(page, run):
             assert (faults, flying - set(texts)) == ([], set()), (run["text"], screen, time)
 
 
-ONLY_AT_FULL_SIZE = {"raft", "agreement", "paxos-and-raft"}
+ONLY_AT_FULL_SIZE = {"raft", "agreement", "paxos-and-raft", "zookeeper"}
 """They take long in a browser. `test_captions.py` runs every lesson without one."""
 
 
@@ -154,7 +154,9 @@ def test_every_lesson_plays_through_on_a_phone_screen_and_its_labels_cover_nothi
     expect(page.locator("#ending")).to_contain_text(lesson.challenge)
 
 
-@pytest.mark.parametrize("screen", [LAPTOP, PHONE, {"width": 390, "height": 664}], ids=str)
+@pytest.mark.parametrize(
+    "screen", [LAPTOP, pytest.param(PHONE, marks=pytest.mark.full), {"width": 390, "height": 664}], ids=str
+)
 def test_the_outcome_of_a_click_is_in_view_with_the_picture_and_the_logs(lab, page, screen):
     page.set_viewport_size(screen)
     open_paused(page, lab.entry_url(State("split-brain", 2, at_ms=3700).text()))

@@ -32,16 +32,19 @@ _PRELOADED: Final = (
     "admin.commands.broker",
     "admin.commands.controller",
     "admin.commands.dev",
+    "admin.commands.quorum.check_recovery",
     "admin.commands.quorum.status",
     "admin.commands.quorum.voters",
+    "admin.commands.storage.recovery",
     "admin.commands.zookeeper.lock",
     "admin.commands.zookeeper.start",
     "broker.main",
     "controller.main",
+    "controller.migration.driver",
     "zookeeper_mode.node",
 )
 _LAUNCHERS: Final = frozenset({"demo", "dev", "migrate"})
-_FORKED: Final = _LAUNCHERS | {"broker", "console", "controller", "storage", "zookeeper"}
+_FORKED: Final = _LAUNCHERS | {"broker", "console", "controller", "image", "log", "storage", "zookeeper"}
 _VOTER_CHANGES: Final = frozenset(f"{verb}-controller" for verb in ("add", "remove", "replace", "unregister"))
 _QUORUM_COMMANDS: Final = _VOTER_CHANGES | {"check-recovery"}
 _READ_AT_START: Final = ("PYTHON", "LD_", "LC_", "LANG", "TZ", "COVERAGE", "QUORATE_FROZEN_VALUES")
@@ -81,14 +84,14 @@ def forking(*, even_at_full_size: bool = False) -> Iterator[None]:
 
 
 def _redirect_popen(connection: Callable[[], socket.socket]) -> None:
-    at_start, lock = _read_at_start(os.environ), threading.Lock()
+    at_start, lock = read_at_start(os.environ), threading.Lock()
 
     def execute_child(popen: Any, *arguments: Any) -> None:
         call = inspect.signature(_execute_child).bind(popen, *arguments).arguments
         environment = os.environ if call["env"] is None else call["env"]
         ends = (call["p2cread"], call["c2pwrite"], call["errwrite"])
         files = [own if end == -1 else end for own, end in enumerate(ends)]
-        if not _can_fork(call, files) or _read_at_start(environment) != at_start:
+        if not _can_fork(call, files) or read_at_start(environment) != at_start:
             _execute_child(popen, *arguments)
             return
         request = {
@@ -105,7 +108,8 @@ def _redirect_popen(connection: Callable[[], socket.socket]) -> None:
     subprocess.Popen._execute_child = execute_child
 
 
-def _read_at_start(environment: Mapping[str, str]) -> dict[str, str]:
+def read_at_start(environment: Mapping[str, str]) -> dict[str, str]:
+    """Returns the variables that a command must share with the server in order to be forked."""
     return {name: value for name, value in environment.items() if name.startswith(_READ_AT_START)}
 
 

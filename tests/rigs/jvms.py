@@ -69,11 +69,12 @@ async def share_classes(version: str, directory: pathlib.Path) -> None:
 def program(source: pathlib.Path, version: str, flags: Sequence[str]) -> list[str]:
     """Returns the command of a Java program on a release's classes. The first call compiles it."""
     jars = release(version).class_path
-    class_path = f"{jars}{os.pathsep}{_compiled(source, jars)}"
+    class_path = f"{jars}{os.pathsep}{compiled(source, jars)}"
     return [*java_command(java(), class_path, [*_FLAGS, *archive_flags(version), *flags]), source.stem]
 
 
-def _compiled(source: pathlib.Path, jars: str) -> pathlib.Path:
+def compiled(source: pathlib.Path, jars: str) -> pathlib.Path:
+    """Returns the cached directory with a Java program's classes."""
     classes = _cached(f"classes-of-{source.stem}", source.read_text() + jars)
     if not classes.exists():
         classes.parent.mkdir(parents=True, exist_ok=True)

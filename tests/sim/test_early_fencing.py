@@ -27,6 +27,8 @@ REMOVED_CHECKS = {
     "ISR": (Bug(isr_check.is_too_small, "isr_size < replica_count", "False", 1), "leaves only"),
 }
 """Each bug, with the words of the simulator's invariant that it violates."""
+MODEL_SEEDS = {"port": 35, "peer": 4, "rebooted peer": 4, "ISR": 6}
+"""A history of the model that shows each bug. An outdated seed only costs time."""
 
 
 def test_simulated_clusters_keep_the_invariants():
@@ -60,4 +62,4 @@ def test_removing_a_check_fails_a_simulation(name):
 def test_removing_a_check_fails_a_history_of_the_model(name):
     bug, _ = REMOVED_CHECKS[name]
     with bug.planted(), pytest.raises(AssertionError, match="is fenced early"):
-        [histories.run(seed, has_early_fencing=True) for seed in SEARCHED_SEEDS]
+        [histories.run(seed, has_early_fencing=True) for seed in (MODEL_SEEDS[name], *SEARCHED_SEEDS)]

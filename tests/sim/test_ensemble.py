@@ -6,7 +6,7 @@ import pytest
 
 from quorate.lab.sim.options import WorldOptions, generate_ensemble
 from quorate.lab.sim.world import World
-from tests.rigs.sizes import size
+from tests.rigs.sizes import FULL, size
 
 
 def calm(seed, **more):
@@ -24,19 +24,22 @@ def calm(seed, **more):
 
 @pytest.mark.slow
 def test_seeds_hold_and_reach_every_kind_of_record():
-    marks = Counter()
-    for seed in range(1, size(12, full=200)):
-        outcome = World(seed, generate_ensemble(seed)).run()
-        assert outcome.violation is None, f"seed {seed}: {outcome.violation}"
-        marks += outcome.marks
-
-    for mark in (
+    expected = (
         "session resumed",
         "session expires",
         "container or TTL node deleted",
         "write refused",
         "watch event",
-    ):
+    )
+    marks = Counter()
+    for seed in range(1, size(12, full=200)):
+        outcome = World(seed, generate_ensemble(seed)).run()
+        assert outcome.violation is None, f"seed {seed}: {outcome.violation}"
+        marks += outcome.marks
+        if not FULL and all(marks[mark] for mark in expected):  # .ci/run adds fresh seeds
+            break
+
+    for mark in expected:
         assert marks[mark], mark
 
 

@@ -11,7 +11,7 @@ from tests.sim.gaps import keep_writing
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(size(2, full=4)))
+@pytest.mark.parametrize("seed", range(size(1, full=4)))
 def test_observers_leave_a_leader_that_is_cut_off_from_the_other_voters(seed: int) -> None:
     """They still reach it, and it still answers: only that it leads no more (KAFKA-15489)."""
     world = World(seed, WorldOptions(observers=2, propose_every_ms=None))

@@ -66,7 +66,7 @@ KEPT = [
     for line in (pathlib.Path(__file__).parent / "seeds.txt").read_text().splitlines()
     if not line.startswith("#")
 ]
-SEEDS = range(size(12, full=60))
+SEEDS = range(size(4, full=60))
 """Fixed, so that a change shows here first; `.ci/run` draws fresh ones."""
 
 

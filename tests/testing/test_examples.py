@@ -12,6 +12,12 @@ from tests.e2e.conftest import needs
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 ROOT = pathlib.Path(__file__).parents[2]
+PYTEST_WITH_FORK_SERVER = """
+import pytest
+from tests.rigs.fork_server import forking
+with forking():
+    raise SystemExit(pytest.main())
+"""
 
 
 def python(*words: str) -> None:
@@ -24,7 +30,7 @@ def python(*words: str) -> None:
 def test_the_examples_pass(tmp_path: pathlib.Path) -> None:
     needs("java")
     needs("mvn")
-    python("-m", "pytest", "examples", "-p", "no:cacheprovider", f"--basetemp={tmp_path}")
+    python("-c", PYTEST_WITH_FORK_SERVER, "examples", "-p", "no:cacheprovider", f"--basetemp={tmp_path}")
 
 
 def test_the_package_does_not_need_pytest() -> None:

@@ -8,11 +8,13 @@ import signal
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.lab.lessons import menu
 from tests import ROOT
 from tests.admin.command import dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES, check_documented, documents_in, fixed_members
 from tests.admin.disks import BATCHES, ENDS, Disk, topic
 from tests.compatibility.record import members
+from tests.rigs.sizes import size
 from tools.pages.commands import commands, has_json
 
 pytestmark = pytest.mark.e2e
@@ -124,6 +126,8 @@ def test_commands_on_files_print_the_documented_members(run, tmp_path, monkeypat
     one.lead(2)
     with one.opened() as log:
         one.snapshot(log, ENDS[0], BATCHES[0])
+    lessons = menu.lessons()[: size(2, full=None)]  # tests/lab/test_captions.py replays all of them
+    monkeypatch.setattr(menu, "lessons", lambda: lessons)
 
     _check_all(run, _ON_FILES)
 

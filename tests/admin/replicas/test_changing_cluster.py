@@ -12,6 +12,7 @@ from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
 from quorate.metadata.records import PartitionChangeRecord, RemoveTopicRecord
 from tests.admin.replicas.rig import Killed, LaggingCluster
 from tests.controller.cluster_state import ClusterState, directory
+from tests.rigs.sizes import size
 
 
 class Scenario:
@@ -200,7 +201,7 @@ class Scenario:
                 return "complete"
 
 
-@pytest.mark.parametrize("seeds", [range(150)])
+@pytest.mark.parametrize("seeds", [range(size(60, full=150))])
 async def test_a_move_stays_within_its_confirmed_plan(autojump_clock, tmp_path, monkeypatch, seeds):
     monkeypatch.setattr(system, "fsync", lambda _: None)
     outcomes = Counter()

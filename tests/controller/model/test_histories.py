@@ -9,7 +9,7 @@ from tests.controller.model import histories
 from tests.controller.model.planted_bugs import BUGS
 from tests.rigs.sizes import size
 
-SEEDS = range(size(300, full=1_000))
+SEEDS = range(size(100, full=1_000))
 _PER_TEST = 25
 _MET_IN_THE_FIRST_TEST = (
     "a failover loses batches",

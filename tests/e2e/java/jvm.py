@@ -1,6 +1,7 @@
 """One JVM that runs Kafka's tools one after the other (Driver.java)."""
 
 import json
+import os
 import pathlib
 import select
 import subprocess
@@ -13,6 +14,7 @@ from typing import Any, Final, Self
 import attrs
 
 from tests.e2e.java.artifacts import QUICK_START, class_path
+from tests.rigs.jvms import compiled
 
 CLASSES: Final[Mapping[str, str]] = {
     "kafka-topics": "TopicCommand",
@@ -68,10 +70,10 @@ class Jvm:
     def __init__(self, version: str, flags: Sequence[str] = (), classes: str | None = None) -> None:
         """classes: a class path instead of that of all tools."""
         classes = classes or class_path(version)
-        driver = pathlib.Path(__file__).with_name("Driver.java")
+        driver = compiled(pathlib.Path(__file__).with_name("Driver.java"), classes)
         self._errors = tempfile.TemporaryFile("w+")  # noqa: SIM115  closed in __exit__
         self._process = subprocess.Popen(
-            ["java", *_FLAGS, *flags, "-cp", classes, str(driver)],
+            ["java", *_FLAGS, *flags, "-cp", f"{classes}{os.pathsep}{driver}", "Driver"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=self._errors,

@@ -101,6 +101,11 @@ ONLY_AT_FULL_SIZE: Final = ("tokens", "users", "client-metrics", "groups", "reas
 COMPARED: Final = tuple(one for one in CHAPTERS if one not in (EVERY_CONFIG, API_VERSIONS))
 
 
+def _is_only_at_full_size(chapter: Chapter, where: Where) -> bool:
+    """Brokers forward changes of ACLs to the controller, so the default run takes only that longer route."""
+    return chapter.name in ONLY_AT_FULL_SIZE or (chapter.name, where) == ("acls", "controllers")
+
+
 def _said(cell: Cell, chapter: Chapter, where: Where) -> str:
     return tell(cell.jvm, cell.version, chapter, where, cell.place, cell.directory, cell.settle)
 
@@ -152,7 +157,9 @@ def cell(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 @pytest.mark.parametrize(
     ("chapter", "where"),
     [
-        pytest.param(chapter, where, marks=[pytest.mark.full] if chapter.name in ONLY_AT_FULL_SIZE else [])
+        pytest.param(
+            chapter, where, marks=[pytest.mark.full] if _is_only_at_full_size(chapter, where) else []
+        )
         for chapter in COMPARED
         for where in chapter.where
     ],

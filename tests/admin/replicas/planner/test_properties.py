@@ -23,6 +23,7 @@ from tests.admin.replicas.planner.clusters import (
     spread,
     topics_of,
 )
+from tests.rigs.sizes import size
 
 
 @pytest.fixture(params=["exact", "as in a large cluster"])
@@ -77,7 +78,7 @@ def test_equal_racks_leave_replicas_and_leaders_within_one_in_total_and_in_each_
 
 @pytest.mark.parametrize("sizes", [[1] * 2000, [2000], [50] * 40], ids=["single", "one topic", "medium"])
 def test_a_large_rebalance_copies_at_most_a_tenth_more_than_a_lower_bound(sizes):
-    for seed in range(3):
+    for seed in range(size(1, full=3)):
         view = attrs.evolve(
             random_view(seed, racks="-" * 11, sizes=sizes, factors=[3]), brokers=brokers_in("-" * 12)
         )

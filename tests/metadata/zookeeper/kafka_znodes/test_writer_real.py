@@ -68,7 +68,7 @@ _METADATA = re.compile(
 )
 
 
-@pytest.mark.parametrize("name", REAL)
+@pytest.mark.parametrize("name", TREES)
 def test_written_znodes_have_the_json_that_kafka_wrote(name: str) -> None:
     tree = applied_writes(_cluster_of(name), writes(MetadataImage.EMPTY, real_image(name), OPTIONS))
 
