@@ -182,6 +182,22 @@ def test_a_voter_that_kept_its_disk_and_wins_an_election_stops_instead_of_the_ma
     run.check()
 
 
+def test_a_restarted_voter_does_not_truncate_records_that_it_knew_to_be_committed():
+    run = SetBack(1)
+    survivor = run.voters[2]
+    disks = run.copy(run.voters[:2])
+    run.write(5)
+    run.stop(run.observers)
+    run.set_back(disks)
+    end = survivor.disk.log.summary().end
+
+    run.start([survivor])
+
+    assert survivor.disk.log.summary().end == end
+    assert run.stopped.keys() == {3}
+    assert "the leader lacks its committed records" in run.stopped[3]
+
+
 def drawn(seed: int) -> SetBack:
     rng = random.Random(seed)
     run = SetBack(seed, voters=rng.choice((1, 3, 3)))

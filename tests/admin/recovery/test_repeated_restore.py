@@ -87,7 +87,7 @@ def test_a_write_survives_when_a_stopped_quorums_voter_is_created_again(tmp_path
 
 
 def test_the_last_copy_of_a_write_is_kept_when_the_reused_id_cannot_be_detected(tmp_path):
-    with local_cluster(controllers=3, brokers=0, controller_config=WITH_ACLS) as cluster:
+    with local_cluster(controllers=3, brokers=0, processes=True, controller_config=WITH_ACLS) as cluster:
         voters = InitialVoters(cluster, "format", tmp_path / "backup")
         survivor = voters.files[1]
         mark = survivor.data / FLUSHED

@@ -138,8 +138,8 @@ async def test_a_node_deletes_copies_before_it_is_short_of_space(mock_clock, tmp
     copies = DiscardedRecords(tmp_path, log)
     folder = copies.save_log()
     async with running(mock_clock, discarded=copies, floor_bytes=1_000) as rig:
-        await rig.advance(1_100)
+        await rig.pass_ms(1_100)
         assert folder.exists()
         rig.log.room = 1_300
-        await rig.advance(1_100)
+        await rig.pass_ms(1_100)
         assert not folder.exists()
