@@ -418,7 +418,7 @@ class LogState:
     snapshots: tuple[OffsetAndEpoch, ...]
     voters: VoterHistory
     flushed_end: Offset
-    stored_high_watermark: Offset
+    stored_high_watermark: Offset = FIRST_OFFSET
     """The end of what was known to be committed before the restart. Only `reverted_log` uses it."""
     generation: int = 0
     """Raised by each truncation, install and reset: flushes that began earlier are ignored."""
