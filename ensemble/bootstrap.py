@@ -97,10 +97,15 @@ async def wait_for_peers(
 
 
 async def look_for_successor(
-    config: MemberConfig, rivals: Rivals, security: PeerSecurity, timeout_ms: int | None = None
+    config: MemberConfig,
+    rivals: Rivals,
+    security: PeerSecurity,
+    timeout_ms: int | None = None,
+    *,
+    is_repeat: bool = False,
 ) -> None:
     """Queries every peer once, and records the responses in `rivals`."""
-    answers = await describe_peers(config, security.client_security, timeout_ms)
+    answers = await describe_peers(config, security.client_security, timeout_ms, is_repeat=is_repeat)
     for peer, answer in answers.items():
         rivals.note(peer, answer)
 
@@ -122,14 +127,17 @@ async def wait_while_replaced(
                 _log.warning(f"member {config.member_id} serves no clients: {why}", member=config.member_id)
                 service.why = why
             await trio.sleep(_LONGEST_PAUSE_S)
-            await look_for_successor(config, rivals, security)
+            await look_for_successor(config, rivals, security, is_repeat=True)
     _log.info("its ensemble has no successor any more, so it starts", member=config.member_id)
 
 
 async def is_awaited(config: MemberConfig, security: PeerSecurity) -> bool:
     """Tells whether a recovered or restored ensemble still lacks this member, which is then meant to be empty."""
-    answers = await describe_peers(config, security.client_security)
-    return any(response.awaits_sender for response in responses(answers).values())
+    for is_repeat in (False, True):
+        answers = await describe_peers(config, security.client_security, is_repeat=is_repeat)
+        if any(response.awaits_sender for response in responses(answers).values()):
+            return True
+    return False
 
 
 def without_unrelated(config: MemberConfig, cluster_id: str, answers: Answers) -> Answers:

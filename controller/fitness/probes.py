@@ -83,7 +83,7 @@ async def leads_to_process(
     """Whether a voter that connects to this address reaches this process, and accepts its certificate."""
     try:
         connection = await connect(
-            Address(endpoint.host, endpoint.port), timeout_ms=timeout_ms, security=security
+            Address(endpoint.host, endpoint.port), timeout_ms=timeout_ms, security=security, may_be_slow=True
         )
     except ConnectFailed:
         return False

@@ -21,7 +21,7 @@ async def voter_settings(
     settings[config.node_id] = ComparedSettings.of_config(config)
 
     async def ask(node_id: NodeId, endpoint: Endpoint) -> None:
-        response = await ask_controller(config, endpoint, voters.key(node_id), security)
+        response = await ask_controller(config, endpoint, voters.key(node_id), security, may_be_slow=True)
         settings[node_id] = None if response is None else response.settings
 
     async with trio.open_nursery() as nursery:

@@ -3,6 +3,9 @@ configuration differences (shell).
 
 A voter asks the other voters, and a standby asks its Kafka leader. A controller is asked again when it registers after
 a restart. Its answer is kept while it is down, and dropped when it leaves the voter set.
+
+Each request opens a connection. After a timeout, a connection is set up in the background and kept for later
+requests, so that a controller with a slow handshake can respond within the same timeout as any other.
 """
 
 from collections.abc import Callable
@@ -73,6 +76,8 @@ class PeerSettings:
         self._questions: dict[ReplicaKey, SettingsQuery] = {}
         self.answers: dict[NodeId, SettingsReply] = {}
         self._unresponsive: set[NodeId] = set()
+        self._connecting: set[ReplicaKey] = set()
+        self._kept_connections: dict[tuple[ReplicaKey, Endpoint | None], Connection] = {}
         self._has_drift = False
         self.has_asked_enough = False
         """Whether enough voters were compared: a majority has agreed, all voters are known, or this leader has
@@ -114,6 +119,8 @@ class PeerSettings:
             del self._questions[key]
             self.answers.pop(key.id, None)
             self._unresponsive.discard(key.id)
+        for target in self._kept_connections.keys() - endpoints.items():
+            self._kept_connections[target].close()
         leader = node.leader if self._has_drift or not self.has_asked_enough else None
         due = []
         for key, endpoint in endpoints.items():
@@ -139,9 +146,16 @@ class PeerSettings:
     async def ask(
         self, question: SettingsQuery, security: ClientSecurity, cluster_id: str, on_end: Callable[[], None]
     ) -> None:
+        """Sends a question and calls `on_end`. After a timeout, the task continues and runs a kept connection."""
         answer = None
+        deadline = trio.current_time() + self._config.request_timeout_ms / 1000
+        kept = self._kept_connections.get((question.key, question.endpoint))
         try:
-            if question.endpoint is not None:
+            if kept is not None:
+                answer = await _identify_and_ask(self._config, kept, question.key, cluster_id)
+                if answer is None:
+                    kept.close()
+            elif question.endpoint is not None:
                 answer = await ask_controller(
                     self._config, question.endpoint, question.key, security, cluster_id
                 )
@@ -155,6 +169,23 @@ class PeerSettings:
         finally:  # a bug here must not keep a leader inactive
             self.on_answer(question, answer)
         on_end()
+        if answer is None and question.endpoint is not None and trio.current_time() >= deadline:
+            await self._keep_connection(question.key, question.endpoint, security)
+
+    async def _keep_connection(self, key: ReplicaKey, endpoint: Endpoint, security: ClientSecurity) -> None:
+        if key in self._connecting or (key, endpoint) in self._kept_connections:
+            return
+        self._connecting.add(key)
+        try:
+            connection = await _connect(self._config, endpoint, security, may_be_slow=True)
+        finally:
+            self._connecting.remove(key)
+        if connection is not None:
+            self._kept_connections[key, endpoint] = connection
+            try:
+                await connection.run()
+            finally:
+                del self._kept_connections[key, endpoint]
 
     def _is_outdated(self, question: SettingsQuery, occasion: object) -> bool:
         if question.ended_ms is None:
@@ -193,23 +224,42 @@ async def ask_controller(
     key: ReplicaKey,
     security: ClientSecurity,
     cluster_id: str | None = None,
+    *,
+    may_be_slow: bool = False,
 ) -> SettingsReply | None:
     """Asks a controller for its settings. Returns None if that controller does not respond at the endpoint."""
-    try:
-        connection = await connect(
-            Address(endpoint.host, endpoint.port),
-            timeout_ms=config.request_timeout_ms,
-            client_id=f"controller-{config.node_id}",
-            security=security,
-        )
-    except ConnectFailed:
+    connection = await _connect(config, endpoint, security, may_be_slow=may_be_slow)
+    if connection is None:
         return None
     answer = None
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connection.run)
-        if await _is_connected_to(config, connection, key, cluster_id):
-            answer = await _ask_on(config, connection, key.id)
+        answer = await _identify_and_ask(config, connection, key, cluster_id)
         connection.close()
+    return answer
+
+
+async def _connect(
+    config: ControllerConfig, endpoint: Endpoint, security: ClientSecurity, *, may_be_slow: bool
+) -> Connection | None:
+    try:
+        return await connect(
+            Address(endpoint.host, endpoint.port),
+            timeout_ms=config.request_timeout_ms,
+            client_id=f"controller-{config.node_id}",
+            security=security,
+            may_be_slow=may_be_slow,
+        )
+    except ConnectFailed:
+        return None
+
+
+async def _identify_and_ask(
+    config: ControllerConfig, connection: Connection, key: ReplicaKey, cluster_id: str | None
+) -> SettingsReply | None:
+    if not await _is_connected_to(config, connection, key, cluster_id):
+        return None
+    answer = await _ask_on(config, connection, key.id)
     return None if answer is None else answer._replace(host=connection.route.host)
 
 

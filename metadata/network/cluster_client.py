@@ -39,7 +39,12 @@ from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRe
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 
 CONNECT_MS: Final = 3_000
-"""How long one node may take to accept a connection and respond to ApiVersions."""
+"""How long a call waits for one node to accept a connection and respond to ApiVersions."""
+SLOW_CONNECT_MS: Final = 30_000
+"""The limit of the attempt that follows a setup timeout: Kafka's default `socket.connection.setup.timeout.max.ms`.
+
+It runs in the background, so that a frozen node never delays a call's next attempt by more than `CONNECT_MS`.
+"""
 READ_MS: Final = 5_000
 """How long a read waits for one node before it tries another. The timeout is extended while the response arrives.
 
@@ -164,6 +169,8 @@ class ClusterClient:
         self._rng = rng
         self._connections: dict[Address, Connection] = {}
         self._connecting: dict[Address, trio.Lock] = {}
+        self._short_attempts: dict[Address, trio.CancelScope] = {}
+        self._slow_attempts: set[Address] = set()
         self._nodes: tuple[Node, ...] = ()
         self._fallbacks: tuple[Address, ...] = ()
         self._controller: Node | None = None
@@ -430,15 +437,12 @@ class ClusterClient:
                 if existing is not None and existing.is_open:
                     return existing
                 try:
-                    connection = await connect(
-                        address,
-                        timeout_ms=attempts.budget_ms(CONNECT_MS),
-                        # Half of the time, so that a DNS failure is reported as such before the deadline.
-                        lookup_ms=attempts.budget_ms(CONNECT_MS) // 2,
-                        client_id=self._client_id,
-                        security=self._security,
-                    )
+                    with trio.CancelScope() as self._short_attempts[address]:
+                        await self._connect(address, attempts.budget_ms(CONNECT_MS))
                 except ConnectFailed as error:
+                    if error.failure.kind is FailureKind.TIMED_OUT and address not in self._slow_attempts:
+                        self._slow_attempts.add(address)
+                        self._nursery.start_soon(self._connect_slowly, address)
                     is_refusal = error.failure.kind is FailureKind.AUTHENTICATION_FAILED
                     attempts.note(address, error.failure.text, is_refusal=is_refusal)
                     # A discovered node may need other credentials than the bootstrap servers.
@@ -450,11 +454,32 @@ class ClusterClient:
                             self.deprioritize(address)
                         raise AuthenticationFailed(address, error) from None
                     return None
-                self._connections[address] = connection
-                self._nursery.start_soon(connection.run)
-                return connection
+                return self._connections[address]
         attempts.note(address, "did not accept a connection in time")
         return None
+
+    async def _connect(self, address: Address, timeout_ms: int) -> None:
+        """Opens a connection and stores it, unless another attempt has succeeded meanwhile."""
+        connection = await connect(
+            address,
+            timeout_ms=timeout_ms,
+            # Half of the time, so that a DNS failure is reported as such before the deadline.
+            lookup_ms=timeout_ms // 2,
+            client_id=self._client_id,
+            security=self._security,
+        )
+        existing = self._connections.get(address)
+        if existing is not None and existing.is_open:
+            await connection.discard()
+        else:
+            self._connections[address] = connection
+            self._nursery.start_soon(connection.run)
+
+    async def _connect_slowly(self, address: Address) -> None:
+        with suppress(ConnectFailed):
+            await self._connect(address, SLOW_CONNECT_MS)
+            self._short_attempts[address].cancel()
+        self._slow_attempts.remove(address)
 
     def _candidates(self) -> Iterator[Address]:
         """Yields the addresses to try in one round. A host name is repeated for each of its IP addresses."""

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from quorate.ensemble.agreement import Findings
-from quorate.ensemble.bootstrap import wait_for_peers
+from quorate.ensemble.agreement import Findings, Rivals
+from quorate.ensemble.bootstrap import is_awaited, wait_for_peers, wait_while_replaced
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.settings import MemberSettings, Server
@@ -22,9 +22,11 @@ SETTINGS = MemberSettings(
 )
 
 
-def peer(member_id, cluster_id):
+def peer(member_id, cluster_id, **fields):
     lines = SETTINGS.server_lines()
-    stub = Stub(lambda _: DescribeMemberResponse(member_id=member_id, cluster_id=cluster_id, servers=lines))
+    stub = Stub(
+        lambda _: DescribeMemberResponse(member_id=member_id, cluster_id=cluster_id, servers=lines, **fields)
+    )
     stub.serves = frozenset({DescribeMemberRequest.api_key})
     return stub
 
@@ -52,3 +54,22 @@ async def test_polling_reaches_a_slow_peer_and_a_paused_one_does_not_delay_the_s
     assert may_serve[-1]
     await trio.sleep(10)
     assert findings.rivals.has_majority
+
+
+async def test_a_member_learns_that_it_is_awaited(names, autojump_clock, tmp_path):
+    names.serve("refuses", peer(2, "A" * 22, awaits_sender=True), "refuses")
+    config = MemberConfig(directory=tmp_path, settings=SETTINGS)
+
+    assert await is_awaited(config, SimpleNamespace(client_security=SlowHandshake(8)))
+
+
+async def test_a_member_learns_that_its_successor_is_gone(names, autojump_clock, tmp_path):
+    names.serve("refuses", peer(2, ""), "refuses")
+    config = MemberConfig(directory=tmp_path, settings=SETTINGS)
+    security = SimpleNamespace(listener=PeerSecurity(config).listener, client_security=SlowHandshake(8))
+    rivals = Rivals(config, "A" * 22)
+    rivals._successors.note("server.2", "B" * 22)
+    assert rivals.why_replaced
+
+    with trio.fail_after(60):
+        await wait_while_replaced(config, "A" * 22, rivals, [MemorySource()], security)

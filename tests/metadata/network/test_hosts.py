@@ -8,10 +8,11 @@ import trio.testing
 
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.controller import self_registration
+from quorate.controller.fitness.probes import leads_to_process
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
+from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.network.connection import ConnectFailed, Failure, FailureKind, connect
 from quorate.metadata.network.hosts import MAX_HOSTS, RESOLVE_AGAIN_AFTER_S
 from quorate.metadata.protocol.brokers import (
@@ -181,3 +182,28 @@ async def test_only_a_host_that_accepts_gets_time_for_a_slow_handshake(names, au
         await connect(ADDRESS, timeout_ms=2_000, may_be_slow=True)
 
     assert trio.current_time() == waited_s
+
+
+async def test_a_controller_reaches_its_new_address_despite_a_slow_handshake(names, autojump_clock):
+    names.serve(Stub(incarnation_id=REGISTRATION.incarnation_id))
+
+    assert await leads_to_process(ENDPOINT, REGISTRATION.incarnation_id, SlowHandshake(8), 2_000)
+
+
+@pytest.mark.parametrize("setup_s", [3.5, 25])
+async def test_a_client_outlasts_a_slow_handshake(names, autojump_clock, setup_s):
+    names.serve(Stub(lambda _: MetadataResponse(controller_id=7)))
+
+    async with open_client([ADDRESS], security=SlowHandshake(setup_s)) as client:
+        assert (await client.describe(int((setup_s + 4.5) * 1000))).controller_id == 7
+
+
+async def test_a_frozen_node_delays_a_client_no_longer_after_repeated_timeouts(names, autojump_clock):
+    names.serve("paused")
+
+    async with open_client([ADDRESS]) as client:
+        for _ in range(5):
+            with pytest.raises(NoResponse):
+                await client.call_at(ADDRESS, MetadataRequest(), 60_000)
+
+    assert (trio.current_time(), len(names.dialled)) == (5 * 3, 5 + 1)
