@@ -116,9 +116,7 @@ def _comparison_lines(compared: Comparison) -> list[str]:
     elif compared.other.attempt is not None:
         return [f"{start} that attempt is given up, with any change that was made in it."]
     elif divergence.compared_from is None:
-        lines = [
-            f"{start} it ends earlier, at {compared.other.end}, and cannot be compared record by record."
-        ]
+        lines = [f"{start} it ends at {compared.other.end}, and cannot be compared record by record."]
     elif divergence.same:
         return [f"{start} the same log, nothing is lost."]
     elif not divergence.right.count:

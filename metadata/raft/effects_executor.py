@@ -122,6 +122,7 @@ def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall 
     if effects.drop_prefix is not None:
         yield partial(handler.log.drop_prefix, effects.drop_prefix.start, effects.drop_prefix.snapshots)
     if effects.superseded_by is not None:
+        yield partial(handler.save_discarded, None)
         handler.superseded(effects.superseded_by)
     if installed is not None:
         yield installed

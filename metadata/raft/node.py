@@ -270,7 +270,8 @@ class RaftNode(Replica):
 
     def _delete_expired_copies(self) -> None:
         if self._discarded is not None:
-            spare_bytes = self.space.check() - self.space.floor.clears_at_bytes
+            needed_bytes = self.space.floor.clears_at_bytes + self.snapshots.schedule.snapshot_bytes
+            spare_bytes = self.space.check() - needed_bytes
             for folder in self._discarded.delete_expired(self.wall_ms(), spare_bytes):
                 self.note(f"deleted the copy of discarded records in {folder}")
 

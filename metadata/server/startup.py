@@ -186,7 +186,7 @@ def explaining_reverted_log(directory: Path, rejoin: str) -> Iterator[None]:
             "such as volume snapshots,\nor when a voter's directory was created again with its old directory id",
             remedy="keep this directory: it may have the last copy of acknowledged changes. To go on with the\n"
             f"quorum's log, {rejoin}.\n"
-            'To keep those changes instead, see "Disks that were set back" in docs/recovery.md',
+            'To keep those changes instead, see "Disks that were set back" in docs/recovery-reference.md',
         ) from error
 
 

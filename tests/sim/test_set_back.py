@@ -235,3 +235,32 @@ def test_no_drawn_set_back_leaves_a_node_running_on_another_state():
         reasons.update(text.split()[1] for text in run.stopped.values())
 
     assert {"log", "were", "leader"} <= reasons.keys()
+
+
+@pytest.mark.parametrize("seed", range(size(8, full=400)))
+def test_the_voter_with_the_last_copy_keeps_it_and_does_not_stop_the_majority(seed):
+    rng, run = random.Random(seed), SetBack(seed)
+    survivor, *others = rng.sample(run.voters, 3)
+    run.stop(run.world.nodes)
+    disks = run.copy(others)
+    for _ in range(rng.choice((1, 1, 2))):
+        run.stop(run.voters)
+        run.start([survivor, others[0]])
+    run.write(3)
+    end = survivor.disk.log.summary().end.offset
+    batches = survivor.disk.log.read(0, end, 2**30)
+    rng.choice((survivor.pause, survivor.exit))()
+    run.stop(others)
+    for node, disk in disks.items():
+        node.disk = disk
+        disk.log.flush()
+    run.start(others)
+    run.write(rng.randint(1, 6))
+    run.stop(rng.sample(others, rng.randint(0, 2)))
+
+    survivor.resume()
+    run.start(run.world.nodes)
+
+    run.check()
+    assert run.stopped.keys() == {survivor.id}
+    assert survivor.disk.log.read(0, end, 2**30) == batches

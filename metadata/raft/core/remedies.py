@@ -35,7 +35,8 @@ FOR_KRAFT_NODES: Final = Remedies(
     "`quorate storage set-aside`, and format it with --no-initial-controllers",
     newer_recovery="stop this node, run `quorate storage join`, and start it",
     other_cluster="controller.quorum.bootstrap.servers or metadata.log.dir is wrong, or the quorum was recovered "
-    "without this directory, which then has to be formatted again (docs/recovery.md)",
+    "or formatted again without this directory. Do not delete it: it may have the last copy of acknowledged changes "
+    "(docs/recovery.md)",
     replaced_voters="If all controllers were replaced while this node was down, or formatted again: run "
     "`quorate storage set-aside` and `quorate storage format` for it",
     replaced_peer="Or was its directory formatted again (`quorate quorum replace-controller`)?",

@@ -38,8 +38,9 @@ _OTHER_LEADERSHIP: Final = ErrorCode.invalid_fetch_session_epoch
 _RETRY_BACKOFF_MS: Final = 250
 _FIRST_BATCH_END: Final = 3
 """The end offset of a log's first batch, which has the LeaderChange, KRaftVersion and Voters records."""
-_REVERTED_DISKS_HINT: Final = (
-    'Voters may be on older copies of their disks: see "Disks that were set back" in docs/recovery.md'
+REVERTED_DISKS_HINT: Final = (
+    "Voters may be on older copies of their disks: "
+    'see "Disks that were set back" in docs/recovery-reference.md'
 )
 
 
@@ -108,7 +109,7 @@ def _rejection(core: CoreState, role: Leader) -> FetchResponse:
 def _reject(core: CoreState, role: Leader, request: FetchRequest) -> None:
     """Records a replica with a conflicting log. Raises LogReverted if too few voters are left for a first commit."""
     core.warn_once(
-        f"does not serve node {request.replica.id}: its log has other records. {_REVERTED_DISKS_HINT}"
+        f"does not serve node {request.replica.id}: its log has other records. {REVERTED_DISKS_HINT}"
     )
     voters = core.voters
     if role.high_watermark_known or request.replica.id == core.id or not voters.contains(request.replica):
@@ -174,7 +175,7 @@ def handle_rejection(core: CoreState, peer: Peer, response: FetchResponse, now_m
         role.accepted_by = None
     if peer.id == role.leader_id and leader.epoch < core.election.epoch:
         core.warn_once(
-            f"leader {peer.id} of epoch {core.election.epoch} is back in an older epoch. {_REVERTED_DISKS_HINT}"
+            f"leader {peer.id} of epoch {core.election.epoch} is back in an older epoch. {REVERTED_DISKS_HINT}"
         )
         role.reconnecting = role.reconnecting or not core.is_voter  # an observer tries another server next
     return False
@@ -203,5 +204,5 @@ def _stop_or_wait(core: CoreState, response: FetchResponse, why: str, now_ms: in
     """Raises LogReverted if the leader has committed a record. Otherwise it waits, as the leader may have to stop."""
     if response.high_watermark is not None:
         raise LogReverted(why)
-    core.warn_once(f"does not follow: {why}. {_REVERTED_DISKS_HINT}")
+    core.warn_once(f"does not follow: {why}. {REVERTED_DISKS_HINT}")
     core.fetch_at_ms = now_ms + _RETRY_BACKOFF_MS

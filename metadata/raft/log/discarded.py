@@ -19,7 +19,14 @@ from typing import Final, NamedTuple
 from quorate.metadata.ids import FIRST_OFFSET, Offset
 from quorate.metadata.raft.core.log_interface import MAX_BATCHES_PER_READ, Log
 from quorate.metadata.raft.log.files import RealFiles, copy_file
-from quorate.metadata.raft.log.layout import DISCARDED, META_PROPERTIES, segment_base, snapshot_name
+from quorate.metadata.raft.log.layout import (
+    BOOTSTRAP,
+    DISCARDED,
+    META_PROPERTIES,
+    QUORUM_STATE,
+    segment_base,
+    snapshot_name,
+)
 from quorate.metadata.raft.log.segment import Segment
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -69,8 +76,7 @@ class DiscardedRecords:
     def delete_expired(self, wall_ms: int, spare_bytes: int) -> list[Path]:
         """Deletes the oldest copies until the rest are within the limits, and returns their folders.
 
-        `spare_bytes` is the free space above the node's floor. Copies use no more than that, so that they are gone
-        before the node is short of space.
+        `spare_bytes` is the free space beyond what the node needs. If it is negative, copies make up for it.
         """
         deleted = []
         while self._copies:
@@ -79,7 +85,7 @@ class DiscardedRecords:
                 len(self._copies) <= MAX_COPIES
                 and wall_ms - oldest.saved_ms <= MAX_AGE_MS
                 and total_bytes - oldest.byte_count <= MAX_NEWER_BYTES
-                and total_bytes <= spare_bytes
+                and spare_bytes >= 0
             ):
                 break
             self._delete(self._copies.pop(0).path)
@@ -118,10 +124,10 @@ class DiscardedRecords:
             segment.file.fsync()
 
     def _link_log(self, folder: Path) -> None:
-        segments = [name for name in self._files.names(self._directory) if segment_base(name) is not None]
         snapshots = [snapshot_name(snapshot_id) for snapshot_id in self._log.summary().snapshots[-1:]]
-        for name in (*segments, *snapshots):
-            self._link(name, folder)
+        for name in self._files.names(self._directory):
+            if segment_base(name) is not None or name in (*snapshots, QUORUM_STATE, BOOTSTRAP):
+                self._link(name, folder)
 
     def _link(self, name: str, folder: Path) -> None:
         """Adds a file to a copy with a hard link, or copies it on a file system that has none."""

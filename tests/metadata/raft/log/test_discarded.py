@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+import uuid
 from contextlib import closing
 from unittest.mock import Mock
 
@@ -88,6 +89,13 @@ async def test_a_log_that_a_snapshot_replaces_is_saved(mock_clock, tmp_path, log
         assert (everything(copy), copy.summary().snapshots) == (BATCHES, (old,))
 
 
+async def test_a_log_that_a_recovery_replaces_is_saved(mock_clock, tmp_path, log):
+    await execute(mock_clock, tmp_path, log, Effects(superseded_by=uuid.UUID(int=1)))
+
+    with opened(tmp_path / DISCARDED / "12-1") as copy:
+        assert everything(copy) == BATCHES
+
+
 async def test_a_copy_that_cannot_be_written_does_not_stop_the_node(mock_clock, tmp_path, log, monkeypatch):
     write = RealFile.pwritev
 
@@ -119,7 +127,8 @@ def test_copies_are_bounded_in_count_age_and_bytes(tmp_path, log, monkeypatch):
     assert copies.delete_expired(MAX_AGE_MS + 2_000, PLENTY) == folders[1:2]
     monkeypatch.setattr(discarded, "MAX_NEWER_BYTES", size_of(folders[4:]))
     assert copies.delete_expired(0, PLENTY) == folders[2:3]
-    assert copies.delete_expired(0, size_of(folders[3:]) - 1) == folders[3:4]
+    assert copies.delete_expired(0, 0) == []
+    assert copies.delete_expired(0, -1) == folders[3:4]
     assert set((tmp_path / DISCARDED).iterdir()) == set(folders[4:])
 
 
@@ -140,6 +149,6 @@ async def test_a_node_deletes_copies_before_it_is_short_of_space(mock_clock, tmp
     async with running(mock_clock, discarded=copies, floor_bytes=1_000) as rig:
         await rig.pass_ms(1_100)
         assert folder.exists()
-        rig.log.room = 1_300
+        rig.log.room = 1_200
         await rig.pass_ms(1_100)
         assert not folder.exists()
