@@ -54,7 +54,7 @@ from quorate.metadata.raft.replica import Superseded
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.raft.state_machine import StateMachine
-from quorate.metadata.records import FeatureRange
+from quorate.metadata.records import FeatureRange, NoOpRecord
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import SUPPORTED
 from quorate.metadata.server.config.node import NodeConfig
@@ -255,7 +255,7 @@ def assemble(
         limits=limits,
         check_files=directory.check_files,
         convert_snapshot=convert_snapshot,
-        discarded=DiscardedRecords(directory.path, directory.log) if quorum.durable else None,
+        discarded=DiscardedRecords(directory.path, directory.log, (NoOpRecord,)) if quorum.durable else None,
     )
     return NodeParts(directory=directory, node=node, links=links, client_security=client_security)
 

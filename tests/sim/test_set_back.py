@@ -39,7 +39,7 @@ class SetBack:
         self.world.run_until(self.world.schedule.now_ms + milliseconds)
 
     def leader(self) -> SimNode:
-        (leader,) = (node for node in self.voters if node.up and node.core.leads)
+        (leader,) = (node for node in self.voters if node.up and not node.paused and node.core.leads)
         return leader
 
     def write(self, batches: int) -> None:
@@ -262,5 +262,6 @@ def test_the_voter_with_the_last_copy_keeps_it_and_does_not_stop_the_majority(se
     run.start(run.world.nodes)
 
     run.check()
-    assert run.stopped.keys() == {survivor.id}
+    # An observer that reaches the survivor first follows its history, and stops too.
+    assert [node for node in run.voters if node.id in run.stopped] == [survivor]
     assert survivor.disk.log.read(0, end, 2**30) == batches

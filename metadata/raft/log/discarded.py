@@ -28,9 +28,9 @@ from quorate.metadata.raft.log.layout import (
     snapshot_name,
 )
 from quorate.metadata.raft.log.segment import Segment
-from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.control import LeaderChangeRecord
+from quorate.metadata.records.declare import Record
 
 MAX_COPIES: Final = 16
 MAX_AGE_MS: Final = 7 * 24 * 3600 * 1000
@@ -49,7 +49,9 @@ class _Copy(NamedTuple):
 class DiscardedRecords:
     """The saved copies in one metadata directory. Only one thread may use this object at a time."""
 
-    def __init__(self, directory: Path, log: Log) -> None:
+    def __init__(self, directory: Path, log: Log, no_op_types: tuple[type[Record], ...] = ()) -> None:
+        """`no_op_types` are the records that an idle leader appends, which are not worth saving."""
+        self._skipped_types = (LeaderChangeRecord, *no_op_types)
         self._files = RealFiles()
         self._directory = directory
         self._log = log
@@ -61,7 +63,7 @@ class DiscardedRecords:
         Raises:
             OSError: nothing was saved.
         """
-        if not any(map(_has_changes, self._batches_from(start))):
+        if not any(map(self._has_changes, self._batches_from(start))):
             return None
         return self._save(lambda folder: self._write_tail(folder, start))
 
@@ -116,6 +118,12 @@ class DiscardedRecords:
             yield from batches
             start = batches[-1].end_offset
 
+    def _has_changes(self, batch: RecordBatch) -> bool:
+        """Tells whether a batch may have more than the record that a new or an idle leader appends."""
+        with contextlib.suppress(ValueError):  # a standby stores records that it cannot decode
+            return batch.record_count != 1 or not isinstance(batch.records()[0], self._skipped_types)
+        return True
+
     def _write_tail(self, folder: Path, start: Offset) -> None:
         with contextlib.closing(Segment.open(self._files, folder, start, "new")) as segment:
             for batch in self._batches_from(start):
@@ -152,10 +160,3 @@ class DiscardedRecords:
                         byte_count = sum(file.stat().st_size for file in folder.iterdir())
                         copies.append(_Copy(folder.stat().st_mtime * 1000, folder, byte_count))
         return sorted(copies)
-
-
-def _has_changes(batch: RecordBatch) -> bool:
-    """Tells whether a batch may have more than the record that a new or an idle leader appends."""
-    with contextlib.suppress(ValueError):  # a standby stores records that it cannot decode
-        return batch.record_count != 1 or not isinstance(batch.records()[0], NoOpRecord | LeaderChangeRecord)
-    return True

@@ -114,7 +114,7 @@ async def test_a_copy_that_cannot_be_written_does_not_stop_the_node(mock_clock, 
 
 def test_no_op_records_and_empty_logs_are_not_saved(tmp_path, log):
     log.append([RecordBatch.seal([NoOpRecord()], base_offset=12, epoch=1, append_time_ms=0)], 0)
-    assert DiscardedRecords(tmp_path, log).save_tail(12) is None
+    assert DiscardedRecords(tmp_path, log, (NoOpRecord,)).save_tail(12) is None
     log.truncate_to(0)
     assert DiscardedRecords(tmp_path, log).save_log() is None
 
