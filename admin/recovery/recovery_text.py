@@ -17,6 +17,7 @@ from quorate.admin.text.record_text import time_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
+from quorate.metadata.raft.core.election_state import ElectionState
 
 _MAX_TOPIC_NAMES: Final = 20
 _OLD_LOG_MS: Final = 3_600_000
@@ -158,9 +159,15 @@ def _missing_voters(choice: Choice) -> list[NodeId]:
         for source in choice.sources
         if source.info is not None
         and source.is_complete
+        and not _have_different_histories(source.info.election, choice.info.election)
         and voters.contains(ReplicaKey(source.info.meta.node_id, source.info.meta.directory_id))
     }
     return [node_id for node_id in voters.ids if node_id not in seen]
+
+
+def _have_different_histories(*elections: ElectionState | None) -> bool:
+    """Tells whether the logs come from separate formats or restores, whose voters have equal directory ids."""
+    return len({election.history_id for election in elections if election is not None} - {None}) > 1
 
 
 def _unknown_loss(choice: Choice) -> list[str]:

@@ -37,7 +37,7 @@ MAX_AGE_MS: Final = 7 * 24 * 3600 * 1000
 MAX_NEWER_BYTES: Final = 256 * 1024 * 1024
 """A copy is deleted once the newer ones exceed this size. Its own size does not count, so a large log is kept too."""
 _READ_BYTES: Final = 1024 * 1024
-_FOLDER_NAME: Final = re.compile(r"[0-9]+-[0-9]+")
+_FOLDER_NAME: Final = re.compile(r"[0-9]+-[0-9]+(-[0-9]+)?")
 
 
 class _Copy(NamedTuple):
@@ -98,7 +98,10 @@ class DiscardedRecords:
     def _save(self, fill: Callable[[Path], None]) -> Path:
         end = self._log.summary().end
         folder = self._directory / DISCARDED / f"{end.offset}-{end.epoch}"
-        self._delete(folder)  # a crash may have interrupted an earlier attempt
+        repeats = 0
+        while folder.exists():  # another history may have ended at the same position
+            repeats += 1
+            folder = folder.with_name(f"{end.offset}-{end.epoch}-{repeats}")
         try:
             self._files.make_directory(folder)
             self._link(META_PROPERTIES, folder)

@@ -38,11 +38,12 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import BOOTSTRAP
+from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.records import BeginTransactionRecord, NoOpRecord
 from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.disks import CLUSTER, Disk, topic
-from tests.rigs.commands import quorate
+from tests.rigs.commands import call_main, quorate
 
 _CLOSED_PORT = 9  # discard: nobody listens on it here
 
@@ -65,6 +66,22 @@ def _broker(disk, path):
     made = Disk.copy_of(disk, path)
     (path / BOOTSTRAP).unlink()
     return made
+
+
+@pytest.mark.parametrize(
+    ("history_id", "said"), [(1, "All voters' logs were given"), (2, "Not given: the logs")]
+)
+def test_a_voter_of_another_history_does_not_vouch_for_the_chosen_log(disks, history_id, said):
+    standby, voter = disks
+    meta = attrs.evolve(describe_directory(standby.path).meta, node_id=NodeId(7))
+    (standby.path / "meta.properties").write_bytes(meta.encode())
+    for disk, stored_id in ((standby, 1), (voter, history_id)):
+        elections = QuorumStateFile(RealFiles(), disk.path)
+        elections.write(attrs.evolve(elections.read(), history_id=stored_id))
+
+    report = call_main("storage", "recover", standby.path, voter.path, "--from", standby.path, "--dry-run")
+
+    assert said in report.checked().out
 
 
 def test_logs_diverge_at_the_first_different_batch(disks):

@@ -132,6 +132,14 @@ def test_copies_are_bounded_in_count_age_and_bytes(tmp_path, log, monkeypatch):
     assert set((tmp_path / DISCARDED).iterdir()) == set(folders[4:])
 
 
+def test_a_second_copy_with_the_same_log_end_does_not_replace_the_first(tmp_path, log):
+    copies = DiscardedRecords(tmp_path, log)
+    first, second = copies.save_tail(2), copies.save_tail(10)
+
+    assert size_of([first]) > size_of([second])
+    assert copies.delete_expired(0, -PLENTY) == [first, second]
+
+
 def test_an_operator_may_rename_or_delete_copies(tmp_path, log):
     first, second = saved_copies(tmp_path, log, 2)
     kept = first.rename(first.with_name("keep"))
