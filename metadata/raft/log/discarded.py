@@ -51,7 +51,7 @@ class DiscardedRecords:
 
     def __init__(self, directory: Path, log: Log, no_op_types: tuple[type[Record], ...] = ()) -> None:
         """`no_op_types` are the records that an idle leader appends, which are not worth saving."""
-        self._skipped_types = (LeaderChangeRecord, *no_op_types)
+        self._skipped_types: tuple[type[Record], ...] = (LeaderChangeRecord, *no_op_types)
         self._files = RealFiles()
         self._directory = directory
         self._log = log
