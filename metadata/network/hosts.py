@@ -118,6 +118,19 @@ async def connect_to_host(
         raise failed.with_remark(f"Its last known address was used, because {lookup.problem}") from failed
 
 
+async def open_tcp_stream(ip_address: str, port: int) -> trio.abc.Stream:
+    """Connects to one IP address. Trio's function leaves a reference cycle if it is cancelled just after a refusal."""
+    targets = await trio.socket.getaddrinfo(ip_address, port, type=trio.socket.SOCK_STREAM)
+    family, kind, protocol, _, target = targets[0]
+    sock = trio.socket.socket(family, kind, protocol)
+    try:
+        await sock.connect(target)
+        return trio.SocketStream(sock)
+    except BaseException:
+        sock.close()
+        raise
+
+
 def _in_order(address: Address, resolved: Sequence[Address]) -> list[str]:
     """Orders a name's IP addresses as the resolver did, except that those which failed before come last."""
     hosts = list(dict.fromkeys(candidate.host for candidate in resolved))
@@ -179,7 +192,7 @@ class _Race(Generic[T]):
     async def _attempt(self, host: str) -> None:
         self._attempted.append(host)
         try:
-            stream = await trio.open_tcp_stream(host, self._address.port)
+            stream = await open_tcp_stream(host, self._address.port)
             self._accepted.add(host)
             self.timeout.deadline = self._began + self._handshake_ms / 1000
             if isinstance(stream, trio.SocketStream):

@@ -61,7 +61,7 @@ class Names(trio.abc.HostnameResolver):
         self.lookup_s = 0.0
         self.lookup_error: OSError | None = None
         self._nursery = nursery
-        monkeypatch.setattr(trio, "open_tcp_stream", self._open)
+        monkeypatch.setattr("quorate.metadata.network.hosts.open_tcp_stream", self._open)
 
     def serve(self, *hosts: Any) -> None:
         """They get the addresses 10.0.0.1, 10.0.0.2 and so on."""

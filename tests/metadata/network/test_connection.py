@@ -226,7 +226,7 @@ async def test_connect_reports_the_error_of_the_address_that_got_furthest(
         cause = errors[0] if len(errors) == 1 else ExceptionGroup("all failed", errors)
         raise OSError("all attempts to connect failed") from cause
 
-    monkeypatch.setattr(trio, "open_tcp_stream", fail)
+    monkeypatch.setattr("quorate.metadata.network.hosts.open_tcp_stream", fail)
 
     with pytest.raises(ConnectFailed) as caught:
         await connect(LOOPBACK, timeout_ms=60_000)
@@ -248,7 +248,7 @@ async def test_connect_timeout_tells_whether_the_connection_was_accepted(
 
     told = []
     for behaviour in (accepted, silent):
-        monkeypatch.setattr(trio, "open_tcp_stream", behaviour)
+        monkeypatch.setattr("quorate.metadata.network.hosts.open_tcp_stream", behaviour)
         with pytest.raises(ConnectFailed) as caught:
             await connect(LOOPBACK, timeout_ms=1_500)
         assert caught.value.failure.kind is FailureKind.TIMED_OUT

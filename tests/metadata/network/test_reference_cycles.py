@@ -241,3 +241,22 @@ async def test_an_ended_connection_leaves_no_cycle(
 
     garbage = await cyclic_garbage(end_a_connection)
     assert not garbage, str(garbage)
+
+
+async def test_a_cancellation_that_coincides_with_a_refusal_leaves_no_cycle():
+    async def attempt(address):
+        with contextlib.suppress(ConnectFailed):
+            await connect(address, timeout_ms=60_000)
+
+    async def cancel_at_each_step():
+        with socket.socket() as port:
+            port.bind(("127.0.0.1", 0))
+            for steps in range(20):
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(attempt, Address(*port.getsockname()))
+                    for _ in range(steps):
+                        await trio.lowlevel.checkpoint()
+                    nursery.cancel_scope.cancel()
+
+    garbage = await cyclic_garbage(cancel_at_each_step)
+    assert not garbage, str(garbage)
