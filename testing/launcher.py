@@ -95,10 +95,11 @@ class Nodes:
         return first if first.missing else await poll_readiness(voters, others, self._client_security, down)
 
     def _check_running(self) -> None:
+        has_majority = self.has_majority()  # first, so that the loop sees an exit that has ended it
         for node in self.by_id.values():
             if node.exited_unexpectedly:
                 raise Refused(f"{node.name} has exited.", why=node.last_output())
-        if not self.has_majority():
+        if not has_majority:
             raise Refused(
                 "The cluster has no leader.",
                 why="no majority of the controllers is running",

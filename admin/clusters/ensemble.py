@@ -207,12 +207,13 @@ class Ensemble:
         ]
 
     async def _poll(self, without: Collection[int]) -> Readiness:
+        has_majority = self.has_majority(without)  # first, so that the loop sees an exit that has ended it
         for member in self.members.values():
             if member.exited_unexpectedly:
                 raise Refused(
                     f"{member.name} has exited.", where=str(member.files.log), why=member.last_output()
                 )
-        if not self.has_majority(without):
+        if not has_majority:
             raise Refused(
                 "The ensemble has no leader.",
                 why="no majority of its members is running and connected",

@@ -1,9 +1,13 @@
 """`quorate.testing.ensemble`: each fault has its effect on a real client."""
 
+import itertools
+
 import pytest
 import trio
 from kazoo.client import KazooState
 
+from quorate.admin.clusters.ensemble import Ensemble, MemberProcess, member_files
+from quorate.admin.errors import Refused
 from quorate.metadata.zookeeper.jute import Writer
 from quorate.metadata.zookeeper.messages import framed
 from quorate.testing import ClusterError, ensemble, ensemble_faults
@@ -62,6 +66,17 @@ def test_a_misspelt_key_fails_the_start_with_the_members_own_words():
         ensemble(members=1, config={"tickTim": 1}),
     ):
         pass
+
+
+async def test_a_member_that_exits_between_two_checks_is_reported_with_its_output(tmp_path, monkeypatch):
+    is_running = itertools.chain([True], itertools.repeat(False))
+    monkeypatch.setattr(MemberProcess, "running", property(lambda _: next(is_running)))
+    monkeypatch.setattr(MemberProcess, "exited_unexpectedly", property(lambda member: not member.running))
+    files = member_files(tmp_path, 1, port=0)
+    files.log.write_text("its last words\n")
+
+    with pytest.raises(Refused, match="its last words"):
+        await Ensemble([files]).ready(within_s=60)
 
 
 def test_expire_keeps_the_client_from_resuming_its_session_before_a_slow_close(monkeypatch):
