@@ -56,17 +56,14 @@ async def keep_registered(
             machine.image.cluster, machine.node.voters.last
         ):
             await trio.sleep(_POLL_INTERVAL_S)
-        elif await _register(
-            leader := machine.node.leader, registration, security, is_voter=machine.node.is_voter
-        ):
+        elif await _register_while_leader(machine, leader := machine.node.leader, registration, security):
             await trio.sleep(pause)
             # Each success writes a record, and the image may be far behind.
             pause = min(_LONGEST_PAUSE_S, pause * 2)
         else:
             # The backoff is for one leader. A long election must not delay the registration with its winner.
             with trio.move_on_after(pause * rng.uniform(0.8, 1.2)):
-                while machine.node.leader == leader:  # noqa: ASYNC110  only while it is not registered
-                    await trio.sleep(_FIRST_PAUSE_S)
+                await _wait_for_leader_change(machine, leader)
             pause = min(_LONGEST_PAUSE_S, pause * 2) if machine.node.leader == leader else _FIRST_PAUSE_S
 
 
@@ -98,6 +95,31 @@ def _is_registered(image: MetadataImage, registration: ControllerRegistrationReq
         return False
     addresses = {(listener.name, listener.host, listener.port) for listener in registered.listeners}
     return addresses == {(listener.name, listener.host, listener.port) for listener in registration.listeners}
+
+
+async def _wait_for_leader_change(machine: ControllerMachine, leader: LeaderAndEpoch) -> None:
+    while machine.node.leader == leader:  # noqa: ASYNC110  only while it is not registered
+        await trio.sleep(_FIRST_PAUSE_S)
+
+
+async def _register_while_leader(
+    machine: ControllerMachine,
+    leader: LeaderAndEpoch,
+    registration: ControllerRegistrationRequest,
+    security: ClientSecurity | None,
+) -> bool:
+    """Registers with a leader, but gives up when it is replaced, because a frozen leader looks like a slow one."""
+
+    async def cancel_on_change() -> None:
+        await _wait_for_leader_change(machine, leader)
+        nursery.cancel_scope.cancel()
+
+    is_accepted = False
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cancel_on_change)
+        is_accepted = await _register(leader, registration, security, is_voter=machine.node.is_voter)
+        nursery.cancel_scope.cancel()
+    return is_accepted
 
 
 async def _register(

@@ -440,9 +440,11 @@ class ClusterClient:
                     with trio.CancelScope() as self._short_attempts[address]:
                         await self._connect(address, attempts.budget_ms(CONNECT_MS))
                 except ConnectFailed as error:
-                    if error.failure.kind is FailureKind.TIMED_OUT and address not in self._slow_attempts:
-                        self._slow_attempts.add(address)
-                        self._nursery.start_soon(self._connect_slowly, address)
+                    if error.failure.kind is FailureKind.TIMED_OUT:
+                        error = attempts.slow_refusals.get(address, error)
+                        if address not in self._slow_attempts:
+                            self._slow_attempts.add(address)
+                            self._nursery.start_soon(self._connect_slowly, address, attempts.slow_refusals)
                     is_refusal = error.failure.kind is FailureKind.AUTHENTICATION_FAILED
                     attempts.note(address, error.failure.text, is_refusal=is_refusal)
                     # A discovered node may need other credentials than the bootstrap servers.
@@ -475,9 +477,13 @@ class ClusterClient:
             self._connections[address] = connection
             self._nursery.start_soon(connection.run)
 
-    async def _connect_slowly(self, address: Address) -> None:
-        with suppress(ConnectFailed):
+    async def _connect_slowly(self, address: Address, refusals: dict[Address, ConnectFailed]) -> None:
+        try:
             await self._connect(address, SLOW_CONNECT_MS)
+        except ConnectFailed as error:
+            if error.failure.kind is FailureKind.AUTHENTICATION_FAILED:
+                refusals[address] = error.copy()
+        else:
             self._short_attempts[address].cancel()
         self._slow_attempts.remove(address)
 
@@ -515,6 +521,8 @@ class _Attempts:
         self._rng = rng
         self.request = request
         self.read_ms = READ_MS
+        self.slow_refusals: dict[Address, ConnectFailed] = {}
+        """The authentication failures of this call's background attempts. They are reported instead of timeouts."""
         self._pause_ms = FIRST_PAUSE_MS
         self._reasons: dict[Address, str] = {}
         self._kinds: dict[Address, Kind] = {}

@@ -112,22 +112,7 @@ _ADVICE: Final = {
 
 
 def connect_error(address: Address, error: OSError) -> ConnectFailed:
-    """Converts a socket error to ConnectFailed. Of several attempts, it reports the one that got furthest."""
-    causes = _leaves(error)
-    for cause in causes:
-        cause.__traceback__ = None  # trio's frames refer to the error, which is a reference cycle
-    kinds = [_KINDS.get(cause.errno or 0, FailureKind.UNREACHABLE) for cause in causes]
-    order = (FailureKind.RESET, FailureKind.REFUSED, FailureKind.TIMED_OUT, FailureKind.UNREACHABLE)
-    kind = min(kinds, key=order.index)
-    cause = causes[kinds.index(kind)]
-    why = _REASONS.get(kind) or cause.strerror or str(cause)
+    """Converts a socket error to ConnectFailed."""
+    kind = _KINDS.get(error.errno or 0, FailureKind.UNREACHABLE)
+    why = _REASONS.get(kind) or error.strerror or str(error)
     return ConnectFailed(kind, f"cannot connect to {address}", why=why, remedy=_ADVICE[kind])
-
-
-def _leaves(error: BaseException) -> list[OSError]:
-    """The errors of all attempts; trio wraps them in one."""
-    if isinstance(error, BaseExceptionGroup):
-        return [leaf for member in error.exceptions for leaf in _leaves(member)]
-    if isinstance(error, OSError) and error.errno is None and error.__cause__ is not None:
-        return _leaves(error.__cause__) or [error]
-    return [error] if isinstance(error, OSError) else []

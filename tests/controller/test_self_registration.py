@@ -1,6 +1,7 @@
 """When a controller repeats its registration."""
 
 import random
+import uuid
 from types import SimpleNamespace
 from unittest import mock
 
@@ -13,10 +14,30 @@ from quorate.controller import self_registration
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.image.cluster import ClusterImage, ControllerRegistration
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records.features import SNAPSHOT_FORMAT
+from tests.metadata.network.names import Stub, names
 from tests.paper.rig import CoreRig
+
+__all__ = ["names"]
+
+
+async def test_a_frozen_leader_does_not_delay_the_registration_with_its_successor(
+    names, autojump_clock, nursery
+) -> None:
+    names.serve("paused", successor := Stub())
+    node = SimpleNamespace(leader=LeaderAndEpoch(1, 1, Endpoint("C", "10.0.0.1", 9093)), is_voter=True)
+    machine = SimpleNamespace(node=node, image=MetadataImage.EMPTY)
+    registration = ControllerRegistrationRequest(controller_id=3, incarnation_id=uuid.UUID(int=1))
+    nursery.start_soon(self_registration.keep_registered, machine, registration, random.Random(0))
+
+    await trio.sleep(2)
+    node.leader = LeaderAndEpoch(2, 2, Endpoint("C", "10.0.0.2", 9093))
+    await trio.sleep(0.2)
+
+    assert successor.requests == [registration]
 
 
 async def test_a_new_leader_ends_the_backoff_and_starts_it_again(autojump_clock, monkeypatch) -> None:

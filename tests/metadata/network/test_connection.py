@@ -33,7 +33,10 @@ from quorate.metadata.protocol.table import (
     offered,
     unsupported_api_versions,
 )
+from tests.metadata.network.names import NAME, Names, names
 from tests.metadata.network.streams import Client, socket_pair
+
+__all__ = ["names"]
 
 ADDRESS = Address("node.example", 9092)
 UNREGISTER = UnregisterBrokerRequest.api_key
@@ -218,18 +221,17 @@ def os_error(number: int) -> OSError:
     ],
 )
 async def test_connect_reports_the_error_of_the_address_that_got_furthest(
-    errors: list[OSError], kind: FailureKind, monkeypatch: pytest.MonkeyPatch
+    errors: list[OSError], kind: FailureKind, names: Names, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A name has several addresses; trio reports what happened to each of them in one error."""
+    names.serve(*errors)
 
     async def fail(host: str, port: int) -> trio.SocketStream:
-        cause = errors[0] if len(errors) == 1 else ExceptionGroup("all failed", errors)
-        raise OSError("all attempts to connect failed") from cause
+        raise names.hosts[host]
 
     monkeypatch.setattr("quorate.metadata.network.hosts.open_tcp_stream", fail)
 
     with pytest.raises(ConnectFailed) as caught:
-        await connect(LOOPBACK, timeout_ms=60_000)
+        await connect(Address(NAME, 9093), timeout_ms=60_000)
 
     assert caught.value.failure.kind is kind
     assert "None" not in str(caught.value)

@@ -13,7 +13,14 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse, open_client
-from quorate.metadata.network.connection import ConnectFailed, Failure, FailureKind, connect
+from quorate.metadata.network.connection import (
+    AuthenticationFailed,
+    CallFailed,
+    ConnectFailed,
+    Failure,
+    FailureKind,
+    connect,
+)
 from quorate.metadata.network.hosts import MAX_HOSTS, RESOLVE_AGAIN_AFTER_S
 from quorate.metadata.protocol.brokers import (
     BrokerHeartbeatRequest,
@@ -196,6 +203,22 @@ async def test_a_client_outlasts_a_slow_handshake(names, autojump_clock, setup_s
 
     async with open_client([ADDRESS], security=SlowHandshake(setup_s)) as client:
         assert (await client.describe(int((setup_s + 4.5) * 1000))).controller_id == 7
+
+
+async def test_a_client_reports_wrong_credentials_behind_a_slow_handshake(names, autojump_clock):
+    class Rejected(SlowHandshake):
+        async def handshake(self, stream, buffer, address):
+            await super().handshake(stream, buffer, address)
+            raise AuthenticationFailed("wrong password")
+
+    names.serve(Stub())
+
+    async with open_client([ADDRESS], security=Rejected(4)) as client:
+        with pytest.raises(CallFailed, match="wrong password"):
+            await client.describe(10_000)
+        names.serve("drops")
+        with pytest.raises(NoResponse, match="did not accept"):  # a later call does not inherit the error
+            await client.describe(10_000)
 
 
 async def test_a_frozen_node_delays_a_client_no_longer_after_repeated_timeouts(names, autojump_clock):
