@@ -25,7 +25,10 @@ def _remove_directory(directory: pathlib.Path) -> IsRepaired:
 
 def _empty_directory(directory: pathlib.Path) -> IsRepaired:
     for path in directory.iterdir():
-        path.unlink()
+        if path.is_dir():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
     return _never
 
 
