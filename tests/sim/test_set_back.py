@@ -265,3 +265,39 @@ def test_the_voter_with_the_last_copy_keeps_it_and_does_not_stop_the_majority(se
     # An observer that reaches the survivor first follows its history, and stops too.
     assert [node for node in run.voters if node.id in run.stopped] == [survivor]
     assert survivor.disk.log.read(0, end, 2**30) == batches
+
+
+@pytest.mark.parametrize("seed", range(size(4, full=200)))
+def test_a_voter_that_returns_during_the_election_does_not_stop_the_majority(seed):
+    rng, run = random.Random(seed), SetBack(seed)
+    run.stop(run.world.nodes)
+    disks = run.copy(run.voters)
+    run.start(run.voters)
+    run.write(3)
+    survivor = run.leader()
+    epoch = survivor.core.election.epoch
+    others = [node for node in run.voters if node is not survivor]
+    rng.choice((survivor.pause, survivor.exit))()
+    run.stop(others)
+    for node in others:
+        node.disk = disks[node]
+        node.disk.log.flush()
+    run.wait(rng.randint(0, 4_000))
+    for node in others:
+        node.start_unless_up()
+    for _ in range(10_000):
+        run.wait(1)
+        if all(node.core.election.epoch >= epoch for node in others):
+            break
+    candidate = next(node for node in others if node.core.election.voted == node.core.config.replica)
+
+    candidate.pause()
+    survivor.resume()
+    survivor.start_unless_up()
+    run.wait(rng.randint(0, 10))
+    candidate.resume()
+    run.wait(6_000)
+
+    assert len(run.stopped) <= 1, run.stopped
+    run.start(run.observers)
+    run.check()

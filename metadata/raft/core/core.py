@@ -191,10 +191,10 @@ class RaftCore(CoreState):
             case RequestReceived():
                 self._on_request(event, now_ms)
             case ResponseReceived():
-                if second_leader.reject_response(self, event.response):
+                if (response := second_leader.filter_response(self, event.response)) is None:
                     self._on_failure(event.correlation, PeerFailure.TIMED_OUT, now_ms)
                 else:
-                    self._on_response(event.correlation, event.response, now_ms)
+                    self._on_response(event.correlation, response, now_ms)
             case ResponseArriving():
                 fetching.on_response_arriving(self, event, now_ms)
             case RequestFailed():

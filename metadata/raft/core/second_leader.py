@@ -3,10 +3,13 @@
 Raft rules that out, unless a voter has forgotten its vote: its disk was reverted, or its directory was created again
 with the same id. `elections.observe` stops a replica that learns of two leaders. If that applied to every message, one
 returning voter would stop the majority. So a voter stops only if the second leader announces itself while the voter's
-own leader is gone. It rejects all other such messages. In a later epoch, `reverted_log` compares the logs.
+own leader is gone, and the second leader was elected without its vote. It rejects all other such messages. In a later
+epoch, `reverted_log` compares the logs.
 
 Writes: nothing.
 """
+
+import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId
@@ -17,21 +20,20 @@ from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochResponse,
     EndQuorumEpochRequest,
     EndQuorumEpochResponse,
+    LeaderAndEpoch,
     Response,
     VersionsResponse,
+    VoteResponse,
 )
 from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.core.state import CoreState
 
 
 def reject_begin(core: CoreState, token: Token, request: BeginQuorumEpochRequest, now_ms: int) -> bool:
-    """Rejects a second leader's announcement while this voter's own leader is alive, and returns whether it did."""
+    """Rejects a second leader's announcement unless this voter has to stop, and returns whether it did."""
     if not _is_second_leader(core, request.epoch, request.leader_id) or not core.answers_for(request.voter):
         return False
-    role = core.role
-    if not core.leads and not (
-        isinstance(role, Follower) and role.has_fetched and now_ms < role.fetch_deadline_ms
-    ):
+    if not _has_live_leader(core, now_ms) and not _has_voted_for(core, request.leader_id):
         return False
     _warn(core, request.leader_id)
     core.respond(
@@ -49,14 +51,19 @@ def reject_end(core: CoreState, token: Token, request: EndQuorumEpochRequest) ->
     return True
 
 
-def reject_response(core: CoreState, response: Response) -> bool:
-    """Warns about a response that names a second leader, and returns whether it did. It must then count as silence."""
+def filter_response(core: CoreState, response: Response) -> Response | None:
+    """Returns the response to handle, or None if it names a second leader. It must then count as silence.
+
+    A granted pre-vote still counts. Otherwise, voters that disagree about an epoch's leader would never leave it.
+    """
     if not _is_second_leader(core, response.leader.epoch, response.leader.leader_id):
-        return False
+        return response
     if isinstance(response, VersionsResponse) or recovery_ids.is_from_another_log(core, response):
-        return False  # it may come from another quorum, which counts its own epochs
+        return response  # it may come from another quorum, which counts its own epochs
     _warn(core, response.leader.leader_id)
-    return True
+    if isinstance(response, VoteResponse) and response.granted:
+        return attrs.evolve(response, leader=LeaderAndEpoch(response.leader.epoch))
+    return None
 
 
 def _is_second_leader(core: CoreState, epoch: Epoch, leader_id: NodeId | None) -> bool:
@@ -64,6 +71,19 @@ def _is_second_leader(core: CoreState, epoch: Epoch, leader_id: NodeId | None) -
     if leader_id is None or known in (None, leader_id) or epoch != core.election.epoch:
         return False
     return leader_id >= 0 and leader_id != core.id and core.is_voter
+
+
+def _has_live_leader(core: CoreState, now_ms: int) -> bool:
+    role = core.role
+    if not isinstance(role, Follower):
+        return core.leads
+    # After an election, the winner's announcement arrives before its first Fetch response.
+    has_heard_winner = role.heard_ms > 0 and _has_voted_for(core, role.leader_id)
+    return (role.has_fetched or has_heard_winner) and now_ms < role.fetch_deadline_ms
+
+
+def _has_voted_for(core: CoreState, node_id: NodeId) -> bool:
+    return core.election.voted is not None and core.election.voted.id == node_id
 
 
 def _warn(core: CoreState, leader_id: NodeId | None) -> None:

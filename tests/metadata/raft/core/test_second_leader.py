@@ -1,5 +1,6 @@
 """A second leader of one epoch stops only a voter whose own leader is gone."""
 
+import attrs
 import pytest
 
 from quorate.metadata.errors import ErrorCode, LogReverted
@@ -77,7 +78,7 @@ def test_a_resignation_causes_no_election(voter):
     [
         (leader, BeginQuorumEpochRequest, BeginQuorumEpochResponse(leader=SECOND)),
         (follower, FetchRequest, FetchResponse(leader=SECOND, batches=(batch(LOG.offset, 4),))),
-        (restarted_leader, VoteRequest, VoteResponse(leader=SECOND, granted=True)),
+        (restarted_leader, VoteRequest, VoteResponse(leader=SECOND, granted=False)),
     ],
     ids=["begin", "fetch", "vote"],
 )
@@ -91,3 +92,37 @@ def test_a_response_counts_as_silence(voter, kind, response):
 
     assert (rig.core.role, rig.core.log.end) == (role, end)
     assert sent.correlation not in rig.core.outstanding
+
+
+def test_a_voter_of_the_new_leader_keeps_running_if_the_old_leader_resigns_before_the_announcement():
+    rig = CoreRig(election=ElectionState(4, voted=KEYS[3]))
+    rig.receive(EndQuorumEpochRequest(epoch=4, leader_id=2, preferred=(KEYS[3], KEYS[1])))
+    assert rig.core.election.leader_id == 2
+
+    rig.receive(BEGIN)
+    assert rig.answered(BeginQuorumEpochResponse).error is ErrorCode.invalid_request
+
+    rig.receive(attrs.evolve(BEGIN, epoch=5))
+    assert rig.core.election.leader_id == 3
+
+
+def test_a_voter_that_has_just_elected_its_leader_keeps_running_before_its_first_fetch():
+    rig = CoreRig(election=ElectionState(4, voted=KEYS[2]))
+    rig.now_ms += 1
+    rig.receive(attrs.evolve(BEGIN, leader_id=2, endpoints=(endpoint(2),)))
+
+    rig.receive(BEGIN)
+
+    assert rig.answered(BeginQuorumEpochResponse).error is ErrorCode.invalid_request
+    assert rig.core.election.leader_id == 2
+
+
+def test_a_granted_pre_vote_lets_voters_leave_the_disputed_epoch():
+    rig = restarted_leader()
+    while not rig.sent(VoteRequest):
+        rig.until_timeout()
+    sent, _ = rig.sent(VoteRequest)[-1]
+
+    rig.step(ResponseReceived(sent.correlation, VoteResponse(leader=SECOND, granted=True)))
+
+    assert rig.core.election.epoch == 5
