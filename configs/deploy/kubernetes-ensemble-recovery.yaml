@@ -37,7 +37,7 @@ spec:
       resources:
         requests: {cpu: 500m, memory: 2Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.6.0
+      image: quorate:0.7.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -56,7 +56,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 4Gi}
-      image: quorate:0.6.0
+      image: quorate:0.7.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -103,7 +103,7 @@ spec:
       resources:
         requests: {cpu: 500m, memory: 2Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.6.0
+      image: quorate:0.7.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -122,7 +122,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 4Gi}
-      image: quorate:0.6.0
+      image: quorate:0.7.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -169,7 +169,7 @@ spec:
       resources:
         requests: {cpu: 500m, memory: 2Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.6.0
+      image: quorate:0.7.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -188,7 +188,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 4Gi}
-      image: quorate:0.6.0
+      image: quorate:0.7.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
