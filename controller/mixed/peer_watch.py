@@ -30,6 +30,7 @@ from quorate.controller.mixed.peer_settings import PeerSettings
 from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.state_machine import ControllerMachine
+from quorate.metadata.raft.core.remedies import REVERTED_DISKS_HINT
 from quorate.metadata.server.metrics.families import Sample, gauge
 from quorate.metadata.server.voter_kinds import registered_as_kafka
 
@@ -88,6 +89,13 @@ class MixedQuorumWatch:
         """Yields the lines for `quorum status`. It has a remark of its own for a log that cannot be replayed."""
         if self._machine.node.replay_problem is not None:
             return
+        if (epoch := self._machine.node.disputed_epoch) is not None and self._kafka_voters():
+            yield HealthProblem(
+                "two leaders",
+                f"Controller {self._config.node_id} has heard of two leaders in epoch {epoch}. Kafka voters do not "
+                f"compare their logs, so the voters may have different records. {REVERTED_DISKS_HINT}.",
+                is_outage=True,
+            )
         for finding in self._findings or ():
             if self._is_blocking(finding) or finding.severity is VoterSeverity.WARNING:
                 yield HealthProblem(finding, str(finding), is_outage=self._is_failure(finding))

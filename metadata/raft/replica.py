@@ -442,6 +442,11 @@ class Replica(ABC):
         return self._core.election
 
     @property
+    def disputed_epoch(self) -> Epoch | None:
+        """The last epoch for which this process has heard of two leaders."""
+        return self._core.disputed_epoch
+
+    @property
     def was_removed(self) -> bool:
         """Whether this replica was removed from the voters. It then does not ask to become one again."""
         return self._core.election.was_voter and not self._core.is_voter

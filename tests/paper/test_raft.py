@@ -133,15 +133,13 @@ def test_election_timeouts_are_random_within_one_to_two_timeouts() -> None:
     assert len(drawn) > 100
 
 
-def test_a_second_leader_in_a_term_violates_an_invariant() -> None:
-    """5.2, Election Safety: two leaders of one term end the process that hears of the second."""
+def test_a_second_leader_in_a_term_is_not_followed() -> None:
+    """5.2, Election Safety: a voter that hears of two leaders of one term leaves that term."""
     rig = following(leader=2, epoch=4)
-    with pytest.raises(InvariantViolated, match="two leaders in epoch 4"):
-        rig.receive(
-            BeginQuorumEpochRequest(
-                epoch=Epoch(4), leader_id=NodeId(3), voter=KEYS[1], endpoints=(endpoint(3),)
-            )
-        )
+    rig.receive(
+        BeginQuorumEpochRequest(epoch=Epoch(4), leader_id=NodeId(3), voter=KEYS[1], endpoints=(endpoint(3),))
+    )
+    assert (rig.role, rig.epoch) == ("unattached", 5)
 
 
 # ---- 5.3

@@ -7,7 +7,6 @@ writes, and a test checks that list. `elections`, `fetching` and `replication` a
 a second reading. A module imports only those below it:
 
 - `fetching`      log replication, the follower's side
-- `second_leader` a second leader of one epoch does not stop the majority
 - `reverted_log`  detection of voters that returned to older disks
 - `membership`    changes of the voter set · `joining` a controller adds itself to the voters
 - `snapshots`     FetchSnapshot, deletion of old log · `read_index` linearizable reads
@@ -46,7 +45,6 @@ from quorate.metadata.raft.core import (
     replication,
     resignation,
     reverted_log,
-    second_leader,
     snapshots,
     takeover,
 )
@@ -191,10 +189,7 @@ class RaftCore(CoreState):
             case RequestReceived():
                 self._on_request(event, now_ms)
             case ResponseReceived():
-                if (response := second_leader.filter_response(self, event.response)) is None:
-                    self._on_failure(event.correlation, PeerFailure.TIMED_OUT, now_ms)
-                else:
-                    self._on_response(event.correlation, response, now_ms)
+                self._on_response(event.correlation, event.response, now_ms)
             case ResponseArriving():
                 fetching.on_response_arriving(self, event, now_ms)
             case RequestFailed():
@@ -283,11 +278,9 @@ class RaftCore(CoreState):
                 elections.on_vote_request(self, token, request, now_ms)
             case BeginQuorumEpochRequest():
                 participants.on_request(self, request)
-                if not second_leader.reject_begin(self, token, request, now_ms):
-                    elections.on_begin_quorum_epoch(self, token, request, now_ms)
+                elections.on_begin_quorum_epoch(self, token, request, now_ms)
             case EndQuorumEpochRequest():
-                if not second_leader.reject_end(self, token, request):
-                    elections.on_end_quorum_epoch(self, token, request, now_ms)
+                elections.on_end_quorum_epoch(self, token, request, now_ms)
             case FetchRequest():
                 if not reverted_log.reject_if_conflicting(self, event, request, now_ms):
                     read_index.on_fetch(self, request, now_ms)

@@ -14,7 +14,7 @@ is found. Three additions to KRaft make that faster:
 - *A second delay.* Two replicas with equal logs that grant each other's pre-vote would both raise the epoch and split
   the vote. A replica that has granted such a peer waits one more random delay before it becomes a candidate.
 
-Writes: `elections_lost`, `handed_over`, `high_watermark`, `role`.
+Writes: `disputed_epoch`, `elections_lost`, `handed_over`, `high_watermark`, `role`.
 """
 
 from typing import Final
@@ -35,6 +35,7 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
+from quorate.metadata.raft.core.remedies import REVERTED_DISKS_HINT
 from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
 from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.core.transitions import Why
@@ -475,9 +476,8 @@ def observe(core: CoreState, hint: LeaderAndEpoch, now_ms: int) -> None:
         return
     leader_id = None if hint.leader_id == core.id else hint.leader_id
     if hint.epoch == election.epoch and leader_id is not None and election.leader_id not in (None, leader_id):
-        raise LogReverted(
-            f"there were two leaders in epoch {election.epoch}: {election.leader_id} earlier, and now {leader_id}"
-        )
+        _leave_disputed_epoch(core, leader_id, now_ms)
+        return
     endpoint = _endpoint_of(core, leader_id, hint.endpoint)
     if leader_id is not None and endpoint is not None:
         # The stored id is not enough: a replica restarts without the address of a leader that its log lacks.
@@ -488,6 +488,20 @@ def observe(core: CoreState, hint: LeaderAndEpoch, now_ms: int) -> None:
             _to_follower(core, Why.LEADER_FOUND, hint.epoch, leader, endpoint, now_ms)
     elif hint.epoch > election.epoch:
         _to_unattached(core, Why.HIGHER_EPOCH, hint.epoch, now_ms)
+
+
+def _leave_disputed_epoch(core: CoreState, second_leader: NodeId, now_ms: int) -> None:
+    """Ends an epoch with two leaders, which means that a voter has forgotten its vote.
+
+    The next leader compares the logs (`reverted_log`). An observer cannot begin an epoch, so it stops.
+    """
+    epoch = core.election.epoch
+    why = f"there were two leaders in epoch {epoch}: {core.election.leader_id} earlier, and now {second_leader}"
+    if not core.is_voter or epoch == MAX_EPOCH:
+        raise LogReverted(why)
+    core.disputed_epoch = epoch
+    core.warn_once(f"moves to the next epoch: {why}. {REVERTED_DISKS_HINT}")
+    _to_unattached(core, Why.HIGHER_EPOCH, core.next_epoch(), now_ms)
 
 
 def _endpoint_of(core: CoreState, leader_id: NodeId | None, reported: Endpoint | None) -> Endpoint | None:

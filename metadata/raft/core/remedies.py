@@ -8,6 +8,11 @@ from typing import Final
 
 import attrs
 
+REVERTED_DISKS_HINT: Final = (
+    "Voters may be on older copies of their disks: "
+    'see "Disks that were set back" in docs/recovery-reference.md'
+)
+
 
 @attrs.frozen(kw_only=True)
 class Remedies:

@@ -30,6 +30,7 @@ from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.events import RequestReceived
 from quorate.metadata.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse
 from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.metadata.raft.core.remedies import REVERTED_DISKS_HINT
 from quorate.metadata.raft.core.roles import Follower, Leader
 from quorate.metadata.raft.core.state import CoreState, LogState
 
@@ -38,10 +39,6 @@ _OTHER_LEADERSHIP: Final = ErrorCode.invalid_fetch_session_epoch
 _RETRY_BACKOFF_MS: Final = 250
 _FIRST_BATCH_END: Final = 3
 """The end offset of a log's first batch, which has the LeaderChange, KRaftVersion and Voters records."""
-REVERTED_DISKS_HINT: Final = (
-    "Voters may be on older copies of their disks: "
-    'see "Disks that were set back" in docs/recovery-reference.md'
-)
 
 
 # ---- the leader's side -------------------------------------------------------------------------------

@@ -105,6 +105,8 @@ class CoreState:
         self.request_size = RequestSize()
         self.elections_lost = 0
         self.epochs_without_fetch = 0
+        self.disputed_epoch: Epoch | None = None
+        """The last epoch for which this process has heard of two leaders."""
         self.counters = Counters()
         self.installing: OffsetAndEpoch | None = None
         """The fetched snapshot that is replacing the log."""

@@ -1,4 +1,4 @@
-"""A second leader of one epoch stops only a voter whose own leader is gone."""
+"""A voter that hears of two leaders in one epoch moves to the next epoch. An observer stops."""
 
 import attrs
 import pytest
@@ -41,36 +41,23 @@ def follower():
     return rig
 
 
-@pytest.mark.parametrize("voter", [leader, follower])
-def test_a_voter_with_a_live_leader_rejects_the_announcement(voter):
-    rig = voter()
-    role = rig.core.role
-
-    rig.receive(BEGIN)
-
-    assert rig.answered(BeginQuorumEpochResponse).error is ErrorCode.invalid_request
-    assert "3 is said to lead epoch 4" in rig.last.warnings[0]
-    assert rig.core.role is role
-
-
-@pytest.mark.parametrize("voter", [restarted_leader, follower])
-def test_a_voter_whose_leader_is_gone_stops_at_the_announcement(voter):
-    rig = voter()
-    rig.now_ms += rig.core.config.fetch_timeout_ms
-
-    with pytest.raises(LogReverted, match="two leaders in epoch 4"):
-        rig.receive(BEGIN)
-
-
 @pytest.mark.parametrize("voter", [leader, follower, restarted_leader])
-def test_a_resignation_causes_no_election(voter):
+@pytest.mark.parametrize(
+    ("message", "response"),
+    [
+        (BEGIN, BeginQuorumEpochResponse),
+        (EndQuorumEpochRequest(epoch=4, leader_id=3, preferred=(KEYS[1],)), EndQuorumEpochResponse),
+    ],
+    ids=["begin", "end"],
+)
+def test_a_request_of_the_second_leader_ends_the_epoch_for_both(voter, message, response):
     rig = voter()
-    role = rig.core.role
 
-    rig.receive(EndQuorumEpochRequest(epoch=4, leader_id=3, preferred=(KEYS[1],)))
+    rig.receive(message)
 
-    assert rig.answered(EndQuorumEpochResponse).error is ErrorCode.invalid_request
-    assert rig.core.role is role
+    assert rig.answered(response).leader == LeaderAndEpoch(5)
+    assert (rig.role, rig.last.election, rig.core.disputed_epoch) == ("unattached", ElectionState(5), 4)
+    assert "two leaders in epoch 4" in rig.last.warnings[0]
 
 
 @pytest.mark.parametrize(
@@ -82,47 +69,29 @@ def test_a_resignation_causes_no_election(voter):
     ],
     ids=["begin", "fetch", "vote"],
 )
-def test_a_response_counts_as_silence(voter, kind, response):
+def test_a_response_that_names_the_second_leader_ends_the_epoch_and_appends_nothing(voter, kind, response):
     rig = voter()
     while not rig.sent(kind):
         rig.until_timeout()
-    (sent, _), role, end = rig.sent(kind)[-1], rig.core.role, rig.core.log.end
+    (sent, _), end = rig.sent(kind)[-1], rig.core.log.end
 
     rig.step(ResponseReceived(sent.correlation, response))
 
-    assert (rig.core.role, rig.core.log.end) == (role, end)
-    assert sent.correlation not in rig.core.outstanding
+    assert (rig.role, rig.epoch, rig.core.log.end) == ("unattached", 5, end)
 
 
-def test_a_voter_of_the_new_leader_keeps_running_if_the_old_leader_resigns_before_the_announcement():
-    rig = CoreRig(election=ElectionState(4, voted=KEYS[3]))
-    rig.receive(EndQuorumEpochRequest(epoch=4, leader_id=2, preferred=(KEYS[3], KEYS[1])))
-    assert rig.core.election.leader_id == 2
+def test_an_announcement_for_another_replica_changes_nothing():
+    rig = follower()
 
-    rig.receive(BEGIN)
-    assert rig.answered(BeginQuorumEpochResponse).error is ErrorCode.invalid_request
+    rig.receive(attrs.evolve(BEGIN, voter=KEYS[4]))
 
-    rig.receive(attrs.evolve(BEGIN, epoch=5))
-    assert rig.core.election.leader_id == 3
+    assert rig.answered(BeginQuorumEpochResponse).error is ErrorCode.invalid_voter_key
+    assert (rig.role, rig.epoch, rig.core.disputed_epoch) == ("follower", 4, None)
 
 
-def test_a_voter_that_has_just_elected_its_leader_keeps_running_before_its_first_fetch():
-    rig = CoreRig(election=ElectionState(4, voted=KEYS[2]))
-    rig.now_ms += 1
-    rig.receive(attrs.evolve(BEGIN, leader_id=2, endpoints=(endpoint(2),)))
+def test_an_observer_stops():
+    rig = CoreRig(me=4, election=ElectionState(4, 2))
+    ((sent, _),) = rig.sent(FetchRequest)
 
-    rig.receive(BEGIN)
-
-    assert rig.answered(BeginQuorumEpochResponse).error is ErrorCode.invalid_request
-    assert rig.core.election.leader_id == 2
-
-
-def test_a_granted_pre_vote_lets_voters_leave_the_disputed_epoch():
-    rig = restarted_leader()
-    while not rig.sent(VoteRequest):
-        rig.until_timeout()
-    sent, _ = rig.sent(VoteRequest)[-1]
-
-    rig.step(ResponseReceived(sent.correlation, VoteResponse(leader=SECOND, granted=True)))
-
-    assert rig.core.election.epoch == 5
+    with pytest.raises(LogReverted, match="two leaders in epoch 4"):
+        rig.step(ResponseReceived(sent.correlation, FetchResponse(leader=SECOND)))
