@@ -282,10 +282,7 @@ class RaftCore(CoreState):
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_epoch(self, token, request, now_ms)
             case FetchRequest():
-                if not reverted_log.reject_if_conflicting(self, event, request, now_ms):
-                    read_index.on_fetch(self, request, now_ms)
-                    replication.on_fetch(self, token, request, now_ms)
-                    participants.on_fetch(self, request)
+                self._on_fetch(event, request, now_ms)
             case FetchSnapshotRequest():
                 snapshots.on_fetch_snapshot(self, token, request, now_ms)
             case AddVoterRequest():
@@ -306,6 +303,17 @@ class RaftCore(CoreState):
                 self.respond(token, response)
             case _:
                 assert_never(request)
+
+    def _on_fetch(self, event: RequestReceived, request: FetchRequest, now_ms: int) -> None:
+        if reverted_log.reject_if_conflicting(self, event, request, now_ms):
+            return
+        if isinstance(self.role, Leader) and participants.needs_confirmed_leader(self, request):
+            response = participants.confirmation(self, self.role)
+            read_index.respond_if_leading(self, self.role, event.token, response, now_ms)
+            return
+        read_index.on_fetch(self, request, now_ms)
+        replication.on_fetch(self, event.token, request, now_ms)
+        participants.on_fetch(self, request)
 
     def _on_response(self, correlation: Correlation, response: Response, now_ms: int) -> None:
         pending = self.outstanding.pop(correlation, None)

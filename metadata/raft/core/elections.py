@@ -21,7 +21,7 @@ from typing import Final
 
 from quorate.metadata.errors import ErrorCode, LogReverted, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
-from quorate.metadata.raft.core import addresses, duplicates, replication, resignation, takeover
+from quorate.metadata.raft.core import addresses, duplicates, participants, replication, resignation, takeover
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.election_state import MAX_EPOCH, ElectionState
 from quorate.metadata.raft.core.events import Correlation, Fitness, PeerFailure, Token
@@ -496,7 +496,9 @@ def _leave_disputed_epoch(core: CoreState, second_leader: NodeId, now_ms: int) -
     The next leader compares the logs (`reverted_log`). An observer cannot begin an epoch, so it stops.
     """
     epoch = core.election.epoch
-    why = f"there were two leaders in epoch {epoch}: {core.election.leader_id} earlier, and now {second_leader}"
+    why = (
+        f"there were two leaders in epoch {epoch}: {core.election.leader_id} earlier, and now {second_leader}"
+    )
     if not core.is_voter or epoch == MAX_EPOCH:
         raise LogReverted(why)
     core.disputed_epoch = epoch
@@ -538,7 +540,7 @@ def on_begin_quorum_epoch(
         if request.new_endpoint is not None:
             new_endpoint_works = addresses.try_new_endpoint(core, leader, request.new_endpoint, now_ms)
     response = BeginQuorumEpochResponse(
-        leader=core.leader_and_epoch,
+        leader=participants.confirmed_leader(core),
         error=error,
         new_endpoint_works=new_endpoint_works,
         replaying=core.replaying,

@@ -8,7 +8,11 @@ election state, because the list is needed after a restart, before any leader ha
 Safety rule: a participant without any record neither votes nor stands for election until it has caught up with a
 leader. Otherwise: A commits x with W, and stops. W is restored again and elects B, which lacks x.
 
-Committed records are never truncated, so the rule cannot affect a voter with an intact disk. It does not help if B has
+Safety rule: it counts for no leader until a majority without it has confirmed one, because it has also forgotten its
+epoch. Otherwise: leader L freezes, and A commits x with W in a later epoch. W is formatted again, L continues, and the
+two commit other records. The confirmed leader sends the history id, and W's stored epoch fences all older leaders.
+
+Committed records are never truncated, so the rules cannot affect a voter with an intact disk. It does not help if B has
 never heard that W took part: B and W then have exactly the state of a quorum in which W starts late. A
 then keeps x when it returns (`reverted_log`, `log.discarded`).
 
@@ -20,10 +24,12 @@ from collections.abc import Collection
 
 import attrs
 
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     FetchRequest,
     FetchResponse,
+    LeaderAndEpoch,
     VoteRequest,
 )
 from quorate.metadata.raft.core.roles import Leader
@@ -56,6 +62,29 @@ def on_request(core: CoreState, request: VoteRequest | BeginQuorumEpochRequest) 
 def is_known_without_history(core: CoreState, request: FetchRequest) -> bool:
     """Tells whether a participant fetches like a new directory, which has no history id yet."""
     return request.history_id is None and request.replica.directory_id in core.election.participants
+
+
+def needs_confirmed_leader(core: CoreState, request: FetchRequest) -> bool:
+    """Tells whether this is the first Fetch of a voter that has lost its log.
+
+    A Kafka voter never has a history id, and sends no append time. Of two voters, neither can depose the other alone.
+    """
+    if not is_known_without_history(core, request) or request.last_append_ms is None:
+        return False
+    has_records = core.election.origin is not None and request.offset > core.election.origin
+    return not has_records and request.epoch == core.election.epoch and len(core.voters) > 2
+
+
+def confirmation(core: CoreState, role: Leader) -> FetchResponse:
+    """Returns the response to that Fetch: the history id, without records or a high watermark."""
+    return attrs.evolve(core.fetch_error(ErrorCode.none), began_ms=role.began_ms, is_participant=True)
+
+
+def confirmed_leader(core: CoreState) -> LeaderAndEpoch:
+    """Returns the leader to name in a BeginQuorumEpoch response, which `read_index` counts as a confirmation."""
+    if core.election.has_lost_log and core.election.history_id is None:
+        return LeaderAndEpoch(core.election.epoch)
+    return core.leader_and_epoch
 
 
 def on_fetched(core: CoreState, response: FetchResponse) -> None:

@@ -4,10 +4,18 @@ import attrs
 import pytest
 
 from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.raft.core.effects import SendResponse
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import RequestReceived, ResponseReceived, TimePassed, Token
+from quorate.metadata.raft.core.events import (
+    ReadRequested,
+    RequestReceived,
+    ResponseReceived,
+    TimePassed,
+    Token,
+)
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
+    BeginQuorumEpochResponse,
     FetchRequest,
     FetchResponse,
     VoteRequest,
@@ -26,8 +34,8 @@ from quorate.metadata.records.batch import RecordBatch
 from tests.paper.rig import KEYS, LOG, CoreRig
 
 
-def restored(node_id):
-    return CoreRig(me=node_id, election=ElectionState(LOG.epoch, origin=LOG.offset))
+def restored(node_id, voters=(1, 2, 3)):
+    return CoreRig(me=node_id, voters=voters, election=ElectionState(LOG.epoch, origin=LOG.offset))
 
 
 def restarted(rig, directory):
@@ -132,3 +140,72 @@ def test_the_vote_returns_when_all_committed_records_are_flushed():
 
     assert not voter.last.election.has_lost_log
     assert grants(voter, voter.vote_request(2, epoch=voter.epoch + 1, last=voter.core.log.end))
+
+
+def first_fetch(leader, voter):
+    voter.receive(next_request(leader, BeginQuorumEpochRequest, voter.core.id))
+    ((sent, request),) = voter.sent(FetchRequest)
+    return sent, request_from_wire(request_to_wire(attrs.evolve(request, last_append_ms=0), "c"))
+
+
+def announcements(leader):
+    return {sent.peer.id: sent for sent, _ in leader.sent(BeginQuorumEpochRequest)}
+
+
+def confirm(leader, sent, voter):
+    voter.receive(sent.request)
+    return leader.step(ResponseReceived(sent.correlation, voter.answered(BeginQuorumEpochResponse)))
+
+
+def responses(effects):
+    return [sent.response for sent in effects.send if isinstance(sent, SendResponse)]
+
+
+def test_a_voter_that_has_lost_its_log_is_served_once_the_others_confirm_the_leader():
+    leader, voter = leader_after_fetch_of_3(), restored(3)
+    fetch, request = first_fetch(leader, voter)
+    resigns_at_ms = leader.core.role.check_quorum_at_ms
+
+    assert not responses(leader.receive(request))
+    asked = announcements(leader)
+    assert not responses(confirm(leader, asked[3], voter))
+    assert leader.core.role.check_quorum_at_ms == resigns_at_ms
+    (response,) = responses(confirm(leader, asked[2], CoreRig(me=2)))
+
+    voter.step(ResponseReceived(fetch.correlation, response))
+    assert not voter.core.may_vote
+    leader.receive(voter.sent(FetchRequest)[0][1])
+    assert leader.answered(FetchResponse).read.start == LOG.offset
+    leader.step(ReadRequested(1))
+    assert confirm(leader, announcements(leader)[3], voter).reads
+
+
+def test_a_voter_that_has_lost_its_log_confirms_no_read():
+    leader = leader_after_fetch_of_3()
+    leader.step(ReadRequested(1))
+
+    assert not confirm(leader, announcements(leader)[3], restored(3)).reads
+
+
+def test_the_leader_of_two_voters_needs_no_confirmation():
+    leader = restored(1, voters=(1, 2))
+    leader.become_leader()
+    leader.flushed()
+    leader.fetch(2)
+
+    leader.receive(first_fetch(leader, restored(2, voters=(1, 2)))[1])
+
+    assert leader.answered(FetchResponse).read is not None
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{"last_append_ms": None}, {"offset": LOG.offset + 1, "last_fetched_epoch": 4, "max_wait_ms": 0}],
+    ids=["Kafka voter", "voter that has missed the history id"],
+)
+def test_other_participants_without_a_history_id_need_no_confirmation(changes):
+    leader = leader_after_fetch_of_3()
+
+    leader.receive(attrs.evolve(first_fetch(leader, restored(3))[1], **changes))
+
+    assert leader.answered(FetchResponse).high_watermark == LOG.offset + 1
