@@ -9,9 +9,10 @@ from typing import Annotated, Any, Final
 import typer
 import typer.main
 
-from quorate.admin.cli.alias_group import Unparsable, UsageError, wants_json
+from quorate.admin.cli.alias_group import wants_json
 from quorate.admin.cli.lazy import Entry, lazy_group
 from quorate.admin.cli.output import OutputFormat, Printer
+from quorate.admin.cli.tokens import Unparsable, UsageError
 
 
 def _group(name: str, summary: str) -> Entry:

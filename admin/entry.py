@@ -5,6 +5,7 @@ Imports very little, so that `quorate --version` is fast and works in a broken i
 """
 
 import atexit
+import contextlib
 import gc
 import os
 import sys
@@ -27,6 +28,7 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
 
     The image sets `in_container`, so that environment variables can replace a configuration file.
     """
+    _open_closed_streams()
     args = list(sys.argv[1:] if arguments is None else arguments)
     if args in ([VERSION], ["version"]):
         return _print_version()
@@ -42,12 +44,15 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
 
         escape_what_cannot_be_encoded(sys.stdout)
         _collect_garbage_less_often()
+    scope = contextlib.ExitStack()
     try:
         if arguments is None:
             _die_by_sigint_if_wrapper(args)
             _prepare_if_long_running(args)
         from quorate.admin.app import run  # slow, so not for --version
+        from quorate.admin.cli.command_line import recording
 
+        scope.enter_context(recording())
         if in_container:
             from quorate.admin.container.launch import prepare_command
 
@@ -58,6 +63,20 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
             return _report_error(error, debug=debug, is_node=args[:2] in _NODE_COMMANDS)
         except KeyboardInterrupt:  # pressed twice
             return INTERRUPTED
+    finally:
+        scope.close()
+
+
+def _open_closed_streams() -> None:
+    """Connects the standard streams that the caller has closed, as with `>&-`, to /dev/null.
+
+    Each takes the lowest free descriptor, which is its own. So no log file or socket can get that number later.
+    """
+    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        if getattr(sys, name) is None:
+            descriptor = os.open(os.devnull, os.O_RDWR)
+            os.set_inheritable(descriptor, True)
+            setattr(sys, name, os.fdopen(descriptor, mode, errors="backslashreplace", closefd=False))
 
 
 def _print_version() -> int:
@@ -146,7 +165,8 @@ def _report_error(error: BaseException, *, debug: bool, is_node: bool = False) -
 
     failure = translate(error)
     if failure.what:
-        sys.stderr.write(f"{with_reading_hints(failure.text())}\n")
+        is_help = failure.what.startswith("Usage: ")
+        sys.stderr.write(f"{failure.text() if is_help else with_reading_hints(failure.text())}\n")
     if is_node:
         from quorate.metadata.server.service_manager import configuration_exit_code
 

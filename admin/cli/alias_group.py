@@ -7,16 +7,24 @@ command, an en dash. If the command is ambiguous, the error says what to type. O
 
 import itertools
 import pathlib
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-import attrs
 import typer
 import typer.core
 
+from quorate.admin.cli import command_line
+from quorate.admin.cli.given_values import check_values
 from quorate.admin.cli.help_text import PlainHelp, usage
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.admin.cli.tokens import (
+    COMMON,
+    ETCDCTL_OPTIONS,
+    OPTION_SYNONYMS,
+    Token,
+    Unparsable,
+    option_arities,
+    tokenize,
+)
 
 _VERB_SYNONYMS: Final = (
     ("list", "ls", "get"),
@@ -78,17 +86,6 @@ _SUBJECTS: Final = {
 """For each group, the option that takes a value given without an option name."""
 _GROUPS_WITH_CONFIGS: Final = ("topics", "configs")
 """The groups in which --config is a KEY=VALUE."""
-_ALIASES: Final = {"--endpoints": "--bootstrap", "--write-out": "--output", "-w": "--output"}
-"""etcdctl's global options, which may come before the command."""
-_OPTION_SYNONYMS: Final = {
-    **_ALIASES,
-    "--format": "--output",
-    "--bootstrap-servers": "--bootstrap",
-    "--broker-list": "--bootstrap",
-    "--controller-directory-id": "--directory-id",
-    "--node-id": "--id",
-}
-"""Maps an alias to a Quorate option. It applies to commands that have that option but not the alias."""
 _ARGUMENT_OPTIONS: Final = {
     "CONFIG": _CONFIG_OPTIONS,
     "CONFIG|DIRECTORY": _CONFIG_OPTIONS,
@@ -96,6 +93,8 @@ _ARGUMENT_OPTIONS: Final = {
 }
 """Options that may supply a command's first argument, by the argument's name."""
 _PATH_OPTIONS: Final = ("--file", "--files", "--path", "--dir", "--directory", "--data-dir")
+_CLUSTER_NAME: Final = "kafka-cluster"
+"""The name of the cluster resource, which many kafka-acls command lines put after the flag --cluster."""
 _JSON: Final = "--json"
 _OUTPUT: Final = ("--output", "-o", "--write-out", "-w", "--format")
 _YES_OPTIONS: Final = ("--yes", "-y")
@@ -130,39 +129,6 @@ _UNSUPPORTED_OPTIONS: Final = {
     "--ip-defaults": "use `quorate quotas`",
 }
 """Options of other tools, and the remedy if the given command lacks them."""
-COMMON: Final = (
-    "--bootstrap",
-    "--bootstrap-server",
-    "--bootstrap-controller",
-    "--output",
-    "-o",
-    "--timeout",
-    "--command-config",
-)
-"""The options of `options` that are also accepted before the command. All have a value."""
-_DASHES: Final = re.compile("-*[\u2010-\u2015\u2212][-\u2010-\u2015\u2212]*")
-"""Dashes that word processors and web pages put in place of two hyphens."""
-
-UsageError: Final[Any] = typer.BadParameter.__mro__[1]
-"""The parser's base class of usage errors; typer exports only this subclass."""
-
-
-class Unparsable(ExplainedError):
-    """A usage error that is found before any command runs."""
-
-    kind = Kind.USAGE
-
-
-@attrs.frozen
-class _Token:
-    """An option with its value, or a positional argument, whose `name` is empty.
-
-    `typed` is the original text, before typographic dashes were replaced with hyphens.
-    """
-
-    name: str
-    argv: tuple[str, ...]
-    typed: tuple[str, ...] = ()
 
 
 class AliasGroup(PlainHelp, typer.core.TyperGroup):
@@ -175,8 +141,10 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if not ctx.resilient_parsing:  # set during shell completion
             args = self._command_first(args, is_root=ctx.parent is None)
+            _record(ctx, args)
             if ctx.parent is None and args:
                 _reject_with_remedy(args[0], args[1:])
+            check_values(ctx, args)
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: Any) -> Any:
@@ -192,21 +160,36 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         if not ctx.resilient_parsing and args[0] not in self.commands and not args[0].startswith("-"):
             from quorate.admin.cli.suggestions import unknown_command_remedy
 
-            remedy = unknown_command_remedy(
-                ctx, [_script_name(args[0]), *_positional_args(args[1:])], _VERB_SYNONYMS
-            )
+            tokens = list(tokenize(args[1:], dict.fromkeys((*COMMON, *ETCDCTL_OPTIONS), True)))
+            remedy = unknown_command_remedy(ctx, _script_name(args[0]), tokens, _VERB_SYNONYMS)
             raise Unparsable(f"No such command {args[0]!r}.", remedy=remedy)
         name, command, rest = super().resolve_command(ctx, args)
         if command is not None:
             command = self.load(name or "", command)
-        if not ctx.resilient_parsing and not isinstance(command, typer.core.TyperGroup):
+        if (
+            command is not None
+            and not ctx.resilient_parsing
+            and not isinstance(command, typer.core.TyperGroup)
+        ):
+            command_ctx = command.context_class(command, ctx, name, **command.context_settings)
+            _record(command_ctx, rest)  # for the errors of the next line
             rest = _normalized(ctx, command, rest)
+            _record(command_ctx, rest)
+            check_values(command_ctx, rest)
         return name, command, rest
+
+    def standard_order(self, args: list[str]) -> list[str]:
+        """Returns the arguments with the names of the subgroups and the command first."""
+        args = self._command_first(args, is_root=False)
+        if not args or args[0] not in self.commands:
+            return args
+        command = self.load(args[0], self.commands[args[0]])
+        return [args[0], *command.standard_order(args[1:])] if isinstance(command, AliasGroup) else args
 
     def _command_first(self, args: list[str], *, is_root: bool) -> list[str]:
         """Moves the command before all options except the group's own; `--create` may be the command."""
-        own, common = _takes_value(self), (*COMMON, *_ALIASES)
-        tokens = list(_tokens(args, {**dict.fromkeys(common, True), **own}))
+        own, common = option_arities(self), (*COMMON, *ETCDCTL_OPTIONS)
+        tokens = list(tokenize(args, {**dict.fromkeys(common, True), **own}))
         own_options = list(itertools.takewhile(lambda token: token.name in own, tokens))
         others = tokens[len(own_options) :]
         at = next((at for at, token in enumerate(others) if token.name not in (*common, _JSON)), None)
@@ -248,21 +231,18 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
 
 def wants_json(args: Sequence[str]) -> bool:
     """Tells whether a command line that could not be parsed asks for JSON output."""
-    tokens = _tokens(args, dict.fromkeys((*COMMON, *_OUTPUT), True))
+    tokens = tokenize(args, dict.fromkeys((*COMMON, *_OUTPUT), True))
     formats = [token.argv for token in tokens if token.name in (*_OUTPUT, _JSON)]
     return bool(formats) and "".join(formats[-1]).endswith("json")
 
 
-def _positional_args(args: Sequence[str]) -> list[str]:
-    """Drops the options, and the values of the common options."""
-    return [
-        token.argv[0] for token in _tokens(args, dict.fromkeys((*COMMON, *_ALIASES), True)) if not token.name
-    ]
+def _record(ctx: Any, args: Sequence[str]) -> None:
+    command_line.record(ctx.find_root().command, ctx.command_path.split()[1:], ctx.command, args)
 
 
 def _removes_throttles(typed: Sequence[str]) -> bool:
     """Tells whether Kafka's tool removes throttles with this command line. Quorate's `verify` only lists them."""
-    options = {token.name for token in _tokens(typed, {})}
+    options = {token.name for token in tokenize(typed, {})}
     is_verify = typed[0] == "kafka-reassign-partitions" and "--verify" in options
     return is_verify and "--preserve-throttles" not in options
 
@@ -275,22 +255,26 @@ def _missing_option_remedy(error: Any) -> str | None:
 
 def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     """Returns the arguments after a command, with option aliases translated to Quorate's names."""
-    takes_value = _takes_value(command)
+    takes_value = option_arities(command)
     _reject_options_of_program(ctx, command, args, takes_value)
     aliases = {
         alias: takes_value[name]
-        for alias, name in _OPTION_SYNONYMS.items()
+        for alias, name in OPTION_SYNONYMS.items()
         if name in takes_value and alias not in takes_value
     }
     first_argument = next((param.metavar or "" for param in _arguments(command)), "").strip("[]")
     argument_options = _ARGUMENT_OPTIONS.get(first_argument, ())
     aliases |= {name: True for name in argument_options if name not in takes_value}
-    tokens: list[_Token] = []
-    for token in _tokens(args, {**takes_value, **aliases}):
-        if token.name in takes_value or token.name in ("", "--"):
+    tokens: list[Token] = []
+    for token in tokenize(args, {**takes_value, **aliases}):
+        if takes_value.get(token.name) and token.value == ("",):  # the parser would read `-t=` as "="
+            tokens.append(Token(token.name, (token.name, "")))
+        elif token.argv == (_CLUSTER_NAME,) and tokens and tokens[-1].name == "--cluster":
+            continue
+        elif token.name in takes_value or token.name in ("", "--"):
             tokens.append(token)
         elif token.argv == (_JSON,) and "--output" in takes_value:
-            tokens.append(_Token("--output", ("--output", "json")))
+            tokens.append(Token("--output", ("--output", "json")))
         elif token.name == _JSON and "--output" in takes_value:
             raise Unparsable(
                 "The option --json takes no value.", remedy="use --output json or --output table"
@@ -300,7 +284,7 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
             remedy = f"the usage is `{line}`; add --help for the options"
             raise Unparsable(f"No such option: {token.name}", remedy=remedy)
         elif token.name in argument_options:
-            tokens.insert(0, _Token("", _option_value(token)))
+            tokens.insert(0, Token("", token.value))
         elif token.name == "--override" and command.name == "start" and first_argument == "CONFIG":
             raise Unparsable("No such option: --override", remedy=_start_remedy(args, ctx.info_name))
         elif (
@@ -310,8 +294,8 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
         ):
             raise Unparsable(f"No such option: {token.name}", remedy="use --command-config FILE")
         elif token.name in aliases:
-            name = _OPTION_SYNONYMS[token.name]
-            tokens.append(_Token(name, (name, *_option_value(token))))
+            name = OPTION_SYNONYMS[token.name]
+            tokens.append(Token(name, (name, *token.value)))
         elif token.name in _YES_OPTIONS or token.name == f"--{command.name}":
             continue
         elif token.name in _UNSUPPORTED_OPTIONS:
@@ -335,7 +319,7 @@ def _reject_options_of_program(
     if not arguments or arguments[-1].metavar != "COMMAND":
         return
     positional_count = 0
-    for token in _tokens(args, takes_value):
+    for token in tokenize(args, takes_value):
         positional_count += not token.name
         if positional_count >= len(arguments) and (
             token.name == "-h" or token.name not in ("", "--", *takes_value)
@@ -348,12 +332,6 @@ def _reject_options_of_program(
 
 def _arguments(command: Any) -> list[Any]:
     return [param for param in command.params if param.param_type_name == "argument"]
-
-
-def _option_value(token: _Token) -> tuple[str, ...]:
-    """Returns an option's value, which is attached to it or is the next argument. Empty if it is missing."""
-    attached = token.argv[0].removeprefix(token.name)
-    return (attached.removeprefix("="),) if attached else token.argv[1:]
 
 
 def _script_name(arg: str) -> str:
@@ -372,16 +350,14 @@ def _start_remedy(args: Sequence[str], role: str | None) -> str:
     """Returns what to run instead of `kafka-server-start.sh [-daemon] FILE [--override KEY=VALUE]…`."""
     from quorate.admin.cli.node_files import start_remedy  # imports the configurations of both roles
 
-    tokens = list(_tokens(args, dict.fromkeys(("--override", *_CONFIG_OPTIONS), True)))
-    files = (arg for token in tokens if token.name in ("", *_CONFIG_OPTIONS) for arg in _option_value(token))
-    pairs = (
-        arg.partition("=") for token in tokens if token.name == "--override" for arg in _option_value(token)
-    )
+    tokens = list(tokenize(args, dict.fromkeys(("--override", *_CONFIG_OPTIONS), True)))
+    files = (arg for token in tokens if token.name in ("", *_CONFIG_OPTIONS) for arg in token.value)
+    pairs = (arg.partition("=") for token in tokens if token.name == "--override" for arg in token.value)
     overrides = {key: value for key, _, value in pairs}
     return start_remedy(next(files, "CONFIG"), overrides, role, in_background="-daemon" in args)
 
 
-def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:
+def _with_subject(ctx: Any, command: Any, tokens: list[Token]) -> list[Token]:
     """Turns adjacent positional arguments into the group's subject option: `create orders` gets --topic."""
     positions = [at for at, token in enumerate(tokens) if not token.name]
     subject = _SUBJECTS.get(ctx.info_name or "", "--topic")
@@ -392,47 +368,12 @@ def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:
     are_adjacent = positions[-1] - positions[0] == len(positions) - 1
     is_clear = ctx.info_name in _SUBJECTS and not is_given and are_adjacent
     if not is_clear or (len(positions) > 1 and not option.multiple):
-        arg = tokens[positions[-1]].argv[0]
-        raise Unparsable(f"Unexpected argument {arg!r}.", remedy=f"did you mean {subject} {arg}?")
-    named = [_Token(subject, (subject, tokens[at].argv[0])) for at in positions]
+        from quorate.admin.cli.suggestions import stray_argument_error
+
+        raise stray_argument_error((*ctx.command_path.split()[1:], command.name), command, tokens, option)
+    named = [Token(subject, (subject, tokens[at].argv[0])) for at in positions]
     return [*tokens[: positions[0]], *named, *tokens[positions[-1] + 1 :]]
 
 
-def _takes_value(command: Any) -> dict[str, bool]:
-    """Maps each option of a command to whether it takes a value."""
-    takes_value = {"--help": False, "-h": False}
-    for param in command.params:
-        if param.param_type_name == "option":
-            takes_value.update(
-                dict.fromkeys((*param.opts, *param.secondary_opts), not (param.is_flag or param.count))
-            )
-    return takes_value
-
-
-def _tokens(args: Sequence[str], takes_value: Mapping[str, bool]) -> Iterator[_Token]:
-    """Splits a command line into options with their values, and positional arguments. "--" and the rest are one
-    token.
-    """
-    position = 0
-    while position < len(args):
-        arg = args[position]
-        if arg == "--":
-            yield _Token("--", tuple(args[position:]), tuple(args[position:]))
-            return
-        arg = _DASHES.sub("--", arg, count=1) if _DASHES.match(arg) else arg
-        name = _option_name(arg)
-        has_attached_value = "=" in arg if name.startswith("--") else len(arg) > 2
-        end = position + (2 if takes_value.get(name, False) and not has_attached_value else 1)
-        yield _Token(name, (arg, *args[position + 1 : end]), tuple(args[position:end]))
-        position = end
-
-
-def _option_name(arg: str) -> str:
-    """Returns the name of the option in `arg`, or an empty string for a positional argument."""
-    if arg.startswith("--"):
-        return arg.partition("=")[0]
-    return arg[:2] if arg.startswith("-") and len(arg) > 1 else ""
-
-
-def _original_args(tokens: Sequence[_Token]) -> list[str]:
+def _original_args(tokens: Sequence[Token]) -> list[str]:
     return [arg for token in tokens for arg in token.typed]

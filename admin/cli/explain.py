@@ -4,14 +4,26 @@ from typing import Any
 
 import typer
 
-from quorate.admin.cli.alias_group import UsageError
+from quorate.admin.cli.command_line import with_target
+from quorate.admin.cli.tokens import UsageError
 from quorate.admin.error_translation import as_explained, first_cause
 from quorate.admin.errors import Interrupted, WrongUsage
 from quorate.metadata.explained import ExplainedError
 
 
 def translate(error: BaseException) -> ExplainedError:
-    """Returns the error as an `ExplainedError`. A group is translated as its first cause."""
+    """Returns the error as an `ExplainedError`. A group is translated as its first cause.
+
+    The commands that it suggests get the connection options of the running command.
+    """
+    explained = _explained(error)
+    explained.what = with_target(explained.what)
+    explained.why = explained.why and with_target(explained.why)
+    explained.remedy = explained.remedy and with_target(explained.remedy)
+    return explained
+
+
+def _explained(error: BaseException) -> ExplainedError:
     if isinstance(error, BaseExceptionGroup):
         error = first_cause(error)
     if isinstance(error, UsageError):

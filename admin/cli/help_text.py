@@ -50,9 +50,7 @@ def usage(command: Any) -> list[str]:
     """Returns what follows the command's name in its usage line."""
     pieces = ["[OPTIONS]"]
     arguments = (param for param in command.params if param.param_type_name == "argument")
-    pieces += [
-        _argument_name(param) if param.required else f"[{_argument_name(param)}]" for param in arguments
-    ]
+    pieces += [argument_name(param) if param.required else f"[{argument_name(param)}]" for param in arguments]
     if isinstance(command, typer.core.TyperGroup):
         pieces.append("[COMMAND]" if command.invoke_without_command else "COMMAND [ARGS]...")
     return pieces
@@ -68,11 +66,11 @@ def parameter_rows(ctx: Any, kind: str) -> list[tuple[str, str]]:
         for pattern, replacement in _RANGES:
             description = re.sub(pattern, replacement, description)
         rows.append(
-            (_argument_name(param) if kind == "argument" else re.sub(_CHOICES, r" \1", name), description)
+            (argument_name(param) if kind == "argument" else re.sub(_CHOICES, r" \1", name), description)
         )
     return rows
 
 
-def _argument_name(param: Any) -> str:
+def argument_name(param: Any) -> str:
     name: str = (param.metavar or param.name.upper()).strip("[]…")
     return f"{name}…" if param.nargs == -1 else name

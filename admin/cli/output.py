@@ -14,6 +14,7 @@ from typing import Any
 
 import attrs
 
+from quorate.admin.cli.command_line import with_target
 from quorate.admin.text.table import Table
 
 Document = Mapping[str, Any]
@@ -104,9 +105,9 @@ def _print_table(table: Table) -> None:
 def warn(warnings: Iterable[object]) -> None:
     """Prints warnings to stderr, each once."""
     for warning in dict.fromkeys(map(str, warnings)):
-        sys.stderr.write(f"warning: {warning}\n")
+        sys.stderr.write(f"warning: {with_target(warning)}\n")
 
 
 def announce(sentence: str) -> None:
     """Prints a sentence to stderr, since stdout is for the result."""
-    sys.stderr.write(f"{sentence}\n")
+    sys.stderr.write(f"{with_target(sentence)}\n")

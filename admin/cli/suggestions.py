@@ -1,4 +1,4 @@
-"""Finds the command that a user probably meant. Imported only after an unknown command was typed.
+"""Finds the command that a user probably meant. Imported only after an unknown command or argument was typed.
 
 A suggestion is printed and never run, because a wrong guess could change a cluster.
 """
@@ -6,6 +6,9 @@ A suggestion is printed and never run, because a wrong guess could change a clus
 import difflib
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
+
+from quorate.admin.cli import command_line
+from quorate.admin.cli.tokens import COMMON, ETCDCTL_OPTIONS, Token, Unparsable, options_by_name
 
 _Path = tuple[str, ...]
 
@@ -66,31 +69,67 @@ def walk(group: Any, path: _Path = ()) -> Iterator[tuple[_Path, Any]]:
             yield from walk(command, (*path, name))
 
 
-def unknown_command_remedy(ctx: Any, args: Sequence[str], synonyms: Sequence[Collection[str]]) -> str:
-    """Says what to type instead of `args`, whose first word is not a command of the context's group.
+def unknown_command_remedy(
+    ctx: Any, word: str, rest: Sequence[Token], synonyms: Sequence[Collection[str]]
+) -> str:
+    """Says what to type instead of `word`, which is not a command of the context's group, and the `rest` of the line.
 
     Each row of `synonyms` has verbs with the same meaning.
     """
     group = tuple(ctx.command_path.split()[1:])
-    typed_name = _singular(args[0])
+    typed_name = _singular(word)
     # A group supplies the noun. At the top level, the user has typed NOUN VERB or VERB NOUN.
-    other = _singular(group[0] if group else "".join(args[1:2]))
+    second = next((token for token in rest if token.name not in (*COMMON, *ETCDCTL_OPTIONS, "--json")), None)
+    other = _singular(group[0] if group else second.argv[0].lstrip("-") if second else "")
     if advice := _task_advice(f"{other} {typed_name}", f"{typed_name} {other}", typed_name):
         return advice
     root = ctx.find_root().command
+    matches = _with_noun_and_verb(root, other, typed_name, synonyms) or _with_noun_and_verb(
+        root, typed_name, other, synonyms
+    )
+    if matches and not group:
+        rest = [token for token in rest if token is not second]
     matches = (
-        _with_noun_and_verb(root, other, typed_name, synonyms)
-        or _with_noun_and_verb(root, typed_name, other, synonyms)
+        matches
         or [
             (*group, name)
-            for name in difflib.get_close_matches(args[0].lower(), ctx.command.commands, cutoff=0.75)
+            for name in difflib.get_close_matches(word.lower(), ctx.command.commands, cutoff=0.75)
         ]
         or _search_all_groups(root, typed_name, synonyms if group else ())
         or [(name,) for name in root.commands if _singular(name) in _related(typed_name)]
     )
     if 0 < len(matches) <= _MAX_SUGGESTIONS:
-        return f"did you mean {' or '.join('`quorate ' + ' '.join(path) + '`' for path in matches)}?"
+        args = [arg for token in rest for arg in token.typed]
+        commands = (f"`{command_line.related(*root.standard_order([*path, *args]))}`" for path in matches)
+        return f"did you mean {' or '.join(commands)}?"
     return f"choose one of {', '.join(ctx.command.commands)};\nsee `{ctx.command_path} --help`"
+
+
+def stray_argument_error(path: _Path, command: Any, tokens: Sequence[Token], subject: Any) -> Unparsable:
+    """Returns the error for positional arguments that may, or may not, be values of the option `subject`."""
+    strays = [at for at, token in enumerate(tokens) if not token.name]
+    secrets = list(command_line.secret_marks(command, tokens))
+    if path[0] == "users" or any(secrets[at] for at in strays):
+        return Unparsable(
+            "Unexpected argument; it is not shown, because it may be a secret.",
+            remedy="put its option before it, or quote the value that it belongs to",
+        )
+    options, name = options_by_name(command), subject.opts[0]
+    for at in strays:
+        arg = tokens[at].argv[0]
+        previous = options.get(tokens[at - 1].name) if at else None
+        if previous is None or previous is subject:
+            continue
+        if previous.is_flag and (previous.opts[0] == "--cluster" or arg.lower() in ("true", "false")):
+            return Unparsable(f"Unexpected argument {arg!r}.", why=f"{tokens[at - 1].name} takes no value")
+        if previous.multiple:
+            remedy = f"put its option before it, such as {previous.opts[0]} or {name}"
+            return Unparsable(f"Unexpected argument {arg!r}.", remedy=remedy)
+    what = f"Unexpected argument {tokens[strays[-1]].argv[0]!r}."
+    if not subject.multiple and sum(token.name in ("", *subject.opts) for token in tokens) > 1:
+        return Unparsable(what, remedy=f"run the command once for each {name}")
+    args = (arg for token in tokens for arg in (token.argv if token.name else (name, *token.argv)))
+    return Unparsable(what, remedy=f"did you mean `{command_line.related(*path, *args)}`?")
 
 
 def _task_advice(*phrases: str) -> str | None:

@@ -6,6 +6,7 @@ from typing import Annotated, Final
 
 import typer
 
+from quorate.admin.cli.command_line import corrected
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text import parsing
@@ -88,7 +89,7 @@ async def expand_patterns(session: Session, texts: Sequence[str], *, if_exists: 
 
 
 async def literal_names(
-    session: Session, command: str, topics: list[str] | None, *, if_exists: bool
+    session: Session, topics: list[str] | None, *, if_exists: bool, option: str = "--topic"
 ) -> list[str]:
     """Returns the names of the topics to change. A pattern is rejected with a command that lists its matches.
 
@@ -100,8 +101,8 @@ async def literal_names(
     pattern = next(filter(_PATTERN.search, requested), None)
     if pattern is not None and names:
         raise WrongUsage(
-            "Invalid --topic.",
-            why=f"{pattern!r} is a pattern; commands that change topics need names",
-            remedy=f"to select all matches, run `quorate topics {command} --topic {','.join(names)}`",
+            f"Invalid {option}.",
+            why=f"{pattern!r} is a pattern; this command needs names",
+            remedy=f"to select all matches, run `{corrected(option, ','.join(names), without=[option])}`",
         )
     return names

@@ -13,6 +13,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.impact import show_impact
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
+from quorate.admin.cli.topic_names import literal_names
 from quorate.admin.client.config_impact import broker_config_impact, topic_config_impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.client.topic_batches import in_parts
@@ -174,6 +175,7 @@ async def describe_configs(
 ) -> None:
     """Describes configs. A type without a name means all its entities."""
     entities = await _all_of_type(session, _entities(named))
+    await _reject_patterns(session, named)
     results = await _describe(session, entities, documentation=documentation)
     documents, parts, errors = [], [], []
     for entity, result in zip(entities, results, strict=True):
@@ -335,9 +337,17 @@ async def alter_configs(
             if change.value is not None
             for warning in value_warnings.for_broker_config(change.name)
         )
+    await _reject_patterns(session, named)
     await _check_deletions(session, entities, parsing.names(delete_config or ()))
     await _show_losses(session, entities, changes)
     await _alter(session, entities, changes, validate_only=validate_only)
+
+
+async def _reject_patterns(session: CommandSession, named: _EntityOptions) -> None:
+    if named.topic:
+        await literal_names(session, named.topic, if_exists=False)
+    if named.entity_name and _type(named.entity_type or "") is ResourceType.TOPIC:
+        await literal_names(session, named.entity_name, if_exists=False, option="--entity-name")
 
 
 async def _show_losses(

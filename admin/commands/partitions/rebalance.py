@@ -4,7 +4,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import MoveOptions, PlanOnly
 from quorate.admin.cli.move_steps import MoveCommand
 from quorate.admin.cli.options import YesOption
-from quorate.admin.cli.topic_names import TopicsOption, required
+from quorate.admin.cli.topic_names import TopicsOption, literal_names
 from quorate.admin.client.impact import hidden_topic_warnings
 from quorate.admin.client.partitions import require_topics
 from quorate.admin.replicas.goals import Rebalance
@@ -20,7 +20,7 @@ async def rebalance(
     yes: YesOption = False,
 ) -> None:
     """Spreads replicas evenly. Applies to all topics, or the given ones. Repeat the command to resume."""
-    topics = frozenset(required(topic)) if topic else None
+    topics = frozenset(await literal_names(session, topic, if_exists=False)) if topic else None
     await rebalance_topics(session, topics, options, dry_run=dry_run, yes=yes)
 
 

@@ -178,9 +178,7 @@ async def alter_topics(
                 "--replication-factor excludes --partitions and --replica-assignment.",
                 remedy="make one change after the other",
             )
-        names = await literal_names(
-            session, f"alter --replication-factor {replication_factor}", topic, if_exists=if_exists
-        )
+        names = await literal_names(session, topic, if_exists=if_exists)
         await change_factor(
             session, names, replication_factor, options, if_exists=if_exists, dry_run=validate_only, yes=yes
         )
@@ -203,7 +201,7 @@ async def _add_partitions(
     if_exists: bool,
     validate_only: bool,
 ) -> None:
-    names = await literal_names(session, f"alter --partitions {partitions}", topic, if_exists=if_exists)
+    names = await literal_names(session, topic, if_exists=if_exists)
     added = (
         None
         if replica_assignment is None
@@ -251,7 +249,7 @@ async def delete_topics(
     dry_run: DryRunOption = False,
 ) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
-    names = await literal_names(session, "delete", topic, if_exists=if_exists)
+    names = await literal_names(session, topic, if_exists=if_exists)
     read = partial(impact.topic_deletion_impact, session, names, if_exists=if_exists)
     await show_impact(session, read, dry_run=dry_run)
     if dry_run:

@@ -9,9 +9,9 @@ import shlex
 import pytest
 
 from quorate.admin import app
-from quorate.admin.cli.alias_group import COMMON
 from quorate.admin.cli.exit_codes import EXIT_CODES
 from quorate.admin.cli.explain import translate
+from quorate.admin.cli.tokens import COMMON
 from quorate.admin.entry import main
 
 
@@ -150,11 +150,11 @@ def test_option_values_are_never_rewritten(line, given):
         ("bin/zookeeper-server-start.sh zoo.properties", "`quorate zookeeper start --directory"),
         ("kafka-server-start.sh", "`quorate controller start CONFIG`\nor, for a broker"),
         ("broker start f --override num.partitions=3", "`QUORATE_NUM_PARTITIONS=3 quorate broker start f`"),
-        ("configs describe orders", "did you mean --topic orders?"),
-        ("topics create a --partitions 4 b", "did you mean --topic b?"),
+        ("configs describe orders", "did you mean `quorate configs describe --topic orders`?"),
+        ("topics create a --partitions 4 b", "`quorate topics create --topic a --partitions 4 --topic b`"),
         ("topics create a --topicc b", "see `quorate topics create --help`"),
-        ("topics create --topic a b", "did you mean --topic b?"),
-        ("brokers unregister 101 102", "did you mean --id 102?"),
+        ("topics create --topic a b", "`quorate topics create --topic a --topic b`"),
+        ("brokers unregister 101 102", "once for each --id"),
         ("quorum remove-controller 3 --unregister", "`quorate quorum unregister-controller --id ID`"),
         (
             "partitions reassign execute --reassignment-json-file f --throttle 5",

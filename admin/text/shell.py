@@ -1,0 +1,32 @@
+"""Writes the arguments of a suggested command for a shell, and recognizes those that may hold a secret (pure)."""
+
+import re
+import shlex
+from typing import Final
+
+_KEY: Final = re.compile(r"(?:^|,)\s*([^,=\s]+)\s*=")
+_QUOTA: Final = re.compile(r"[a-z_]+_(?:rate|percentage)")
+
+
+def quote(arg: object) -> str:
+    """Quotes one argument. Control characters are escaped with `$'…'`, since they cannot be copied from a terminal."""
+    text = str(arg)
+    if text.isprintable():
+        return shlex.quote(text)
+    encoded = text.encode(errors="surrogateescape")
+    escaped = (chr(byte) if 32 <= byte < 127 and byte not in b"\\'`" else f"\\{byte:03o}" for byte in encoded)
+    return f"$'{''.join(escaped)}'"
+
+
+def secret_placeholder(number: int) -> str:
+    """Returns what stands for a secret. A shell refuses the command until the variable is set."""
+    return f'"${{SECRET_{number}:?}}"'
+
+
+def has_secret_config(pairs: str) -> bool:
+    """Tells whether `KEY=VALUE,…` has a sensitive key. As in Kafka, an unknown key counts as sensitive."""
+    from quorate.metadata.configs import keys  # slow, and only errors need it
+
+    known = {**keys.CLIENT_METRICS_KEYS, **keys.GROUP_KEYS, **keys.TOPIC_KEYS, **keys.BROKER_KEYS}
+    names = (keys.base_name(key) for key in _KEY.findall(pairs) if not _QUOTA.fullmatch(key))
+    return any(name not in known or known[name].sensitive for name in names)
