@@ -55,6 +55,8 @@ RELEASES: Final[Mapping[str, Release]] = {
     "4263cba": Release("0.4.0", (0, 4, 0), needs_conversion=False),
     "0.5.0": Release("0.5.0", (0, 5, 0), needs_conversion=False),
     "57de777": Release("0.5.0", (0, 5, 0), needs_conversion=False),
+    "0.6.0": Release("0.6.0", (0, 6, 0), needs_conversion=False),
+    "0378281": Release("0.6.0", (0, 6, 0), needs_conversion=False),
 }
 
 

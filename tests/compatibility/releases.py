@@ -16,6 +16,7 @@ COMMITS: Final = {
     "0.3.0": "2ff1c58",
     "0.4.0": "4263cba",
     "0.5.0": "57de777",
+    "0.6.0": "0378281",
 }
 """Oldest first. Two releases had the number 0.1.0."""
 RELEASES: Final = tuple(COMMITS)
@@ -43,7 +44,7 @@ def since(release: str) -> tuple[str, ...]:
 
 
 def archive(kind: str, release: str) -> pathlib.Path:
-    """Returns the files that a release has written: its `release`, `ensemble`, `operations` or `interrupted`."""
+    """Returns the files that a release has written: `release`, `ensemble`, `operations`, `interrupted` or `voters`."""
     return ROOT / f"tests/artefacts/quorate/{kind}-{release}.tar.xz"
 
 

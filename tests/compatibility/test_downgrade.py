@@ -21,7 +21,7 @@ from tests.rigs.waiting import wait_until
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
-def current_formats(disk):
+def current_formats(disk, *, has_lost_log=False):
     """Writes a snapshot in format 3, and the fields of quorum-state that 0.6.0 has added."""
     image = LogFiles.at(disk.path).image()
     voters = described(disk.path).voters.record()
@@ -35,9 +35,13 @@ def current_formats(disk):
         )
     directory = open_directory(disk.path, node_id=1, is_controller=True)
     directory.elections.write(
-        ElectionState(disk.epoch, participants=frozenset({uuid.UUID(int=7 << 64)}), has_lost_log=True)
+        ElectionState(disk.epoch, participants=frozenset({uuid.UUID(int=7 << 64)}), has_lost_log=has_lost_log)
     )
     directory.close()
+
+
+def lost_log(disk):
+    current_formats(disk, has_lost_log=True)
 
 
 def high_metadata_version(disk):
@@ -58,16 +62,18 @@ def recovered_live(disk):
 
 APPROVED = {
     current_formats: RELEASES,
+    lost_log: RELEASES,
     high_metadata_version: since("0.1.0"),
     recovered_by_0_4: since("0.4.0"),
     recovered: since("0.5.0"),
-    recovered_live: since("0.5.0")[1:],
+    recovered_live: since("0.6.0"),
 }
-IN_CI = {(current_formats, "0.5.0"), (recovered, "0.4.0"), (recovered_live, "0.5.0")}
+IN_CI = {(current_formats, RELEASES[-1]), (recovered, "0.4.0"), (recovered_live, "0.5.0")}
 CASES = [
     pytest.param(prepare, release, marks=() if (prepare, release) in IN_CI else pytest.mark.full)
     for prepare in APPROVED
     for release in RELEASES
+    if prepare is not lost_log or release not in since("0.6.0")  # these wait for a leader
 ]
 
 
@@ -113,7 +119,9 @@ def test_downgrade_approves_only_what_the_release_runs_on(prepare, release, sour
 
 def test_downgrade_warns_that_earlier_releases_let_a_voter_without_its_log_vote(tmp_path, capsys):
     disk = Disk(tmp_path / "node")
-    current_formats(disk)
+    lost_log(disk)
 
     assert main(["storage", "downgrade", str(disk.path), "--release", "0.5.0"]) == 0
     assert "has lost its log" in capsys.readouterr().err
+    assert main(["storage", "downgrade", str(disk.path), "--release", "0.6.0"]) == 0
+    assert capsys.readouterr().err == ""

@@ -10,7 +10,7 @@ from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import ConnectionLoss, MarshallingError, NodeExistsError
 
 from quorate.ensemble.records import FORMAT_1_BYTES
-from tests.compatibility.releases import check_out, command_of, member_command
+from tests.compatibility.releases import check_out, command_of, member_command, since
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.writer import Writer
@@ -88,7 +88,7 @@ def session(members: Members, states: list[str]) -> Iterator[KazooClient]:
         zk.close()
 
 
-@pytest.mark.parametrize("release", ["0.2.0", "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", ["0.2.0", *since("0.4.0")])
 def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> None:
     states: list[str] = []
     with (

@@ -74,12 +74,13 @@ def downgrade_storage(
     refuse_kafka_directory(directory)
     files = RealFiles()
     info = described(directory)  # before the lock file is created in a directory that is not a node's
-    if info.election is not None and info.election.has_lost_log:
+    target = FIRST_RELEASE if release is None else RELEASES[release]
+    if info.election is not None and info.election.has_lost_log and target.number < (0, 6, 0):
         printer.warn([_LOST_LOG])
-    if release is not None and not RELEASES[release].needs_conversion:
+    if not target.needs_conversion:
         if info.log.end.offset:
             _tolerable_obstacles(directory, release)
-        text = f"Release {RELEASES[release].title} reads {directory} as it is. Nothing was changed."
+        text = f"Release {target.title} reads {directory} as it is. Nothing was changed."
         printer.show(_document(directory, (), WrappedBatches(), ()), text)
         return
     lock = DirectoryLock.take(files, directory)
