@@ -18,6 +18,7 @@ from quorate.metadata.protocol.topics import ElectLeadersRequest, ElectLeadersRe
 PREFERRED: Final = 0
 UNCLEAN: Final = 1
 SUCCESSES: Final = (ErrorCode.none, ErrorCode.election_not_needed)
+NO_CANDIDATE: Final = (ErrorCode.eligible_leaders_not_available, ErrorCode.preferred_leader_not_available)
 _BATCH_SIZE: Final = 5_000
 
 Outcomes: TypeAlias = dict[TopicPartition, tuple[ErrorCode, str | None]]

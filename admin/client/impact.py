@@ -123,6 +123,10 @@ async def unregistration_impact(session: Session, broker: int) -> Impact:
             f"broker {broker} holds a replica of {partition_names(last_in_sync)}, and no other replica is in sync: "
             "without it, the newest messages may be lost. Start it and drain it"
         )
+        warnings.append(
+            "if those partitions stay offline, run `quorate partitions elect-leaders --election-type unclean "
+            "--longest-log`, or after a quorum recovery `quorate partitions recover`"
+        )
     if others:
         warnings.append(
             f"broker {broker} holds a replica of {partition_names(others)}, which nothing replaces "

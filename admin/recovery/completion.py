@@ -59,7 +59,7 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
         yield (
             f"The controller keeps {listed(offline_partitions)} offline, "
             "because the last leader was unregistered or may have lost "
-            "messages. The logs of the former ISR must be compared: a plain unclean election can choose the shortest."
+            "messages. The logs of all replicas must be compared: a plain unclean election can choose the shortest."
         )
     yield from _lagging_replicas(image)
     expected_brokers = {*image.cluster.brokers, *image.awaited_brokers}

@@ -1,21 +1,24 @@
 """Plans leader elections for `partitions recover` (shell). After a quorum recovery with running brokers, the
-controller keeps a partition offline if its leader may have lost messages. This module compares the logs of the
-former ISR, so that the longest can be elected.
+controller keeps a partition offline if its leader may have lost messages. This module compares the logs of all
+replicas: followers keep fetching while no controller can add them to the ISR, so any of them may have the most.
 """
 
 from collections import defaultdict
 
-import attrs
-
+from quorate.admin.client.elections import Outcomes
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.directories.live_image import committed_image
+from quorate.admin.replicas.checks import broker_names
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.longest_log import LongestLogElection
 from quorate.admin.text.partition_files import Assignments, TopicPartition
-from quorate.controller.handlers.former_isr import held_partitions
+from quorate.controller.handlers import absence
+from quorate.controller.handlers.former_isr import held_partitions, members_with_logs
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.patterns import Trait
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.offsets import LATEST, ListOffsetsRequest, offsets_request
@@ -23,33 +26,57 @@ from quorate.metadata.protocol.offsets import LATEST, ListOffsetsRequest, offset
 
 async def plan_election(
     session: Session, at_brokers: Session, *, allows_uncertain: bool
-) -> LongestLogElection:
-    """Compares the logs of the former ISRs. Each member must answer, because it may have the only complete log."""
+) -> tuple[LongestLogElection, Outcomes]:
+    """Returns the election for the held partitions, and an error for each other partition without a leader."""
     image = await committed_image(session)
-    former_isrs = dict(sorted(held_partitions(image).items()))
-    comparisons = await compare_logs(
-        at_brokers, former_isrs, await _usable_listeners(at_brokers, image, former_isrs)
-    )
+    former_isrs = held_partitions(image)
     assignments = {}
-    for name, index in former_isrs:
-        topic = image.topics.by_name(name)
-        partition = None if topic is None else topic.partition(index)
-        assert partition is not None
-        assignments[name, index] = partition.replicas
-    return LongestLogElection(
+    skipped: Outcomes = {}
+    for topic in image.topics:
+        for index in topic.indexes_with(Trait.LEADERLESS):
+            partition = topic.partition(index)
+            assert partition is not None
+            if (topic.name, index) in former_isrs:
+                assignments[topic.name, index] = partition.replicas
+            else:
+                has_former_isr = bool(members_with_logs(image, topic.id, index, partition))
+                advice = _advice(image, partition, has_former_isr=has_former_isr)
+                skipped[topic.name, index] = (ErrorCode.eligible_leaders_not_available, advice)
+    lightweight = {broker.id for broker in image.cluster.brokers.values() if broker.is_lightweight}
+    replicas = {
+        topic_partition: tuple(id for id in ids if id not in lightweight)
+        for topic_partition, ids in sorted(assignments.items())
+    }
+    listeners = await _usable_listeners(at_brokers, image, replicas)
+    election = LongestLogElection(
         session=session,
         assignments=assignments,
-        comparisons={
-            topic_partition: attrs.evolve(comparison, needs_every_log=True)
-            for topic_partition, comparison in comparisons.items()
-        },
+        comparisons=await compare_logs(at_brokers, replicas, listeners=listeners, former_isrs=former_isrs),
         allows_uncertain=allows_uncertain,
         is_held=True,
     )
+    return election, skipped
+
+
+def _advice(image: MetadataImage, partition: PartitionRegistration, *, has_former_isr: bool) -> str:
+    """Says how a partition that is offline but not held gets a leader."""
+    if absence.is_suspended(image, partition):
+        return absence.suspension_reason(partition)
+    awaited = absence.complete_replicas(partition) or partition.replicas
+    action = "Start it"
+    if any(map(image.cluster.is_active, awaited)):
+        action = "Check its log directories, and restart it"
+    if len(partition.replicas) == 1:
+        otherwise = "the messages are lost, because there is no other replica"
+    elif has_former_isr and image.cluster.broker(awaited[0]) is not None:
+        otherwise = f"stop it, run `quorate brokers unregister --id {awaited[0]}`, and repeat this command"
+    else:
+        otherwise = "use `quorate partitions elect-leaders --election-type unclean --longest-log`"
+    return f"It waits for broker {broker_names(awaited)}. {action}. If it cannot return, {otherwise}."
 
 
 async def _usable_listeners(
-    session: Session, image: MetadataImage, former_isrs: Assignments
+    session: Session, image: MetadataImage, replicas: Assignments
 ) -> dict[int, Address]:
     """Finds a listener that accepts our credentials on each broker with several. A controller lists only one.
 
@@ -57,8 +84,8 @@ async def _usable_listeners(
     a client with a certificate is anonymous at a listener without `ssl.client.auth`.
     """
     partitions: defaultdict[int, list[TopicPartition]] = defaultdict(list)
-    for topic_partition, former_isr in former_isrs.items():
-        for broker_id in former_isr:
+    for topic_partition, broker_ids in replicas.items():
+        for broker_id in broker_ids:
             partitions[broker_id].append(topic_partition)
 
     def probe(broker_id: int) -> ListOffsetsRequest:
@@ -67,7 +94,7 @@ async def _usable_listeners(
     untried: dict[int, list[Address]] = {
         broker.id: [Address(listener.host, listener.port) for listener in broker.listeners]
         for broker in image.cluster.brokers.values()
-        if broker.id in partitions and not broker.fenced and len(broker.listeners) > 1
+        if broker.id in partitions and len(broker.listeners) > 1
     }
     usable = {}
     fewest_denials: dict[int, int] = {}

@@ -132,7 +132,7 @@ def running_remarks(image: MetadataImage, running: Running) -> Iterator[Recovery
             if complete and running.lost_brokers.issuperset(complete):
                 text = (
                     "only lost brokers were in sync, so its newest messages may be LOST. If it stays without a "
-                    "leader, run `quorate partitions elect-leaders --election-type unclean`"
+                    "leader, run `quorate partitions elect-leaders --election-type unclean --longest-log`"
                 )
                 yield RecoveryRisk(Kind.LOST_BROKER, name, text)
             elif absence.last_leader(before) in running.lost_brokers:

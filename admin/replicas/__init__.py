@@ -18,6 +18,6 @@ leftover_throttles  the throttles that remain after a reassignment from a file
 remaining_replicas  asks a drained broker what it still holds
 reorder             changes the replica order without copying data
 demotion            moves leadership off brokers and back, with `demotion_plan` and `demotion_file`
-log_comparison      asks candidate replicas how long their logs are
-longest_log         the unclean election of the longest one
+log_comparison      ranks the logs of a partition, with `replica_queries` and `epoch_search`
+longest_log         the unclean election of the best one
 """

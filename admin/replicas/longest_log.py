@@ -1,7 +1,7 @@
-"""An unclean election of the replica with the longest log.
+"""An unclean election of the replica with the best log (`log_comparison`).
 
 The controller elects the first online replica. So the replicas are sorted by their logs for the election, and get
-their order back afterwards. If the longest fails at that moment, the second longest wins.
+their order back afterwards. If the best fails at that moment, the second best wins.
 """
 
 from collections.abc import Collection, Mapping
@@ -91,10 +91,10 @@ class LongestLogElection:
             raise
         leaders = {topic_partition: partition.leader_id for topic_partition, partition in partitions.items()}
         for topic_partition, leader in leaders.items():
-            longest = self._order(topic_partition)[0]
-            if leader != longest and outcomes[topic_partition][0] is ErrorCode.none:
+            best = self._order(topic_partition)[0]
+            if leader != best and outcomes[topic_partition][0] is ErrorCode.none:
                 winner = "an unlisted broker" if leader == NO_LEADER else f"broker {leader}"
-                message = f"{winner} leads instead of broker {longest}, which will truncate its log to follow"
+                message = f"{winner} leads instead of broker {best}, which will truncate its log to follow"
                 outcomes[topic_partition] = (ErrorCode.preferred_leader_not_available, message)
         return ElectionResult(outcomes=outcomes, leaders=leaders)
 
@@ -127,10 +127,10 @@ class LongestLogElection:
 
     def _why_not_electable(self, topic_partition: TopicPartition) -> str | None:
         comparison = self.comparisons[topic_partition]
-        if comparison.longest is None:
+        if comparison.best is None:
             return "no replica has reported its log"
         if comparison.doubts and not self.allows_uncertain:
-            return f"{'; '.join(comparison.doubts)}. --allow-uncertain elects broker {comparison.longest.broker} anyway"
+            return f"{'; '.join(comparison.doubts)}. --allow-uncertain elects broker {comparison.best.broker} anyway"
         return None
 
     async def _failed_outcomes(self, reorder_failures: Mapping[TopicPartition, str]) -> elections.Outcomes:

@@ -2,7 +2,8 @@
 data loss until their followers have rejoined.
 
 The former ISR is remembered until each member has rejoined, been unregistered or been reassigned. It may be stale, so
-no leader is elected from it automatically. While it is remembered:
+no leader is elected from it automatically. Other replicas may have caught up while there was no controller, so a sole
+member is remembered too, until one of them has joined the ISR. While a former ISR is remembered:
 
 - The partition has no automatic unclean election.
 - A graceful shutdown of the leader waits for the followers, for a limited time.
@@ -80,7 +81,7 @@ def updated(image: MetadataImage, former: FormerIsr, partition: PartitionRegistr
     if _has_no_candidate(partition):
         # Every member has to rejoin the next leader. An unregistered one may still return with the longest log.
         members = tuple(member for member in former.members if member in partition.replicas)
-        has_any_log = any(_has_log(image, member) for member in members)
+        has_any_log = any(_has_log(image, replica) for replica in partition.replicas)
         return FormerIsr(NO_LEADER, members, members) if has_any_log else FORGOTTEN
     rejoined = () if partition.leader == NO_LEADER else partition.isr
     members = tuple(
@@ -89,7 +90,7 @@ def updated(image: MetadataImage, former: FormerIsr, partition: PartitionRegistr
         if member in partition.replicas and _has_log(image, member)
     )
     missing = tuple(member for member in former.missing if member in members and member not in rejoined)
-    if missing:
+    if missing or (len(members) == 1 and _has_other_log(image, partition, members[0])):
         return FormerIsr(absence.last_leader(partition), members, missing)
     return FORGOTTEN
 
@@ -129,6 +130,10 @@ def _union(first: Iterable[int], second: Iterable[int]) -> tuple[int, ...]:
 def _has_log(image: MetadataImage, broker_id: int) -> bool:
     broker = image.cluster.broker(broker_id)
     return broker_id in image.awaited_brokers if broker is None else not broker.is_lightweight
+
+
+def _has_other_log(image: MetadataImage, partition: PartitionRegistration, broker_id: int) -> bool:
+    return any(_has_log(image, replica) for replica in without(partition.replicas, broker_id))
 
 
 def _has_no_candidate(partition: PartitionRegistration) -> bool:
@@ -171,7 +176,7 @@ def members_with_logs(
 
 
 def held_partitions(image: MetadataImage) -> dict[tuple[str, int], tuple[int, ...]]:
-    """Returns the brokers whose logs the operator has to compare, by topic name and partition index."""
+    """Returns the brokers whose logs a comparison must include, by topic name and partition index."""
     members_by_partition: dict[tuple[str, int], tuple[int, ...]] = {}
     for topic in image.topics:
         for index in topic.indexes_with(Trait.LEADERLESS):
@@ -214,7 +219,7 @@ def before_unregistration(context: Context, broker_id: int, rows: Slice) -> Reco
 def _partitions_depending_on(
     context: Context, broker_id: int, rows: Slice
 ) -> Iterator[tuple[PartitionRegistration, PartitionChangeRecord]]:
-    """Yields the partitions that only this broker may lead although they have other former members.
+    """Yields the partitions with a former ISR that only this broker may lead, although another replica has a log.
 
     Each comes with the record that would hold it.
     """
@@ -226,7 +231,7 @@ def _partitions_depending_on(
         if candidates != (broker_id,):
             continue
         former = remembered(image, topic_id, index, partition)
-        if not without(former.members, broker_id):
+        if not former.members or not _has_other_log(image, partition, broker_id):
             continue
         hold = PartitionChangeRecord(
             version=version,

@@ -129,7 +129,7 @@ def _cancelled_while_held(
 ) -> Target:
     """Reverts the assignment of a held partition (`former_isr`) without electing a leader."""
     members = former_isr.members_with_logs(context.image, topic.id, index, partition)
-    if not set(members).isdisjoint(partition.adding_replicas):
+    if any(replica in members or context.is_active(replica) for replica in partition.adding_replicas):
         reject(
             ErrorCode.invalid_replica_assignment,
             f"Cancelling the reassignment of {topic.name}:{index} would delete a replica that may "

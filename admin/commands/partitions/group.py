@@ -565,7 +565,12 @@ async def _elect(
         },
         f"Elected {elected}; {len(not_needed)} needed no election.",
     )
-    check_items("given a leader", errors, len(results))
+    remedy = None
+    if any(error.code in elections.NO_CANDIDATE for error in errors):
+        remedy = (
+            "start the missing brokers. For an offline partition, see docs/leaders.md#elect-the-longest-log"
+        )
+    check_items("given a leader", errors, len(results), remedy)
 
 
 async def _alter(

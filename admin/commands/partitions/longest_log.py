@@ -1,5 +1,6 @@
 """`quorate partitions elect-leaders --longest-log`: elects the replica with the longest log, uncleanly."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -89,7 +90,7 @@ def show_result(
         for (topic, index), (code, message) in sorted(result.outcomes.items())
         if code not in elections.SUCCESSES
     ]
-    check_items("recovered from the longest log", errors, len(result.outcomes), remedy)
+    check_items("given a leader", errors, len(result.outcomes), remedy)
 
 
 def election_warnings(
@@ -98,10 +99,24 @@ def election_warnings(
     if not comparisons:
         return
     yield impact.unclean_election_warning(comparisons)
-    yield (
-        "the longest log is not always the newest: offsets cannot show which messages were acknowledged, "
-        "or whether the logs have diverged"
-    )
+    inexact: defaultdict[str, set[TopicPartition]] = defaultdict(set)
+    diverged = set()
+    for topic_partition, comparison in comparisons.items():
+        for log in comparison.logs:
+            if log.epoch_problem:
+                inexact[log.epoch_problem].add(topic_partition)
+            if log.diverges_at is not None:
+                diverged.add(topic_partition)
+    for problem, partitions in inexact.items():
+        yield (
+            f"the leader epochs of {impact.partition_names(partitions)} are estimated from timestamps, "
+            f"which can hide a newer log: {problem}"
+        )
+    if diverged:
+        yield (
+            f"the logs of {impact.partition_names(diverged)} have diverged: after an election, the followers "
+            "truncate their messages from that offset on"
+        )
     unanswered = {log.broker for comparison in comparisons.values() for log in comparison.logs if log.problem}
     if unanswered:
         yield f"there is no answer from broker {broker_names(unanswered)}, whose logs may be longer or complete"
@@ -120,7 +135,14 @@ def _document(
         "partition": topic_partition[1],
         "leader": result.leaders.get(topic_partition),
         "replicas": [
-            {"broker": log.broker, "end_offset": log.end_offset, "epoch": log.epoch, "problem": log.problem}
+            {
+                "broker": log.broker,
+                "end_offset": log.end_offset,
+                "epoch": log.epoch,
+                "epoch_problem": log.epoch_problem,
+                "diverges_at": log.diverges_at,
+                "problem": log.problem,
+            }
             for log in (comparison.logs if comparison else ())
         ],
         "error": None if code in elections.SUCCESSES else error_document(code, message),
@@ -132,10 +154,19 @@ def comparison_table(
 ) -> Table:
     rows = []
     for (topic, index), comparison in comparisons.items():
+        best, former_isr = comparison.best, comparison.former_isr
         for log in comparison.logs:
             notes = [f"no answer: {log.problem}"] if log.problem else []
-            if log == comparison.longest:
-                notes.append("longest")
+            if not log.is_online and not log.problem:
+                notes.append("fenced")
+            if former_isr is not None and log.broker not in former_isr:
+                notes.append("not in the former ISR")
+            if log.epoch_problem:
+                notes.append("estimated epoch")
+            if best is not None and log.diverges_at is not None:
+                notes.append(f"diverges from broker {best.broker} at offset {log.diverges_at}")
+            if log == best:
+                notes.append("longest" if former_isr is None else "newest")
             if log.broker == leaders.get((topic, index)):
                 notes.append(verb)
             rows.append((f"{topic}-{index}", log.broker, log.end_offset, log.epoch, ", ".join(notes)))
@@ -146,4 +177,8 @@ def _summary(outcomes: elections.Outcomes, *, dry_run: bool) -> str:
     codes = [code for code, _ in outcomes.values()]
     elected = plural(codes.count(ErrorCode.none), "leader")
     counts = f"{elected}; {codes.count(ErrorCode.election_not_needed)} needed no election."
+    if offline := codes.count(ErrorCode.eligible_leaders_not_available) + codes.count(
+        ErrorCode.invalid_replica_assignment
+    ):
+        counts += f" That leaves {plural(offline, 'partition')} offline."
     return f"Would elect {counts} Nothing was changed." if dry_run else f"Elected {counts}"

@@ -1,7 +1,7 @@
 """`quorate partitions recover`: elects leaders for partitions that stay offline after a lost controller quorum was
 recovered while the brokers kept running.
 
-It compares the logs of each partition's former ISR, and elects the longest after confirmation.
+It compares the logs of each partition's replicas, and elects the newest after confirmation.
 """
 
 from typing import Annotated
@@ -19,13 +19,12 @@ from quorate.admin.errors import Refused
 
 _UncertainOption = Annotated[
     bool,
-    typer.Option(
-        "--allow-uncertain", help="Elect even if a former ISR member does not respond, or may be newer."
-    ),
+    typer.Option("--allow-uncertain", help="Elect even if a replica does not respond, or may be newer."),
 ]
-_REMEDY = (
+_REMEDY = "see docs/recovery.md#a-leader-has-crashed"
+_REMEDY_IF_UNANSWERED = (
     "start the brokers that did not answer. If they need other credentials than the controllers, add "
-    "--broker-command-config. See docs/recovery.md#a-leader-has-crashed"
+    f"--broker-command-config, and {_REMEDY}"
 )
 
 
@@ -40,7 +39,8 @@ async def recover(
     """Elects leaders for partitions offline after a recovery.
 
     After a live recovery, a partition stays offline if its leader crashed before the followers rejoined the ISR.
-    This command compares the logs of the former ISR, asks for confirmation, and elects the longest.
+    This command compares the logs of all replicas, asks for confirmation, and elects the newest. Exit code 1 if any
+    partition stays offline.
     """
     at_brokers = (
         session if broker_config is None else attrs.evolve(session, security=credentials_from(broker_config))
@@ -51,11 +51,11 @@ async def recover(
 async def recover_partitions(
     session: CommandSession, at_brokers: Session, *, allows_uncertain: bool, dry_run: bool, yes: bool
 ) -> None:
-    """Compares the logs of each offline partition's former ISR, and elects the longest after confirmation."""
+    """Compares the logs of each held partition's replicas, and elects the newest after confirmation."""
     # The image is slow to import, and no other command of this group needs it.
     from quorate.admin.recovery.former_isr_election import plan_election
 
-    election = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
+    election, skipped = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
     comparisons = election.comparisons
     warnings = [*election_warnings(comparisons, allows_uncertain=allows_uncertain)]
     session.printer.warn(warnings)
@@ -63,7 +63,7 @@ async def recover_partitions(
     if result.leaders and not dry_run:
         if not yes:
             confirm([comparison_table(comparisons, result.leaders, "would lead")], "Elect these leaders?")
-            election = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
+            election, skipped = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
             if election.comparisons != comparisons or await election.preview() != result:
                 raise Refused(
                     "No leader was elected.",
@@ -71,4 +71,7 @@ async def recover_partitions(
                     remedy="repeat the command",
                 )
         result = await election.run()
-    show_result(session.printer, result, comparisons, warnings, remedy=_REMEDY, dry_run=dry_run)
+    result = attrs.evolve(result, outcomes=skipped | result.outcomes)
+    is_unanswered = any(log.problem for comparison in comparisons.values() for log in comparison.logs)
+    remedy = _REMEDY_IF_UNANSWERED if is_unanswered else _REMEDY
+    show_result(session.printer, result, comparisons, warnings, remedy=remedy, dry_run=dry_run)

@@ -42,7 +42,7 @@ def fail_over(image):
 def recovered(site, *, is_absent=False, isr=(1, 2), replicas=(1, 3, 2), **fields):
     """Broker 1 led both topics. Broker 3 is out of sync, and would win an unclean election of `t`."""
     site.cluster.add_topic("t", *[replicas] * len(PARTITIONS), isr=isr, **fields)
-    site.cluster.add_topic("alone", [1, 2], isr=(1,))
+    site.cluster.add_topic("alone", [1])
     site.configure("t", "unclean.leader.election.enable", "true")
     site.recover_running(*(["--absent-broker", 1] if is_absent else []))
     controller = site.start()
@@ -116,6 +116,31 @@ def test_an_unclean_leader_stays_offline_until_the_operator_elects(either_site, 
     assert controller.image.former_isrs == NO_FORMER_ISRS
 
 
+@pytest.mark.parametrize("is_absent", [False, True])
+@pytest.mark.parametrize("returns", [False, True])
+def test_a_sole_member_is_held_because_another_replica_may_have_caught_up(either_site, is_absent, returns):
+    controller = recovered(either_site, is_absent=is_absent, isr=(1,))
+    if returns:
+        crash_and_restart_leader(controller)
+    else:
+        controller.finish(brokers.UnregisterBrokerRequest(broker_id=1))
+    controller = fail_over(controller.image)
+    controller.hear(2, 3)
+
+    assert held_partitions(controller.image) == dict.fromkeys(ALL_HELD, (1,) if returns else ())
+    assert reassign(controller, (2, 1, 3)) is ErrorCode.none
+    controller.finish(UNCLEAN)
+    assert leaders(controller) == {2}
+
+
+def test_a_sole_member_is_forgotten_when_a_follower_joins_and_delays_no_shutdown(either_site):
+    controller = recovered(either_site, isr=(1,))
+    set_isr(controller, 1, 3, indexes=[0])
+
+    assert [index for _, index, _ in controller.image.former_isrs] == [1, 2]
+    assert ask_to_shut_down(controller, seconds=3)
+
+
 def test_the_elected_leader_is_held_too_if_it_crashes_before_the_first_has_rejoined(either_site):
     controller = recovered(either_site)
     crash_and_restart_leader(controller)
@@ -177,12 +202,15 @@ def test_the_former_isr_is_forgotten_when_no_member_can_rejoin(site, event):
     assert len(image.former_isrs) == len(PARTITIONS)
     if event == "unregistered":
         controller.finish(brokers.UnregisterBrokerRequest(broker_id=2))
+        controller.hear(1, 3)
+        assert len(controller.image.former_isrs) == len(PARTITIONS), "broker 3 may have caught up"
+        controller.finish(brokers.UnregisterBrokerRequest(broker_id=3))
     elif event == "reassigned":
         reassign(controller, (1,))
     else:
         removal = RemoveTopicRecord(topic_id=image.topics.by_name("t").id)
         controller = fail_over(replayed(image, [removal], image.provenance))
-    controller.hear(1, 3)
+    controller.hear(1)
 
     assert controller.image.former_isrs == NO_FORMER_ISRS
 
@@ -218,10 +246,15 @@ def test_cancelling_a_reassignment_does_not_replace_a_lone_leader_uncleanly(eith
     assert leaders(controller) == {2}
 
 
-@pytest.mark.parametrize(("adding", "replicas"), [(3, (1, 2)), (2, (1, 3, 2))])
-def test_cancelling_a_held_reassignment_elects_nobody_and_deletes_no_member(either_site, adding, replicas):
+@pytest.mark.parametrize(
+    ("adding", "running", "replicas"), [(3, (1, 2), (1, 2)), (3, (1, 3), (1, 3, 2)), (2, (1, 3), (1, 3, 2))]
+)
+def test_cancelling_a_held_reassignment_deletes_no_member_or_running_replica(
+    either_site, adding, running, replicas
+):
     controller = recovered(either_site, adding_replicas=(adding,))
     crash_and_restart_leader(controller)
+    controller.hear(*running, seconds=SESSION_S)
     reassign(controller, None)
 
     assert controller.partition("t").replicas == replicas

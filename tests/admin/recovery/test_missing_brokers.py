@@ -49,7 +49,8 @@ def test_partitions_that_need_an_absent_broker_wait_for_it(either_site, is_clean
     epoch = controller.image.cluster.broker(3).epoch if is_clean else -1
     controller.finish(attrs.evolve(registration(3, life=1), previous_broker_epoch=epoch))
     controller.hear(1, 2, 3)
-    assert leaders(controller) == {"led": 3 if is_clean else -1, "followed": 1, "stale": 3, "only": 3}
+    unless_held = 3 if is_clean else -1
+    assert leaders(controller) == {"led": unless_held, "followed": 1, "stale": unless_held, "only": 3}
 
 
 @pytest.mark.parametrize("disks", [{"has_current_log": False}, {"epoch_on_disk": 1}])

@@ -3,6 +3,7 @@
 import attrs
 import pytest
 
+from quorate.controller.handlers.former_isr import held_partitions
 from quorate.controller.handlers.recovery import has_counters_to_raise
 from quorate.controller.handlers.roll_call import ROLL_CALL_MS
 from quorate.metadata.errors import ErrorCode
@@ -201,7 +202,7 @@ def test_a_failover_during_the_return_elects_no_former_member(site):
         assert {successor.partition("led", index).leader for index in range(5)} <= {-1, 3}
 
 
-def test_unregistering_accepts_the_former_isr_and_the_rest_waits_for_the_broker(either_site):
+def test_unregistering_accepts_the_former_isr_and_the_rest_waits_for_a_comparison(either_site):
     controller = without_broker_3(either_site)
     assert controller.finish(UnregisterBrokerRequest(broker_id=3)).error_code is ErrorCode.none
     controller.hear(1, 2)
@@ -210,7 +211,7 @@ def test_unregistering_accepts_the_former_isr_and_the_rest_waits_for_the_broker(
     assert controller.partition("alone").leader == -1
     assert controller.image.recovery_state.given_up_brokers == (3,)
     controller.start_broker(3)
-    assert controller.partition("alone").leader == 3
+    assert held_partitions(controller.image) == {("alone", 0): (3,)}
 
 
 def test_an_absent_broker_is_not_registered_without_its_disk(site):

@@ -20,9 +20,9 @@ from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.failures import Failure, FailureKind
-from quorate.metadata.protocol import cluster, configs, log_dirs, offsets, topics
+from quorate.metadata.protocol import cluster, configs, log_dirs, offsets, raft, topics
 from quorate.metadata.records import ConfigRecord, PartitionChangeRecord
+from tests.admin.replicas.partition_logs import PartitionLog, respond
 from tests.controller.cluster_state import ClusterState, directory
 
 REPLICA_BYTES = 700
@@ -60,8 +60,8 @@ class LaggingCluster:
     """These brokers lack the client's listener."""
     cluster_operations: int = cluster.AUTHORIZED_OPERATIONS_OMITTED
     shown: list[Any] = attrs.Factory(list)
-    logs: dict[int, tuple[int, int] | ErrorCode | None] = attrs.Factory(dict)
-    """The end offset and the last written epoch of all logs on a broker, or its error. None: it does not respond."""
+    logs: dict[int, PartitionLog | tuple[int, int] | ErrorCode | None] = attrs.Factory(dict)
+    """Each log on a broker, or just its end offset and only epoch, or its error. None: it does not respond."""
     _images: deque[MetadataImage] = attrs.Factory(lambda: deque(maxlen=_LAG + 1))
     _polls: int = 0
 
@@ -208,8 +208,8 @@ class LaggingCluster:
         if request is API_VERSIONS:
             produce = SimpleNamespace(api_key=0)
             return SimpleNamespace(api_keys=[] if self.state.broker(broker).is_lightweight else [produce])
-        if isinstance(request, offsets.ListOffsetsRequest):
-            return _offsets(self.logs.get(broker), request)
+        if isinstance(request, offsets.ListOffsetsRequest | raft.FetchRequest):
+            return respond(self.logs.get(broker), request)
         if not isinstance(request, log_dirs.DescribeLogDirsRequest):
             return await self.write(request)
         held = tuple(
@@ -321,26 +321,4 @@ def _described(image: MetadataImage, resource: configs.DescribeConfigsResource) 
     }
     return configs.DescribeConfigsResult(
         error_code=error, resource_type=kind, resource_name=name, configs=tuple(found.values())
-    )
-
-
-def _offsets(log: tuple[int, int] | ErrorCode | None, request: offsets.ListOffsetsRequest) -> Any:
-    """As in Kafka, the end offset comes with the current leader epoch, and not with the written one."""
-    if log is None:
-        return Failure(kind=FailureKind.TIMED_OUT, written=True, text="no response")
-
-    def answer(asked: offsets.ListOffsetsPartition) -> Any:
-        empty = offsets.ListOffsetsPartitionResponse(partition_index=asked.partition_index)
-        if isinstance(log, ErrorCode):
-            return attrs.evolve(empty, error_code=log)
-        end, epoch = log
-        if asked.timestamp == offsets.LATEST:
-            return attrs.evolve(empty, offset=end, leader_epoch=99)
-        return attrs.evolve(empty, offset=end - 1, leader_epoch=epoch)
-
-    return offsets.ListOffsetsResponse(
-        topics=tuple(
-            offsets.ListOffsetsTopicResponse(name=topic.name, partitions=tuple(map(answer, topic.partitions)))
-            for topic in request.topics
-        )
     )

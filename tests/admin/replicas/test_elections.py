@@ -15,6 +15,7 @@ from quorate.admin.replicas.requests import reassign
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import ElectLeadersRequest
 from tests.admin.commands.documented_json import check_documented
+from tests.admin.replicas.partition_logs import PartitionLog
 from tests.admin.replicas.rig import Killed, LaggingCluster
 from tests.controller.cluster_state import ClusterState
 
@@ -58,14 +59,24 @@ async def test_the_later_epoch_breaks_a_tie(cluster):
     assert await elect(cluster) == 4
 
 
-async def test_a_failed_disk_does_not_block_the_election(cluster):
-    cluster.logs[3] = ErrorCode.kafka_storage_error
+@pytest.mark.parametrize(
+    "log",
+    [ErrorCode.kafka_storage_error, PartitionLog(200, {0: 0}, fetch_error=ErrorCode.kafka_storage_error)],
+)
+async def test_a_failed_disk_does_not_block_the_election(cluster, log):
+    cluster.logs[3] = log
     assert await elect(cluster) == 4
 
 
 @pytest.mark.parametrize(
     ("log", "reason"),
-    [(None, "did not report"), (ErrorCode.not_leader_or_follower, "did not report"), ((100, 1), "later")],
+    [
+        (PartitionLog(100, {0: 0}, fetch_error=ErrorCode.unknown_topic_id), "UNKNOWN_TOPIC_ID"),
+        (PartitionLog(100, {0: 0}, throttled_fetches=10**9), "quota"),
+        (None, "did not report"),
+        (ErrorCode.not_leader_or_follower, "did not report"),
+        ((100, 1), "later"),
+    ],
 )
 async def test_uncertain_evidence_needs_the_override(cluster, log, reason):
     cluster.logs[2] = log
@@ -74,6 +85,20 @@ async def test_uncertain_evidence_needs_the_override(cluster, log, reason):
         await elect(cluster)
     assert cluster.state.image is image
     assert await elect(cluster, allows_uncertain=True) == 3
+
+
+async def test_timestamps_do_not_hide_a_later_epoch(cluster):
+    cluster.logs[2] = PartitionLog(121, {0: 0, 1: 101}, timestamp_epoch=0)
+    with pytest.raises(Refused, match="broker 2 shows a later leader epoch"):
+        await elect(cluster)
+    logs = cluster.shown[0]["partitions"][0]["replicas"]
+    assert [(log["epoch"], log["diverges_at"]) for log in logs[1:]] == [(1, 101), (0, None), (0, None)]
+
+
+async def test_without_read_permission_the_election_warns(cluster):
+    cluster.logs[3] = PartitionLog(200, {0: 0}, fetch_error=ErrorCode.topic_authorization_failed)
+    assert await elect(cluster) == 3
+    assert "no READ permission" in " ".join(cluster.warnings)
 
 
 async def test_nobody_is_elected_without_any_answer(cluster):
@@ -153,8 +178,13 @@ async def test_an_election_that_is_killed_after_any_request_can_be_repeated(tmp_
 
 
 async def test_a_comparison_covers_only_the_candidates_of_any_number_of_partitions(cluster):
+    log = cluster.logs[4] = PartitionLog(150, {7: 0}, throttled_fetches=2)
     comparisons = await compare_logs(cluster, {("a", index): (2, 4) for index in range(1001)})
-    assert [comparison.longest.broker for comparison in comparisons.values()] == [4] * 1001
+    assert [comparison.best.broker for comparison in comparisons.values()] == [4] * 1001
+    assert {
+        (comparison.best.epoch, comparison.best.epoch_problem) for comparison in comparisons.values()
+    } == {(7, None)}
+    assert log.fetches == 2 + 3 * 3, "three batches in each of three rounds"
 
 
 async def test_wait_elects_only_the_awaited_broker_where_it_is_preferred_and_in_sync(cluster):

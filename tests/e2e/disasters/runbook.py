@@ -1,5 +1,6 @@
 """The operator: takes the steps of docs/recovery.md, and does what a refusal or the check asks for."""
 
+import contextlib
 import pathlib
 import re
 import shlex
@@ -364,8 +365,10 @@ class Operator:
             if not (problems := await self._check_and_obey()):
                 return
             if has_lost_broker and not self._advised_commands and any(map(_NO_LEADER.search, problems)):
-                await self._administer(
-                    "partitions", "elect-leaders", "--election-type", "unclean", "--all-topic-partitions"
+                election = (
+                    "partitions elect-leaders --election-type unclean --longest-log --all-topic-partitions"
                 )
+                with contextlib.suppress(Refusal):  # a broker may still be starting
+                    await self._administer(*election.split())
             await trio.sleep(pause_s)
         self.trial.faults.append(f"the check fails after the last step: {problems}")

@@ -57,6 +57,7 @@ async def recover_the_longest_log(cluster: Cluster) -> None:
     (planned,) = (await run(cluster, f"{LONGEST_LOG} --topic long --partition 0 --dry-run"))["partitions"]
     assert [log["end_offset"] for log in planned["replicas"]] == [None, 100, 200]
     assert planned["replicas"][1]["epoch"] == 0
+    assert {(log["epoch_problem"], log["diverges_at"]) for log in planned["replicas"]} == {(None, None)}
     assert planned in (await run(cluster, f"{LONGEST_LOG} --all-topic-partitions"))["partitions"]
     await expect(cluster, "long", "leader_id", [103])
     await expect(cluster, "long", "replica_nodes", [(101, 102, 103)])

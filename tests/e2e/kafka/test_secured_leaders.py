@@ -216,5 +216,6 @@ async def test_partitions_recover_uses_the_broker_credentials_and_their_listener
         election = await cluster.try_quorate(*shlex.split(command)[1:], "--yes", "--output", "json")
         (elected,) = election.checked(0).json()["partitions"]
         assert {log["broker"]: log["end_offset"] for log in elected["replicas"]} == {101: 100, 102: 200}
+        assert {log["epoch_problem"] for log in elected["replicas"]} == {"no READ permission on the topic"}
         await expect(cluster, "long", "leader_id", [102])
         assert (await cluster.run(check, ADMIN))["finished"]
