@@ -239,7 +239,7 @@ class ControllerMachine(ImageMachine):
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         if self.node.is_draining:
-            return ()  # a voter with more disk space is catching up, in order to take over
+            return ()  # a better voter is catching up, in order to take over
         return self._step(Turn(log_end, self._wall_ms(), self.node.voters, self.fetchers), now_ms).append
 
     def next_deadline(self) -> int | None:

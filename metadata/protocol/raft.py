@@ -155,6 +155,8 @@ class BeginQuorumEpochResponse:
     """The voter's disk is below its free-space floor."""
     unfit: bool = own_tag(10_004, "bool", default=False)
     """The voter declines leadership, because it could not serve as the active controller."""
+    recently_stalled: bool = own_tag(10_005, "bool", default=False)
+    """A flush of the voter was recently overdue."""
 
 
 @attrs.frozen(kw_only=True)
@@ -187,6 +189,8 @@ class EndQuorumEpochRequest:
     history_id: int = own_tag(10_002, "int64", default=-1)
     successor_epoch: int = own_tag(10_010, "int32", default=-1)
     """The first epoch of the sender's quorum. If it is set, that quorum replaces the receiver's."""
+    is_handover: bool = own_tag(10_011, "bool", default=False)
+    """The leader resigns because the first candidate is better suited to lead."""
 
 
 @attrs.frozen(kw_only=True)

@@ -218,6 +218,7 @@ def _end_to_wire(request: raft.EndQuorumEpochRequest, cluster_id: str) -> wire.E
         topics=(topic,),
         leader_endpoints=_listeners(request.endpoints),
         history_id=_time_to_wire(request.history_id),
+        is_handover=request.is_handover,
     )
 
 
@@ -235,6 +236,7 @@ def _end_from_wire(request: wire.EndQuorumEpochRequest) -> raft.EndQuorumEpochRe
         ),
         endpoints=_endpoints(request.leader_endpoints),
         history_id=_time_from_wire(request.history_id),
+        is_handover=request.is_handover,
     )
 
 
@@ -385,6 +387,7 @@ def response_to_wire(response: raft.Response) -> WireResponse:
                 receiving=response.receiving,
                 short_of_space=response.short_of_space,
                 unfit=response.unfit,
+                recently_stalled=response.recently_stalled,
             )
         case raft.FetchResponse():
             records = b"".join(batch.data for batch in response.batches)
@@ -485,6 +488,7 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
                 receiving=response.receiving,
                 short_of_space=response.short_of_space,
                 unfit=response.unfit,
+                recently_stalled=response.recently_stalled,
             )
         case wire.EndQuorumEpochResponse():
             ended = only_response(only_response(response.topics).partitions)

@@ -17,13 +17,13 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaK
 from quorate.metadata.raft import retention
 from quorate.metadata.raft.append_times import AppendTimes
 from quorate.metadata.raft.applier import Applier
-from quorate.metadata.raft.core import fitness, pacing, replication
+from quorate.metadata.raft.core import handover, pacing, replication
 from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.disk_health import is_draining
 from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest, SnapshotChunk
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     CommitAwaited,
+    DiskStalled,
     Event,
     Fitness,
     LogFlushed,
@@ -133,6 +133,8 @@ class Replica(ABC):
     def turn(self) -> bool:
         """Runs one turn, after finishing the effects that waited for the disk. Returns whether work remains."""
         if self._suspended is not None and self._suspended[0].has_ended():
+            if self.is_stalled:
+                self._inbox.appendleft(DiskStalled())
             (_, steps), self._suspended = self._suspended, None
             self._execute(steps)
         busy = self._suspended is None and self._work()
@@ -457,17 +459,17 @@ class Replica(ABC):
 
     @property
     def declines_to_serve(self) -> bool:
-        """Whether it leads, but keeps its state machine inactive (`core.fitness`)."""
+        """Whether it leads, but keeps its state machine inactive (`core.handover`)."""
         return isinstance(self._core.role, Leader) and not self._core.role.may_serve
 
     def fit_followers(self) -> list[ReplicaKey]:
         """Returns the voters that fetch from this leader, and would serve in its place."""
-        return [progress.key for progress in fitness.fit_followers(self._core, self.now_ms())]
+        return [progress.key for progress in handover.fit_followers(self._core, self.now_ms())]
 
     @property
     def is_draining(self) -> bool:
         """Tells whether writes should wait, because this leader is about to hand over."""
-        return self._core.short_of_space and is_draining(self._core, self.now_ms())
+        return handover.is_draining(self._core, self.now_ms())
 
     @property
     def is_left_behind(self) -> bool:

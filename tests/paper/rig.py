@@ -198,6 +198,8 @@ class CoreRig:
                 one.correlation, VoteResponse(leader=LeaderAndEpoch(request.epoch), granted=True)
             )
         )
+        if self.core.replaying:
+            self.until_timeout()
         assert self.role == "candidate"
 
     def become_leader(self) -> None:

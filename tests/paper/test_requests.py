@@ -112,12 +112,14 @@ def test_a_vote_is_not_repeated_for_the_same_id_with_another_directory() -> None
     assert not rig.answered(VoteResponse).granted
 
 
-def test_a_vote_is_repeated_for_the_same_candidate_regardless_of_its_log() -> None:
-    """KIP-595, Vote: the same response to the same candidate, whatever has become of the logs since."""
+def test_a_vote_is_repeated_for_the_same_candidate_unless_it_has_lost_its_log() -> None:
+    """KIP-595, Vote: the same response to the same candidate. As in the paper's figure 2, its log is compared again."""
     rig = CoreRig()
-    rig.receive(rig.vote_request(2, epoch=4))
+    for _ in range(2):
+        rig.receive(rig.vote_request(2, epoch=4))
+        assert rig.answered(VoteResponse).granted
     rig.receive(rig.vote_request(2, epoch=4, last=OffsetAndEpoch(Offset(0), Epoch(0))))
-    assert rig.answered(VoteResponse).granted
+    assert not rig.answered(VoteResponse).granted
 
 
 @pytest.mark.parametrize("role", ["candidate", "leader", "follower", "resigned"])

@@ -6,7 +6,7 @@ import attrs
 
 from quorate.lab.sim import options
 from quorate.metadata.network.address_cache import AddressCache
-from quorate.metadata.raft.core import disk_health, elections, replication
+from quorate.metadata.raft.core import elections, handover, replication
 from quorate.metadata.raft.core.roles import Follower
 from tests.sim.planted_bugs import planted
 
@@ -59,7 +59,7 @@ def announcement_counts_as_fetch():
 
 @planted("A leader with a low disk does not learn that others have room.", within=2, worlds=one_low_member)
 def space_of_voters_is_unknown():
-    with patch.object(disk_health, "on_begin_response", lambda core, voter_id, response: None):
+    with patch.object(handover, "on_begin_response", lambda core, voter_id, response: None):
         yield
 
 

@@ -8,7 +8,7 @@ from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.state_machine import ControllerMachine
 from quorate.lab.sim import options
 from quorate.lab.sim.mixed.worlds import generate_drift
-from quorate.metadata.raft.core import elections, fitness
+from quorate.metadata.raft.core import elections, handover
 from quorate.metadata.raft.core.events import Fitness, FitnessChanged, PeerFailure
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.server.voter_kinds import Fetchers
@@ -88,13 +88,13 @@ def one_fit_voter_is_left(seed):
     worlds=one_fit_voter_is_left,
 )
 def unfit_voter_never_stands():
-    with patch.dict(fitness._HEAD_START_ELECTION_TIMEOUTS, {Fitness.UNFIT: 10**6}):
+    with patch.dict(handover._HEAD_START_ELECTION_TIMEOUTS, {Fitness.UNFIT: 10**6}):
         yield
 
 
 @planted("An unfit leader keeps the leadership.", within=3, worlds=one_fit_voter_is_left)
 def unfit_leader_stays():
-    with patch.object(fitness, "_hand_over", lambda *arguments: None):
+    with patch.object(handover, "_hand_over", lambda *arguments: None):
         yield
 
 

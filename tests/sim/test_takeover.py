@@ -4,7 +4,7 @@ import pytest
 
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.metadata.raft.core import takeover
+from quorate.metadata.raft.core import handover
 from tests.rigs.sizes import size
 
 SEEDS = range(12)
@@ -28,12 +28,12 @@ def takeover_ms(seed: int) -> int:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("without", [None, "head_start_ms", "has_successor"])
+@pytest.mark.parametrize("without", [None, "replay_delay_ms", "_is_successor"])
 def test_either_takeover_rule_lets_a_caught_up_controller_lead(
     without: str | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if without is not None:
-        monkeypatch.setattr(takeover, without, lambda *_: 0)
+        monkeypatch.setattr(handover, without, lambda *_: 0)
 
     assert max(map(takeover_ms, SEEDS)) < 1000
 
@@ -41,8 +41,8 @@ def test_either_takeover_rule_lets_a_caught_up_controller_lead(
 def test_without_both_takeover_rules_the_cluster_waits_for_the_replay(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(takeover, "head_start_ms", lambda *_: 0)
-    monkeypatch.setattr(takeover, "has_successor", lambda *_: False)
+    monkeypatch.setattr(handover, "replay_delay_ms", lambda *_: 0)
+    monkeypatch.setattr(handover, "_is_successor", lambda *_: False)
 
     assert any(takeover_ms(seed) > REPLAY_MS - 1000 for seed in SEEDS)
 

@@ -10,11 +10,11 @@ a second reading. A module imports only those below it:
 - `reverted_log`  detection of voters that returned to older disks
 - `membership`    changes of the voter set · `joining` a controller adds itself to the voters
 - `snapshots`     FetchSnapshot, deletion of old log · `read_index` linearizable reads
-- `disk_health`   voters with a full or stalled disk do not lead · `recovery_ids` detection of a recovered log
-- `fitness`       a leader hands over to the voters that it prefers
+- `recovery_ids`  detection of a recovered log
 - `elections`     Vote, BeginQuorumEpoch, EndQuorumEpoch
 - `replication`   log replication, the leader's side; the high watermark
-- `resignation`   a leader steps down · `takeover` voters that still replay their log do not lead
+- `handover`      a leader resigns for a voter of better rank
+- `resignation`   a leader steps down
 - `duplicates`    detection of a second process with the same directory · `history_ids` and of a second restore
 - `participants`  a voter whose directory was created a second time does not vote
 - `addresses`     the addresses of the other voters · `pacing` observers get frequent commits in batches
@@ -31,11 +31,10 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.raft.core import (
     addresses,
-    disk_health,
     duplicates,
     elections,
     fetching,
-    fitness,
+    handover,
     joining,
     membership,
     pacing,
@@ -46,15 +45,14 @@ from quorate.metadata.raft.core import (
     resignation,
     reverted_log,
     snapshots,
-    takeover,
 )
 from quorate.metadata.raft.core.effects import Effects
 from quorate.metadata.raft.core.events import (
     CommitAwaited,
     Correlation,
+    DiskStalled,
     EndpointsApproved,
     Event,
-    Fitness,
     FitnessChanged,
     LogFlushed,
     PeerFailure,
@@ -208,13 +206,15 @@ class RaftCore(CoreState):
                 snapshots.delete_before(self, event.oldest_kept, now_ms)
             case ResignRequested():
                 if self.leads and self.election.epoch == event.epoch:
-                    resignation.resign(self, now_ms, event.reason)
+                    handover.on_resign_requested(self, event.reason, now_ms)
             case SpaceChanged():
-                disk_health.on_space_changed(self, event, now_ms)
+                handover.on_space_changed(self, event)
+            case DiskStalled():
+                handover.on_disk_stalled(self, now_ms)
             case ReplayChanged():
                 self.replaying = event.behind
             case FitnessChanged():
-                fitness.on_changed(self, event, now_ms)
+                handover.on_fitness_changed(self, event, now_ms)
             case EndpointsApproved():
                 self.approve_endpoints(event.endpoints)
             case CommitAwaited():
@@ -238,12 +238,7 @@ class RaftCore(CoreState):
             for event in duplicates.take_deferred_votes(self, now_ms):
                 self._on_request(event, now_ms)
             duplicates.poll(self, now_ms)
-        if self.log.flush_running:
-            disk_health.poll_flush(self, now_ms)
-        if self.short_of_space:
-            disk_health.poll_space(self, now_ms)
-        if self.handover.preferred_voters or self.fitness is Fitness.UNFIT:
-            fitness.poll(self, now_ms)
+        handover.poll(self, now_ms)
         if self.election.has_lost_log:
             participants.poll_lost_log(self)
         elections.poll(self, now_ms)
@@ -329,10 +324,8 @@ class RaftCore(CoreState):
             case BeginQuorumEpochRequest():
                 elections.observe(self, response.leader, now_ms)
                 membership.on_begin_response(self, response, now_ms)
-                takeover.on_begin_response(self, pending.peer.id, response)
+                handover.on_begin_response(self, pending.peer.id, response)
                 replication.on_begin_response(self, pending.peer.id, response, now_ms)
-                disk_health.on_begin_response(self, pending.peer.id, response)
-                fitness.on_begin_response(self, pending.peer.id, response)
                 read_index.on_response(self, pending.peer.id, correlation, response, now_ms)
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_response(self, pending.peer, response, now_ms)

@@ -21,7 +21,7 @@ from typing import Final
 
 from quorate.metadata.errors import ErrorCode, LogReverted, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
-from quorate.metadata.raft.core import addresses, duplicates, participants, replication, resignation, takeover
+from quorate.metadata.raft.core import addresses, duplicates, handover, participants, replication, resignation
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.election_state import MAX_EPOCH, ElectionState
 from quorate.metadata.raft.core.events import Correlation, Fitness, PeerFailure, Token
@@ -146,8 +146,6 @@ def _poll_candidate(core: CoreState, role: Candidate, now_ms: int) -> None:
 def _poll_leader(core: CoreState, role: Leader, now_ms: int) -> None:
     if role.check_quorum_at_ms is not None and role.check_quorum_at_ms <= now_ms:
         resignation.resign(core, now_ms, "no majority has fetched for 1.5 fetch timeouts")
-    elif core.replaying and takeover.has_successor(core, role):
-        resignation.resign(core, now_ms, "it still replays its log, and another voter is ready")
     elif role.begin_quorum_at_ms <= now_ms:
         _announce(core, role, now_ms)
 
@@ -211,7 +209,7 @@ def _maybe_become_candidate(core: CoreState, role: Prospective, now_ms: int) -> 
     """Becomes a candidate once a majority has granted its pre-vote and no delay is left."""
     if len(role.granted) < core.voters.majority or role.awaits_leader:
         return
-    if role.candidacy_at_ms is None and (head_start_ms := takeover.head_start_ms(core)):
+    if role.candidacy_at_ms is None and (head_start_ms := handover.replay_delay_ms(core)):
         role.candidacy_at_ms = now_ms + head_start_ms + core.rng.randint(*core.config.suspicion_delay_ms)
         role.election_deadline_ms = max(
             role.election_deadline_ms, role.candidacy_at_ms + core.config.election_timeout_ms
@@ -451,11 +449,10 @@ def _grants_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
     """
     if core.election.leader_id is not None or not isinstance(core.role, Unattached | Prospective):
         return False
-    voted = core.election.voted
-    if voted is not None:
-        return voted == request.candidate
     if not request.last.at_least(core.log.end):
         return False
+    if core.election.voted is not None:
+        return core.election.voted == request.candidate
     election = ElectionState(core.election.epoch, None, request.candidate)
     deadline = now_ms + core.election_timeout() * core.election_timeout_factor if core.is_electable else None
     core.become(Why.VOTE_GIVEN, Unattached(deadline), election, now_ms)
@@ -547,6 +544,7 @@ def on_begin_quorum_epoch(
         receiving=receiving,
         short_of_space=core.short_of_space,
         unfit=core.fitness is not Fitness.FIT,
+        recently_stalled=now_ms < core.handover.stalled_until_ms,
     )
     core.respond(token, response)
 
@@ -564,7 +562,7 @@ def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRe
     error = ErrorCode.none
     if request.epoch < core.election.epoch:
         error = ErrorCode.fenced_leader_epoch
-    elif request.leader_id < 0 or request.leader_id == core.id or not _is_from_this_quorum(core, request):
+    elif not resignation.is_from_a_peer(core, request):
         error = ErrorCode.invalid_request
     else:
         observe(core, LeaderAndEpoch(request.epoch, request.leader_id), now_ms)
@@ -572,31 +570,15 @@ def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRe
     role = core.role
     if error is not ErrorCode.none or not isinstance(role, Follower) or not core.is_electable:
         return
+    if request.is_handover and request.preferred and not role.leader_resigned:
+        handover.back_off(core, request.preferred[0].id, now_ms)
     role.has_fetched, role.leader_resigned = False, True
-    position = _position(request.preferred, core.config.replica)
+    position = resignation.successor_position(request.preferred, core.config.replica)
     if position == 0 and core.may_start_election:
         _become_candidate(core, Why.SUCCESSOR, now_ms)
     else:
-        wait = _successor_wait(core.config.election_backoff_max_ms, position or None, len(request.preferred))
+        wait = resignation.successor_wait(core, position or None, len(request.preferred))
         role.fetch_deadline_ms = min(role.fetch_deadline_ms, now_ms + wait)
-
-
-def _is_from_this_quorum(core: CoreState, request: EndQuorumEpochRequest) -> bool:
-    """Whether the sender belongs to this quorum: it is a known voter, or lists this replica as a successor."""
-    return (
-        request.leader_id in core.voters.keys or _position(request.preferred, core.config.replica) is not None
-    )
-
-
-def _position(preferred: tuple[ReplicaKey, ...], replica: ReplicaKey) -> int | None:
-    return next((index for index, key in enumerate(preferred) if key.matches(replica)), None)
-
-
-def _successor_wait(longest_ms: int, position: int | None, count: int) -> int:
-    """Returns how long a successor waits before an election. As in Kafka, later positions in the list wait longer."""
-    if position is None:
-        return longest_ms
-    return min(longest_ms, (longest_ms >> (count - 1)) << (position - 1))
 
 
 def _announce(core: CoreState, role: Leader, now_ms: int) -> None:

@@ -123,7 +123,7 @@ class RetentionReached:
 
 @attrs.frozen
 class ResignRequested:
-    """The controller must give up this epoch's leadership, because of an error after an append or a full disk."""
+    """The controller must give up this epoch's leadership, because of an error or a lockout of brokers."""
 
     epoch: Epoch
     reason: str
@@ -140,14 +140,19 @@ class SpaceChanged:
 
 
 @attrs.frozen
+class DiskStalled:
+    """A write other than a log flush, such as that of a vote, was overdue (`handover`)."""
+
+
+@attrs.frozen
 class ReplayChanged:
-    """The state machine fell far behind the log, or has caught up (`takeover`)."""
+    """The state machine fell far behind the log, or has caught up (`handover`)."""
 
     behind: bool
 
 
 class Fitness(enum.Enum):
-    """Whether a replica's state machine may become active (`fitness`)."""
+    """Whether a replica's state machine may become active (`handover`)."""
 
     FIT = enum.auto()
     UNDECIDED = enum.auto()
@@ -160,7 +165,7 @@ class Fitness(enum.Enum):
 
 @attrs.frozen
 class FitnessChanged:
-    """The state machine has changed whether this replica should lead, or which voters it prefers (`fitness`)."""
+    """The state machine has changed whether this replica should lead, or which voters it prefers (`handover`)."""
 
     fitness: Fitness
     preferred_voters: frozenset[NodeId] = frozenset()
@@ -199,6 +204,7 @@ Event = (
     | RetentionReached
     | ResignRequested
     | SpaceChanged
+    | DiskStalled
     | ReplayChanged
     | FitnessChanged
     | EndpointsApproved

@@ -85,13 +85,15 @@ class BeginQuorumEpochResponse:
     new_endpoint_works: bool = False
     """The voter has reached the leader at `new_endpoint`."""
     replaying: bool = False
-    """The voter is far behind with replaying its log (`takeover`)."""
+    """The voter is far behind with replaying its log (`handover`)."""
     receiving: bool = False
     """The response to the voter's last fetch is still arriving, so it cannot fetch again yet (`transfers`)."""
     short_of_space: bool = False
-    """The voter's disk is below its free-space floor (`disk_health`)."""
+    """The voter's disk is below its free-space floor (`handover`)."""
     unfit: bool = False
-    """The voter declines the leadership (`fitness`)."""
+    """The voter declines the leadership (`handover`)."""
+    recently_stalled: bool = False
+    """A flush of the voter was recently overdue (`handover`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -104,6 +106,8 @@ class EndQuorumEpochRequest:
     endpoints: tuple[Endpoint, ...] = ()
     """The leader's endpoints. A Kafka controller exits if neither the request nor its log has them."""
     history_id: int | None = None
+    is_handover: bool = False
+    """The leader resigns because its first successor has a better rank (`handover`)."""
 
 
 @attrs.frozen(kw_only=True)

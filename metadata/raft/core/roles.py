@@ -23,6 +23,7 @@ from quorate.metadata.raft.core.events import Correlation, PeerFailure, ReadId, 
 from quorate.metadata.raft.core.holds import SnapshotHolds
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
+    BeginQuorumEpochResponse,
     FetchRequest,
     FetchResponse,
     RemoveVoterRequest,
@@ -108,17 +109,13 @@ class Leader:
     holds: SnapshotHolds = attrs.Factory(SnapshotHolds)
     forget_at_ms: int = 0
     """The next search for observers that no longer fetch."""
-    replaying: dict[NodeId, bool] = attrs.Factory(dict)
-    """Whether each voter still replays its log, as it last reported (`takeover`)."""
-    short_of_space: dict[NodeId, bool] = attrs.Factory(dict)
-    """Whether each voter is below its free-space floor, as it last reported (`disk_health`)."""
-    unfit: dict[NodeId, bool] = attrs.Factory(dict)
-    """Whether each voter declines the leadership, as it last reported (`fitness`)."""
+    reports: dict[NodeId, BeginQuorumEpochResponse] = attrs.Factory(dict)
+    """The last response of each voter, which gives its rank (`handover`)."""
     may_serve: bool = False
-    """Whether its state machine may become active. It then stays so for the whole epoch (`fitness`)."""
+    """Whether its state machine may become active. It then stays so for the whole epoch (`handover`)."""
     drains_until_ms: int = 0
-    """The time until which writes wait, so that a successor can fetch the whole log (`disk_health`)."""
-    next_drain_ms: int = 0
+    """The time until which writes wait, so that the voters in `drains_for` can fetch the whole log (`handover`)."""
+    drains_for: tuple[NodeId, ...] = ()
     undialable: set[NodeId] = attrs.Factory(set)
     """The voters whose last BeginQuorumEpoch has failed. They may still fetch (`read_index`)."""
     fetched_since_check: set[NodeId] = attrs.Factory(set)
@@ -194,6 +191,7 @@ class Resigned:
     endpoints: tuple[Endpoint, ...] = ()
     """The endpoints that it announced as the leader."""
     resend_at_ms: dict[NodeId, int] = attrs.Factory(dict)
+    is_handover: bool = False
     name = RoleName.RESIGNED
 
 

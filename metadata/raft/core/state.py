@@ -114,7 +114,6 @@ class CoreState:
         """Only the reserve of disk space is left: it neither fetches nor stands for election, but still votes."""
         self.short_of_space = False
         """Below the free-space floor: it would reject writes, so it leads only while no other voter has room."""
-        self.space_handover = HandoverBackoff()
         self.flush_overdue = False
         """The running flush has taken too long: the replica does not stand for election."""
         self.replaying = False
@@ -331,6 +330,7 @@ class CoreState:
         self.counters.role_changes[old.name, why] += 1
         if election.epoch > self.election.epoch:
             self.epochs_without_fetch += 1
+            self.handover.stable_since_ms = now_ms
         if election != self.election:
             self.election = election
             self.effects.election = election
@@ -577,22 +577,24 @@ class _VoterStatus:
     entry_is_old: bool
 
 
-@attrs.define
+@attrs.frozen
 class HandoverBackoff:
-    """Limits how often a voter resigns for lack of disk space (`disk_health`)."""
+    """The number of recent handovers to one voter, and the earliest time of the next."""
 
-    not_before_ms: int = 0
-    delay_ms: int = 0
+    handovers: int = 0
+    until_ms: int = 0
 
 
 @attrs.define
 class Handover:
-    """The voters that should lead instead of this one, and its attempt to hand over to them (`fitness`)."""
+    """The state of `handover` that outlasts a role."""
 
     preferred_voters: frozenset[NodeId] = frozenset()
+    backoffs: dict[NodeId, HandoverBackoff] = attrs.Factory(dict)
+    stable_since_ms: int = 0
+    """The time of the last handover or new epoch."""
+    head_start_from_ms: int = 0
     no_candidacy_until_ms: int | None = None
-    """Until then, this replica does not stand for election."""
-    began_ms: int | None = None
-    """When the attempt began. It ends when a preferred voter leads, or none responds."""
-    yielded_ms: int | None = None
-    """When this replica last resigned in that attempt."""
+    """The end of the other voters' head start. Until then, this replica does not stand for election."""
+    stalled_until_ms: int = 0
+    """Until then, this replica reports that a flush was recently overdue."""

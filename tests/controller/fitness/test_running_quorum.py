@@ -18,7 +18,7 @@ from quorate.metadata.network.background import background_tasks
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import encode_request
 from quorate.metadata.raft.core.events import Fitness
-from quorate.metadata.raft.core.messages import VoteRequest
+from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
 from quorate.metadata.raft.messages_codec import request_to_wire
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.rigs.cluster import new_id
@@ -308,6 +308,23 @@ async def test_denied_votes_change_nothing(tmp_path, monkeypatch):
 
         await quorum.depose()
         assert [list(quorum.watches[id].mixed.status_findings()) for id in VOTERS] == [[], [], []]
+
+
+async def test_a_second_leader_fails_the_status_only_beside_kafka_voters(tmp_path, monkeypatch):
+    async with running(tmp_path, monkeypatch) as quorum:
+        await soon(lambda: any(watch.node.leads for watch in quorum.watches.values()))
+        watch = next(watch for watch in quorum.watches.values() if watch.node.leads)
+        node, epoch = watch.node, watch.node.leader.epoch
+        second = BeginQuorumEpochRequest(epoch=epoch, leader_id=node.id % 3 + 1, voter=node.config.replica)
+        node.receive(second, None, lambda _: None)
+        await soon(lambda: node.leader.epoch > epoch and quorum.active() is not None)
+        assert list(watch.mixed.status_findings()) == []
+
+        monkeypatch.setattr(watch.mixed, "_kafka_voters", lambda: {second.leader_id})
+        status = await quorum.command("quorum", "status")
+
+        assert status.code != 0
+        assert f"two leaders in epoch {epoch}" in status.transcript
 
 
 async def error_for_user_app(address, request):

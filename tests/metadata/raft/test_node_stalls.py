@@ -59,6 +59,7 @@ async def test_a_vote_that_hangs_suspends_the_node_and_is_sent_once_it_is_durabl
         assert replies[0].granted
         assert rig.elections.written[-1].voted.id == 2
         assert rig.node.flush_overdue_ms is None
+        assert rig.core.handover.stalled_until_ms > rig.node.now_ms()
 
 
 async def test_a_vote_write_that_fails_late_stops_the_node_without_a_response(mock_clock: Clock) -> None:

@@ -3,7 +3,6 @@
 import attrs
 import pytest
 
-from quorate.metadata.raft.core.disk_health import is_draining
 from quorate.metadata.raft.core.effects import SendResponse
 from quorate.metadata.raft.core.events import (
     PeerFailure,
@@ -13,6 +12,7 @@ from quorate.metadata.raft.core.events import (
     SpaceChanged,
     TimePassed,
 )
+from quorate.metadata.raft.core.handover import is_draining
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
