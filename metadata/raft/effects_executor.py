@@ -27,7 +27,13 @@ from quorate.metadata.raft.core.effects import (
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import SnapshotInstalled, Token
 from quorate.metadata.raft.core.log_interface import MAX_BATCHES_PER_READ, Log, SnapshotNotFound
-from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, FetchSnapshotResponse, Response
+from quorate.metadata.raft.core.messages import (
+    FetchRequest,
+    FetchResponse,
+    FetchSnapshotRequest,
+    FetchSnapshotResponse,
+    Response,
+)
 from quorate.metadata.records.batch import CorruptBatch
 
 
@@ -51,6 +57,14 @@ class EffectHandler(Protocol):
 
     def write_snapshot_chunk(self, chunk: SnapshotChunk) -> None:
         """Stores the next part of the leader's snapshot."""
+        ...
+
+    def on_appended(self, byte_count: int) -> None:
+        """Reports an append before its flush starts, and so before a voter's next Fetch."""
+        ...
+
+    def fetch_limit(self, max_bytes: int) -> int:
+        """Returns how many of these bytes a Fetch or FetchSnapshot may request, given the free disk space."""
         ...
 
     def append_time_before(self, offset: Offset) -> int:
@@ -109,6 +123,7 @@ def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall 
         installed = SnapshotInstalled(handler.log.summary())
     if effects.append:
         handler.log.append(effects.append, effects.flushed_to)
+        handler.on_appended(sum(len(batch.data) for batch in effects.append))
     if effects.send:
         _send(effects, handler)
     if effects.committed is not None:
@@ -152,14 +167,21 @@ def _send(effects: Effects, handler: EffectHandler) -> None:
                 last = message.response, _with_data(handler.log, message.response)
             handler.send_response(message.token, last[1])
         elif isinstance(message, SendRequest):
-            request = message.request
-            if isinstance(request, FetchRequest) and request.accepted_by is None:
-                request = attrs.evolve(request, last_append_ms=handler.append_time_before(request.offset))
-                handler.send_request(attrs.evolve(message, request=request))
-            else:
-                handler.send_request(message)
+            handler.send_request(_with_disk_state(message, handler))
         else:
             handler.reject_cluster_id(message.token)
+
+
+def _with_disk_state(message: SendRequest, handler: EffectHandler) -> SendRequest:
+    """Completes a fetch with what the core does not know: the last append time, and how much fits on the disk."""
+    request = message.request
+    if isinstance(request, FetchRequest) and request.accepted_by is None:
+        request = attrs.evolve(request, last_append_ms=handler.append_time_before(request.offset))
+    if isinstance(request, FetchRequest | FetchSnapshotRequest):
+        max_bytes = handler.fetch_limit(request.max_bytes)
+        if max_bytes < request.max_bytes:
+            request = attrs.evolve(request, max_bytes=max_bytes)
+    return message if request is message.request else attrs.evolve(message, request=request)
 
 
 def _with_data(log: Log, response: Response) -> Response:

@@ -136,6 +136,7 @@ class Replica(ABC):
             if self.is_stalled:
                 self._inbox.appendleft(DiskStalled())
             (_, steps), self._suspended = self._suspended, None
+            self.check_space()
             self._execute(steps)
         busy = self._suspended is None and self._work()
         return self._suspended is None and (busy or bool(self._inbox))
@@ -531,6 +532,15 @@ class Replica(ABC):
     def write_snapshot_chunk(self, chunk: SnapshotChunk) -> None:
         self._fetched_snapshot.write(chunk)
 
+    def on_appended(self, byte_count: int) -> None:
+        self.space.appended_bytes += byte_count
+        if self.space.is_check_due:
+            self.space.reserve.stop_waiting(self.now_ms())
+            self.check_space()
+
+    def fetch_limit(self, max_bytes: int) -> int:
+        return self.space.fetch_limit(max_bytes)
+
     def append_time_before(self, offset: Offset) -> int:
         return self._append_times.before(offset, self._core.log.generation)
 
@@ -588,7 +598,7 @@ class Replica(ABC):
             self.submit(RetentionReached(oldest))
 
     def check_space(self) -> None:
-        """Tells the core when the free space crosses a threshold. The subclass calls it every second."""
+        """Tells the core when the free space crosses a threshold. It runs after writes, and every second."""
         space = self.space
         free_bytes = space.check()
         self.snapshots.schedule.is_short_of_space = space.is_low

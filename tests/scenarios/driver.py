@@ -189,6 +189,12 @@ class ScriptedNode:
     def write_snapshot_chunk(self, chunk) -> None:
         self.log.write_snapshot_chunk(chunk.snapshot_id, chunk.position, chunk.data)
 
+    def on_appended(self, byte_count: int) -> None:
+        pass
+
+    def fetch_limit(self, max_bytes: int) -> int:
+        return max_bytes
+
     def append_time_before(self, offset: Offset) -> int:
         return append_time_before(self.log, offset)
 

@@ -13,6 +13,8 @@ import attrs
 _MAX_RESERVE_BYTES: Final = 32 * 1024 * 1024
 _RECLAIM_MS: Final = 500
 """How long a shortage is ignored if the files that are being deleted may end it."""
+_CHECK_BYTES: Final = 256 * 1024
+"""The free space is measured again after this many appended bytes, because a follower can fill a disk in a second."""
 
 
 class InsufficientDiskSpace(Exception):
@@ -43,6 +45,11 @@ class Threshold:
             self._crossed_at_ms = now_ms + (_RECLAIM_MS if may_recover else 0)
         self.is_crossed = self._crossed_at_ms is not None and now_ms >= self._crossed_at_ms
 
+    def stop_waiting(self, now_ms: int) -> None:
+        """Ends the wait for deletions, so that the next `update` reports a shortage that still exists."""
+        if self._crossed_at_ms is not None:
+            self._crossed_at_ms = now_ms
+
 
 class FreeSpace:
     """The free space of one node, and how much of it snapshots may use."""
@@ -54,11 +61,24 @@ class FreeSpace:
         """The result of the last `check`."""
         self.is_low = False
         """Whether that result is below the floor, even if deleting old files may be enough."""
+        self.appended_bytes = 0
+        """The bytes appended to the log since the last `check`."""
         self._measure = measure
+
+    @property
+    def is_check_due(self) -> bool:
+        return self.appended_bytes >= _CHECK_BYTES
+
+    def fetch_limit(self, max_bytes: int) -> int:
+        """Lowers the size of a fetch, which may exceed the whole reserve, to the space above the reserve."""
+        if self.free_bytes is None:
+            return max_bytes
+        return min(max_bytes, max(self.free_bytes - self.reserve.min_bytes, _CHECK_BYTES))
 
     def check(self) -> int:
         """Measures the free space, and returns it."""
         self.free_bytes = self._measure()
+        self.appended_bytes = 0
         self.is_low = self.floor.is_above(self.free_bytes)
         return self.free_bytes
 

@@ -95,8 +95,8 @@ class SegmentedLog:
         self._probe = TailProbe()
         self._next_checked = 0
         self._snapshots = SnapshotReader(files, directory)
-        self._fetched = FetchedPart(files, directory, self._failing)
         self.reserve = Reserve(files, directory, config.reserve_bytes)
+        self._fetched = FetchedPart(files, directory, self._failing, self.reserve)
         with failing_storage("Opening the flushed mark", directory):
             self._mark = files.open(directory / FLUSHED, "update")
         self._mark_is_named = True

@@ -29,6 +29,7 @@ from quorate.metadata.raft.log.layout import (
     snapshot_id_of,
     snapshot_name,
 )
+from quorate.metadata.raft.log.reserve import Reserve
 from quorate.metadata.raft.log.scan import Window
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotChecker
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch, RecordBatch
@@ -214,9 +215,10 @@ class _ChunkChecker:
 class FetchedPart:
     """The snapshot that is being fetched: at most one at a time."""
 
-    def __init__(self, files: Files, directory: Path, failing: Failing) -> None:
+    def __init__(self, files: Files, directory: Path, failing: Failing, reserve: Reserve) -> None:
         self._files = files
         self._failing = failing
+        self._reserve = reserve
         self._directory = directory
         self._id: OffsetAndEpoch | None = None
         self._file: File | None = None
@@ -232,7 +234,7 @@ class FetchedPart:
         file = self._current(snapshot_id)
         check(position == self._size, f"snapshot {snapshot_id} has {self._size} bytes so far, not {position}")
         with self._failing("Writing a fetched snapshot", self._path(snapshot_id)):
-            self._size = write_fully(file, [data], position)
+            self._size = self._reserve.retry_if_full(lambda: write_fully(file, [data], position))
             if self._size // MAX_UNFLUSHED_BYTES > position // MAX_UNFLUSHED_BYTES:
                 file.fdatasync()
         self._checker.add(data)

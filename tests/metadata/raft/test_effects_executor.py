@@ -81,6 +81,9 @@ class Process:
             assert carry_out(self.core.step(events.pop(0), self._now_ms), self) is None
             events, self._flushed = [*events, *self._flushed], []
 
+    def on_appended(self, byte_count: int) -> None:
+        pass
+
     def lead(self) -> None:
         """Lets time pass until it leads, and has committed the first record of its epoch."""
         for _ in range(20):

@@ -46,6 +46,18 @@ def fill_up(files: FaultyFiles) -> None:
     files.capacity = sum(inode.room for inode in files.names_now.values())
 
 
+def test_a_snapshot_chunk_is_written_on_a_full_disk():
+    files = FaultyFiles()
+    format_directory(plan(HERE), random.Random(1), files)
+    directory = open_directory(HERE, node_id=NodeId(1), is_controller=True, log_config=SMALL, files=files)
+    fill_up(files)
+
+    directory.log.write_snapshot_chunk(point(9, 1), 0, bytes(1_000))
+
+    assert directory.log.free_bytes() == 0
+    directory.close()
+
+
 def test_a_vote_is_written_on_a_full_disk():
     files = FaultyFiles()
     format_directory(plan(HERE), random.Random(1), files)
