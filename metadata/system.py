@@ -34,8 +34,8 @@ _NO_FULL_FSYNC: Final = (errno.EINVAL, errno.ENOTTY, errno.ENOTSUP, errno.EOPNOT
 _NO_FALLOCATE: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
 _ZEROS_AT_ONCE: Final = 256 * 1024
 _SIOCOUTQNSD: Final = 0x894B
-_TCP_INFO: Final = struct.Struct("=2xB21xI28xI")
-"""tcpi_retransmits, tcpi_unacked and tcpi_last_ack_recv of Linux's `struct tcp_info`."""
+_TCP_INFO: Final = struct.Struct("=2xBB20xI28xI")
+"""tcpi_retransmits, tcpi_probes, tcpi_unacked and tcpi_last_ack_recv of Linux's `struct tcp_info`."""
 _M_ARENA_MAX: Final = -8
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
@@ -315,17 +315,18 @@ def enable_keepalive(tcp_socket: SocketOptions, *, idle_s: int, interval_s: int,
 
 
 class TcpBacklog(NamedTuple):
-    """The state of a TCP connection whose peer has not acknowledged all transmitted data."""
+    """The state of a TCP connection whose peer has not acknowledged all data."""
 
     retransmissions: int
-    """The number of consecutive retransmission timeouts."""
+    """The number of consecutive retransmissions or probes without an acknowledgement."""
     since_ack_s: float
 
 
 def tcp_backlog(tcp_socket: SocketOptions) -> TcpBacklog | None:
     """Returns the connection's retransmission state, or None if all sent data is acknowledged or that is unknown.
 
-    Only Linux reports it.
+    Only Linux reports it. Data that this host drops itself does not count as sent, and is retried with probes.
+    A peer that applies backpressure is probed too, but acknowledges each probe.
     """
     import socket
 
@@ -333,10 +334,12 @@ def tcp_backlog(tcp_socket: SocketOptions) -> TcpBacklog | None:
         return None
     try:
         info = tcp_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-        retransmissions, unacknowledged, since_ack_ms = _TCP_INFO.unpack(info)
+        retransmissions, probes, unacknowledged, since_ack_ms = _TCP_INFO.unpack(info)
     except (OSError, AttributeError, struct.error):
         return None
-    return TcpBacklog(retransmissions, since_ack_ms / 1000) if unacknowledged else None
+    if not unacknowledged and probes <= 1:
+        return None
+    return TcpBacklog(max(retransmissions, probes), since_ack_ms / 1000)
 
 
 # --- the process

@@ -345,7 +345,6 @@ class Connection:
             self._close_locally()
 
     def _abort(self) -> None:
-        self._progress.discard_backlog_on_close()
         self._close_with(FailureKind.TIMED_OUT, f"{self.address} has stopped responding")
 
     async def run(self) -> Failure:
@@ -629,6 +628,7 @@ class Connection:
         if self._close_reason is not None:
             return self._close_reason
         self._close_reason = Failure(kind=kind, written=False, text=text)
+        self._progress.discard_backlog_on_close(is_aborted=kind is FailureKind.TIMED_OUT)
         self._cancel_scope.cancel()
         self.out_of_use.set()
         requests = list(self._in_flight.values())

@@ -67,9 +67,16 @@ class Progress:
             backlog.retransmissions >= _MAX_RETRANSMISSIONS and backlog.since_ack_s >= _MAX_UNACKNOWLEDGED_S
         )
 
-    def discard_backlog_on_close(self) -> None:
-        """Keeps the kernel from delivering abandoned requests when the network returns, after their retries."""
-        if self._socket is not None and self._backlog() is not None:
+    def discard_backlog_on_close(self, *, is_aborted: bool) -> None:
+        """Keeps the kernel from delivering abandoned requests when the network returns, after their retries.
+
+        An aborted connection is always reset. Any other is reset only if it has data that is stuck in the kernel.
+        """
+        if self._socket is None:
+            return
+        backlog = self._backlog()
+        is_retransmitting = backlog is not None and backlog.retransmissions > 0
+        if is_aborted or is_retransmitting or system.unsent_bytes(self._socket.fileno()):
             with contextlib.suppress(OSError):
                 self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
 

@@ -5,6 +5,7 @@ probes. Only dropped packets show what real networks cause: hanging connects, an
 """
 
 import contextlib
+import itertools
 import os
 import pathlib
 import statistics
@@ -24,19 +25,25 @@ OUTAGE_FACTOR: Final = 3
 
 _AIM_S: Final = 5.0
 _LISTENING: Final = "0A"
-# The input hook, because a drop on output would be reported to the sender. A new connection may reuse forgotten ports.
+# A new connection may reuse forgotten ports.
 _RULES: Final = """
 table inet faults
 delete table inet faults
 table inet faults {
-    set silent { type inet_service; flags interval; }
+    set silent_input { type inet_service; flags interval; }
+    set silent_output { type inet_service; flags interval; }
     set forgotten { type inet_service . inet_service; flags dynamic; size 1000000; }
     chain input {
         type filter hook input priority 0;
-        tcp dport @silent drop
-        tcp sport @silent drop
+        tcp dport @silent_input drop
+        tcp sport @silent_input drop
         tcp flags & syn == syn delete @forgotten { tcp sport . tcp dport }
         tcp sport . tcp dport @forgotten drop
+    }
+    chain output {
+        type filter hook output priority 0;
+        tcp dport @silent_output drop
+        tcp sport @silent_output drop
     }
 }
 """
@@ -47,16 +54,22 @@ class Firewall:
 
     def __init__(self) -> None:
         _nft(_RULES)
+        self._hooks = itertools.cycle(("input", "output"))
 
     @contextlib.contextmanager
-    def dropping(self, ports: Collection[int] | None = None) -> Iterator[None]:
-        """Drops all packets from and to these ports, or all ports, within the block. Connections can survive it."""
+    def dropping(self, ports: Collection[int] | None = None, *, hook: str | None = None) -> Iterator[None]:
+        """Drops all packets from and to these ports, or all ports, within the block. Connections can survive it.
+
+        The hook "input" loses them in the network. With "output", the sender's kernel keeps the data as unsent.
+        By default, successive outages alternate between the two.
+        """
+        name = f"silent_{hook or next(self._hooks)}"
         elements = "1-65535" if ports is None else ", ".join(map(str, ports))
-        _change_set("add", "silent", elements)
+        _change_set("add", name, elements)
         try:
             yield
         finally:
-            _change_set("delete", "silent", elements)
+            _change_set("delete", name, elements)
 
     def forget(
         self, ports: Collection[int] | None = None, *, pid: int | None = None, spared: Collection[int] = ()
@@ -80,7 +93,7 @@ class Firewall:
     def silencing(self, pid: int, proxy_ports: Collection[int] = ()) -> Iterator[None]:
         """Makes a process that the block kills look like a host without power: no peer gets a reset or a refusal."""
         ports = {socket.port for socket in _sockets(pid) if socket.state == _LISTENING}
-        with self.dropping({*ports, *proxy_ports}):
+        with self.dropping({*ports, *proxy_ports}, hook="input"):
             self.forget(pid=pid)
             self.forget(proxy_ports)
             yield

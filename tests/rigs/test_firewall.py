@@ -9,6 +9,7 @@ from unittest import mock
 
 import pytest
 
+from quorate.metadata.system import unsent_bytes
 from tests.rigs.firewall import Firewall
 from tests.rigs.namespaces import in_own_namespace
 
@@ -45,10 +46,12 @@ def test_an_outage_delays_a_connection_and_forgetting_silences_it() -> None:
             return stack.enter_context(client), stack.enter_context(listener.accept()[0])
 
         client, server = connect()
-        with firewall.dropping():
-            server.sendall(b"late")
-            assert is_silent(client)
-        assert client.recv(4) == b"late"
+        for unsent in (0, 4):  # on input, and then on output
+            with firewall.dropping():
+                server.sendall(b"late")
+                assert is_silent(client)
+                assert unsent_bytes(server.fileno()) == unsent
+            assert client.recv(4) == b"late"
 
         assert firewall.forget([address[1] + 1]) == 0
         assert firewall.forget([address[1]]) == 1

@@ -211,7 +211,7 @@ class Servers(Cluster):
         silence = self._silences[node.id] = self._resources.enter_context(contextlib.ExitStack())
         if node.kind is Kind.BROKER:
             # Its clients get their resets after the reboot. Otherwise each would wait for its request timeout.
-            silence.enter_context(self._firewall.dropping([node.place.port]))
+            silence.enter_context(self._firewall.dropping([node.place.port], hook="input"))
         else:
             silence.enter_context(self._firewall.silencing(node.pid))
 

@@ -26,6 +26,8 @@ from quorate.metadata.network.progress import Progress
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from tests.metadata.network.listener_rig import RecordingService, respond, serving, unregister
 from tests.metadata.network.streams import settled, socket_pair
+from tests.rigs.firewall import Firewall
+from tests.rigs.namespaces import in_own_namespace
 from tests.rigs.waiting import until
 
 MEGABYTE_REQUEST = CreateTopicsRequest(
@@ -221,5 +223,46 @@ async def test_the_kernel_reports_dropped_packets_and_is_told_to_discard_them():
 
                 assert system.tcp_backlog(stream.socket).since_ack_s >= 0.2
                 assert not progress.has_progressed_since(sent_at + 0.1)
-                progress.discard_backlog_on_close()
+                progress.discard_backlog_on_close(is_aborted=False)
                 assert stream.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, 8) == struct.pack("ii", 1, 0)
+
+
+@pytest.mark.parametrize("is_aborted", [True, False])
+async def test_only_an_aborted_connection_is_reset_when_all_its_data_was_delivered(nursery, is_aborted):
+    sources = await listen(Address("127.0.0.1", 0))
+    await nursery.start(Listener("CONTROLLER", RecordingService()).serve, sources)
+    connection = await connect(Address(*sources[0].socket.getsockname()), timeout_ms=60_000)
+
+    with connection._stream.socket.dup() as duplicate:
+        if is_aborted:
+            connection.send(unregister(1), lambda _: None, timeout_ms=1_000)
+        else:
+            connection.close()
+        await connection.run()
+
+        lingers, _ = struct.unpack("ii", duplicate.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, 8))
+    assert bool(lingers) == is_aborted
+
+
+@pytest.mark.slow
+@in_own_namespace
+async def test_data_that_the_own_host_drops_is_detected_and_discarded(monkeypatch):
+    monkeypatch.setattr("quorate.metadata.network.progress._MAX_UNACKNOWLEDGED_S", 0)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        closed, watched, full = [await trio.open_tcp_stream(*server.getsockname()) for _ in range(3)]
+        await full.socket.send(bytes(8 * 2**20))  # nobody reads it
+        ports = [stream.socket.getsockname()[1] for stream in (closed, watched)]
+        async with closed, watched, full:
+            with Firewall().dropping(ports, hook="output"):
+                await closed.send_all(b"request")
+                Progress(closed).discard_backlog_on_close(is_aborted=False)
+                await closed.aclose()
+                await watched.send_all(b"request")
+                await until(lambda: Progress(watched).is_unreachable, every_s=0.1)
+
+            assert not Progress(full).is_unreachable
+            with server.accept()[0] as accepted:
+                accepted.settimeout(60)
+                accepted.sendall(b"?")
+                with pytest.raises(ConnectionResetError):
+                    accepted.recv(7)
