@@ -126,3 +126,22 @@ def test_it_keeps_yielding_while_the_brokers_restart_under_the_next_leader():
 def test_a_restarted_voter_behind_a_firewall_hands_over_but_the_first_leader_of_a_quorum_does_not():
     assert Voter().follow(2, 1_000).hands_over(probe=None)
     assert not Voter().hands_over(probe=None)
+
+
+@pytest.mark.parametrize("next_leader", [2, 3])
+def test_each_new_leader_gets_a_whole_session_before_it_confirms_a_lockout(next_leader):
+    voter = Voter()
+    voter.hands_over()
+    voter.follow(2, SESSION_MS).follow(next_leader, SESSION_MS)
+    voter.register(7, 8, fenced=True)
+
+    assert not voter.follow(next_leader).lockouts.locked_out
+
+
+def test_a_leader_that_was_replaced_within_a_session_does_not_count_as_serving_the_brokers():
+    voter = Voter()
+    voter.hands_over()
+    voter.follow(2).follow(3, SESSION_MS)
+
+    assert not voter.hands_over(successors=[3])
+    assert voter.hands_over(successors=[2])
