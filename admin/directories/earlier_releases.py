@@ -1,5 +1,5 @@
-"""Checks a metadata directory before a downgrade: finds the feature levels and records that an earlier Quorate
-release cannot replay.
+"""Checks a node before a downgrade: finds the feature levels and records that an earlier Quorate release cannot
+replay, and the settings that it rejects.
 
 A starting node loads its newest snapshot and replays the log after it. So a feature level that was raised and lowered
 again still stops a release that does not know it, until a later snapshot covers both records.
@@ -17,6 +17,8 @@ from quorate.metadata.ids import LOG_START, Offset
 from quorate.metadata.records import FeatureLevelRecord
 from quorate.metadata.records.declare import DataRecord
 from quorate.metadata.records.features import METADATA_VERSION, SHARE_VERSION, metadata_changed_between
+from quorate.metadata.server.access.authorizer import is_python_class
+from quorate.metadata.server.config.settings import OWN_PREFIX
 
 ReleaseNumber: TypeAlias = tuple[int, int, int]
 
@@ -26,6 +28,24 @@ RECORDS_SINCE: Final[Mapping[tuple[int, int], ReleaseNumber]] = {
     (20_005, 0): (0, 6, 0),  # FormerIsrRecord
 }
 """The first release that replays a Quorate record, by type and version. Kafka records follow metadata.version."""
+
+_OWN_KEYS_ADDED: Final[Mapping[ReleaseNumber, str]] = {
+    (0, 1, 0): """
+        controlled.shutdown.grace.ms free.space.floor.bytes log.format log.level max.connections
+        max.frame.bytes max.in.flight.requests.per.connection max.parked.requests max.queued.requests
+        max.records.per.operation max.unread.bytes metrics.listener migration.max.deleted.percent
+        shutdown.timeout.ms slow.flush.ms zookeeper.digest zookeeper.sasl.mechanism zookeeper.sasl.password
+        zookeeper.sasl.username
+    """,
+    (0, 2, 0): "zookeeper.jute.maxbuffer",
+    (0, 3, 0): "authorizer.timeout.ms former.principal.spelling.enable",
+    (0, 4, 0): """
+        audit.log.file zookeeper.sasl.keytab zookeeper.sasl.principal zookeeper.sasl.server.principal
+    """,
+    (0, 5, 0): "accepted.differences lead.when.unfit stop.former.voters",
+    (0, 6, 0): "auto.format bootstrap.cluster.id bootstrap.voters early.fencing.enable",
+}
+"""The `quorate.*` keys that each earlier release added. It rejects all later ones, so a new key needs no entry."""
 
 
 @attrs.frozen
@@ -40,6 +60,13 @@ class Release:
     highest: Mapping[str, int] = attrs.Factory(dict)
     needs_conversion: bool = True
     """False if it reads the current formats of snapshots and batches."""
+
+    def rejects(self, key: str, value: str = "") -> bool:
+        """Tells whether a node of this release refuses to start with a setting that the current release accepts."""
+        if key == "authorizer.class.name":
+            return self.number < (0, 3, 0) and is_python_class(value.strip())
+        known = " ".join(keys for number, keys in _OWN_KEYS_ADDED.items() if number <= self.number)
+        return key.startswith(OWN_PREFIX) and key.removeprefix(OWN_PREFIX) not in known.split()
 
 
 FIRST_RELEASE: Final = Release("the first 0.1.0", (0, 1, 0), {METADATA_VERSION: 30, SHARE_VERSION: 1})

@@ -1,6 +1,7 @@
 """`storage downgrade` approves a directory exactly if the named release then becomes the active controller on it."""
 
 import functools
+import json
 import subprocess
 import uuid
 
@@ -83,14 +84,19 @@ def source_of(tmp_path_factory):
     return functools.cache(lambda release: check_out(release, tmp_path_factory.mktemp("release")))
 
 
-def becomes_active(source, directory, port, log):
-    """Starts a controller of the release. It registers itself only after it has replayed the whole log."""
+def write_config(directory, port, settings):
     config = directory.with_suffix(".properties")
     config.write_text(
         f"process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://localhost:{port}\n"
         f"controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=localhost:{port}\n"
-        f"metadata.log.dir={directory}\n"
+        f"metadata.log.dir={directory}\n" + "".join(f"{key}={value}\n" for key, value in settings.items())
     )
+    return config
+
+
+def becomes_active(source, directory, port, log):
+    """Starts a controller of the release. It registers itself only after it has replayed the whole log."""
+    config = write_config(directory, port, {})
     command = command_of(source, "controller", "start", str(config))
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as node:
         try:
@@ -125,3 +131,30 @@ def test_downgrade_warns_that_earlier_releases_let_a_voter_without_its_log_vote(
     assert "has lost its log" in capsys.readouterr().err
     assert main(["storage", "downgrade", str(disk.path), "--release", "0.6.0"]) == 0
     assert capsys.readouterr().err == ""
+
+
+SETTINGS = {
+    "quorate.log.level": "info",
+    "quorate.authorizer.timeout.ms": "1000",
+    "quorate.audit.log.file": "audit.log",
+    "quorate.lead.when.unfit": "true",
+    "quorate.bootstrap.voters": "1@localhost:9093",
+    "quorate.early.fencing.enable": "false",
+}
+
+
+@pytest.mark.parametrize(
+    "release", [pytest.param(name, marks=() if name == "0.5.0" else pytest.mark.full) for name in RELEASES]
+)
+def test_downgrade_names_the_settings_that_the_release_rejects(release, source_of, tmp_path, capsys):
+    config = write_config(Disk(tmp_path / "node").path, 9093, SETTINGS)
+
+    assert main(["storage", "downgrade", str(config), "--release", COMMITS[release], "--output=json"]) == 0
+
+    printed = capsys.readouterr()
+    command = command_of(source_of(release), "storage", "info", str(config))
+    old = subprocess.run(command, capture_output=True, text=True, check=False)
+    rejected = sorted(key for key in SETTINGS if f"{key} = " in old.stderr)
+    assert bool(old.returncode) == bool(rejected), old.stderr
+    assert json.loads(printed.out)["unsupported_settings"] == rejected
+    assert sorted(key for key in SETTINGS if key in printed.err) == rejected

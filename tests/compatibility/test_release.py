@@ -25,7 +25,7 @@ from tests import ROOT, unpack
 from tests.admin.commands.documented_json import EXAMPLES, documents_in
 from tests.admin.commands.zookeeper.server_process import json_of, server
 from tests.compatibility.record import keys, members, metrics
-from tests.compatibility.releases import RELEASES, archive
+from tests.compatibility.releases import COMMITS, RELEASES, archive
 from tests.rigs.commands import quorate
 
 PROMISED: Final = {
@@ -77,6 +77,15 @@ def test_released_configuration_keys_keep_their_defaults(release: str) -> None:
 
     assert promised.keys() - today.keys() == set()
     assert {key: today[key] for key, default in promised.items() if default not in ("", today[key])} == {}
+
+
+@pytest.mark.parametrize("release", RELEASES[1:])
+def test_downgrade_names_exactly_the_own_keys_that_a_release_lacks(release: str) -> None:
+    today = {*keys((ROOT / "docs/configuration.md").read_text()), "quorate.future.key"}
+    lacking = {key for key in today - PROMISED[release]["keys"].keys() if key.startswith("quorate.")}
+
+    for name in (release, COMMITS[release]):
+        assert set(filter(earlier_releases.RELEASES[name].rejects, today)) == lacking
 
 
 def _every_key(text: str) -> str:

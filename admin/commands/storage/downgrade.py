@@ -1,5 +1,5 @@
 """`quorate storage downgrade`: rewrites a stopped node's snapshots and metadata log in the format of an earlier
-Quorate release, and reports the records that this release could not replay.
+Quorate release, and reports the records and settings that this release would reject.
 """
 
 import pathlib
@@ -16,6 +16,7 @@ from quorate.admin.directories.earlier_releases import (
     FIRST_RELEASE,
     RELEASES,
     Obstacle,
+    Release,
     obstacles,
     release_needed_by_recovery,
 )
@@ -28,6 +29,8 @@ from quorate.admin.directories.offline_log import (
 from quorate.admin.directories.unwrapping import WrappedBatches, find_wrapped, unwrap_log
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.wording import plural
+from quorate.broker.config import BrokerConfig
+from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT
 from quorate.metadata.raft.core.voters import VoterSet
@@ -35,6 +38,7 @@ from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format, unwrapped
 from quorate.metadata.server.voter_kinds import registered_as_kafka
 
@@ -64,33 +68,34 @@ def downgrade_storage(
 
     The node must be stopped. Its snapshots, and the batches that Kafka controllers wrote, get format 1, with the same
     records. Each file is replaced atomically, so an interrupted command can be run again. Records that an earlier
-    release cannot replay get a warning.
+    release cannot replay get a warning, and so do the settings in CONFIG that it does not support.
     """
-    if release is not None and release not in RELEASES:
-        raise WrongUsage(f"Unknown release {release!r}.", remedy=f"name one of {', '.join(RELEASES)}")
+    target = _target(release)
     if is_backup(path):
         describe_any_directory(path)  # refuses it
-    directory = path if path.is_dir() else load_either(path).metadata_log_dir
+    config = None if path.is_dir() else load_either(path)
+    directory = path if config is None else config.metadata_log_dir
     refuse_kafka_directory(directory)
-    files = RealFiles()
     info = described(directory)  # before the lock file is created in a directory that is not a node's
-    target = FIRST_RELEASE if release is None else RELEASES[release]
     if info.election is not None and info.election.has_lost_log and target.number < (0, 6, 0):
         printer.warn([_LOST_LOG])
+    settings = {} if config is None else _unsupported_settings(config, target)
+    printer.warn(settings.values())
+    reminder = _settings_reminder(target) if config is None else []
     if not target.needs_conversion:
         if info.log.end.offset:
             _tolerable_obstacles(directory, release)
         text = f"Release {target.title} reads {directory} as it is. Nothing was changed."
-        printer.show(_document(directory, (), WrappedBatches(), ()), text)
+        printer.show(_document(directory, (), WrappedBatches(), (), settings), text, *reminder)
         return
-    lock = DirectoryLock.take(files, directory)
+    lock = DirectoryLock.take(RealFiles(), directory)
     try:
         info = described(directory)
         is_empty = not info.log.end.offset
         wrapped = WrappedBatches() if is_empty else find_wrapped(directory, info.log)
         blockers = [] if is_empty else _tolerable_obstacles(directory, release)
         warnings = _mixed_warnings(directory, info.voters) if wrapped.log_batches else []
-        converted = _convert(files, directory, info.log.snapshots, wrapped)
+        converted = _convert(RealFiles(), directory, info.log.snapshots, wrapped)
     finally:
         lock.release()
     printer.warn(warnings)
@@ -99,10 +104,34 @@ def downgrade_storage(
         for obstacle in blockers
     )
     printer.show(
-        _document(directory, converted, wrapped, blockers),
+        _document(directory, converted, wrapped, blockers, settings),
         f"Converted {plural(len(converted), 'snapshot')}. All snapshots in {directory} have format 1.",
         *_log_lines(wrapped),
+        *reminder,
     )
+
+
+def _target(release: str | None) -> Release:
+    if release is not None and release not in RELEASES:
+        raise WrongUsage(f"Unknown release {release!r}.", remedy=f"name one of {', '.join(RELEASES)}")
+    return FIRST_RELEASE if release is None else RELEASES[release]
+
+
+def _unsupported_settings(config: NodeConfig, release: Release) -> dict[str, str]:
+    """Returns a warning for each key that the release does not support. It omits the value, which may be a secret."""
+    return {
+        key: f"{text.origin}: {key}: {release.title} does not support this setting. Remove it before the rollback"
+        for key, text in sorted(config.source.raw.texts.items())
+        if release.rejects(key, text.value)
+    }
+
+
+def _settings_reminder(release: Release) -> list[str]:
+    """Names all keys that the release rejects, for a directory whose configuration is unknown."""
+    keys = sorted(filter(release.rejects, ControllerConfig.used_keys() | BrokerConfig.used_keys()))
+    if not keys:
+        return []
+    return [f"If the node has any of these settings, remove them for {release.title}: {', '.join(keys)}."]
 
 
 def _document(
@@ -110,6 +139,7 @@ def _document(
     converted: Sequence[OffsetAndEpoch],
     wrapped: WrappedBatches,
     blockers: Sequence[Obstacle],
+    settings: Iterable[str],
 ) -> dict[str, Any]:
     return {
         "directory": str(directory),
@@ -119,6 +149,7 @@ def _document(
             {"feature": obstacle.feature, "level": obstacle.level, "offset": obstacle.offset}
             for obstacle in blockers
         ],
+        "unsupported_settings": list(settings),
     }
 
 
@@ -128,7 +159,7 @@ def _tolerable_obstacles(directory: pathlib.Path, release: str | None) -> list[O
     Raises:
         Refused: the named release, or each one that needs a conversion, cannot run on the directory.
     """
-    target = FIRST_RELEASE if release is None else RELEASES[release]
+    target = _target(release)
     if needed := release_needed_by_recovery(directory, target):
         raise _recovered(directory, needed)
     blockers = obstacles(directory, target)

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from quorate.admin.console.history import History
+from quorate.admin.directories.earlier_releases import RELEASES
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.stored_log import StoredLog
 from quorate.metadata.image.writer import digest, packed_snapshot_records, snapshot_records
@@ -158,3 +159,19 @@ def test_downgrade_names_the_releases_for_an_unknown_one(run, tmp_path):
     ran = run("storage", "downgrade", str(tmp_path), "--release", "0.0.9")
 
     assert (ran.code, "0491d6f" in ran.err) == (2, True)
+
+
+def test_downgrade_of_a_directory_names_every_key_that_the_release_rejects(run, plain):
+    printed = run("storage", "downgrade", str(plain.parent), "--release", "0.5.0").out
+
+    assert "quorate.auto.format" in printed
+    assert "quorate.bootstrap.voters" in printed
+    assert "quorate.lead.when.unfit" not in printed
+
+
+def test_releases_before_0_3_0_reject_only_a_python_authorizer():
+    key, standard = "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
+    assert RELEASES["0.2.0"].rejects(key, "site_rules:Authorizer")
+    assert not RELEASES["0.2.0"].rejects(key, standard)
+    assert not RELEASES["0.3.0"].rejects(key, "site_rules:Authorizer")
