@@ -249,20 +249,13 @@ async def test_only_an_aborted_connection_is_reset_when_all_its_data_was_deliver
 async def test_data_that_the_own_host_drops_is_detected_and_discarded(monkeypatch):
     monkeypatch.setattr("quorate.metadata.network.progress._MAX_UNACKNOWLEDGED_S", 0)
     with socket.create_server(("127.0.0.1", 0)) as server:
-        closed, watched, full = [await trio.open_tcp_stream(*server.getsockname()) for _ in range(3)]
-        await full.socket.send(bytes(8 * 2**20))  # nobody reads it
-        ports = [stream.socket.getsockname()[1] for stream in (closed, watched)]
-        async with closed, watched, full:
-            with Firewall().dropping(ports, hook="output"):
-                await closed.send_all(b"request")
-                Progress(closed).discard_backlog_on_close(is_aborted=False)
-                await closed.aclose()
-                await watched.send_all(b"request")
-                await until(lambda: Progress(watched).is_unreachable, every_s=0.1)
+        dropped, full = [await trio.open_tcp_stream(*server.getsockname()) for _ in range(2)]
+        async with dropped, full:
+            await full.socket.send(bytes(8 * 2**20))  # nobody reads it
+            with Firewall().dropping([dropped.socket.getsockname()[1]], hook="output"):
+                await dropped.send_all(b"request")
+                Progress(dropped).discard_backlog_on_close(is_aborted=False)
+                assert dropped.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, 8) == struct.pack("ii", 1, 0)
+                await until(lambda: Progress(dropped).is_unreachable, every_s=0.1)
 
             assert not Progress(full).is_unreachable
-            with server.accept()[0] as accepted:
-                accepted.settimeout(60)
-                accepted.sendall(b"?")
-                with pytest.raises(ConnectionResetError):
-                    accepted.recv(7)

@@ -65,6 +65,7 @@ class SlowCall:
 
     def __init__(self, call):
         call()
+        self.began_ms = 0
         self.has_ended = iter([False, True]).__next__
 
 
