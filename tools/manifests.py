@@ -34,7 +34,7 @@ def manifests() -> dict[pathlib.Path, str]:
     texts = {}
     for kind, suffix in (("controllers", ""), ("ensemble", "-ensemble")):
         release, stem = f"quorate{suffix}", f"kubernetes{suffix}"
-        texts[stem] = render(release, {"kind": kind})
+        texts[stem] = render(release, {"kind": kind}, "--skip-tests")
         for part, value in (("backup", {"enabled": True}), ("recovery", True)):
             only = f"--show-only=templates/{part}.yaml"
             texts[f"{stem}-{part}"] = render(release, {"kind": kind, part: value}, only)

@@ -29,6 +29,7 @@ spec:
         metadata:
           labels:
             app.kubernetes.io/name: quorate-backup
+            quorate/backup-of: quorate
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false

@@ -29,6 +29,7 @@ spec:
         metadata:
           labels:
             app.kubernetes.io/name: quorate-ensemble-backup
+            quorate/backup-of: quorate-ensemble
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false

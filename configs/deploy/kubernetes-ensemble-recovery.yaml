@@ -7,10 +7,11 @@ metadata:
   name: quorate-ensemble-recovery-0
   labels:
     app.kubernetes.io/name: quorate-ensemble-recovery
+    quorate/recovery-of: quorate-ensemble
     apps.kubernetes.io/pod-index: "0"
 spec:
-  restartPolicy: Never
   terminationGracePeriodSeconds: 1
+  restartPolicy: Never
   automountServiceAccountToken: false
   # Service links would be variables named QUORATE_*, which nodes read as configuration.
   enableServiceLinks: false
@@ -73,10 +74,11 @@ metadata:
   name: quorate-ensemble-recovery-1
   labels:
     app.kubernetes.io/name: quorate-ensemble-recovery
+    quorate/recovery-of: quorate-ensemble
     apps.kubernetes.io/pod-index: "1"
 spec:
-  restartPolicy: Never
   terminationGracePeriodSeconds: 1
+  restartPolicy: Never
   automountServiceAccountToken: false
   # Service links would be variables named QUORATE_*, which nodes read as configuration.
   enableServiceLinks: false
@@ -139,10 +141,11 @@ metadata:
   name: quorate-ensemble-recovery-2
   labels:
     app.kubernetes.io/name: quorate-ensemble-recovery
+    quorate/recovery-of: quorate-ensemble
     apps.kubernetes.io/pod-index: "2"
 spec:
-  restartPolicy: Never
   terminationGracePeriodSeconds: 1
+  restartPolicy: Never
   automountServiceAccountToken: false
   # Service links would be variables named QUORATE_*, which nodes read as configuration.
   enableServiceLinks: false

@@ -11,13 +11,24 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: quorate-ensemble
+    matchExpressions:
+      - key: statefulset.kubernetes.io/pod-name
+        operator: In
+        values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
   ingress:
     - from:
         - podSelector: {}
       ports: [{port: client}]
     - from:
-        - podSelector: {matchLabels: {app.kubernetes.io/name: quorate-ensemble}}
-        - podSelector: {matchLabels: {app.kubernetes.io/name: quorate-ensemble-backup}}
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: quorate-ensemble
+            matchExpressions:
+              - key: statefulset.kubernetes.io/pod-name
+                operator: In
+                values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
+        - podSelector: {matchLabels: {quorate/backup-of: quorate-ensemble}}
+        - podSelector: {matchLabels: {quorate/test-of: quorate-ensemble}}
       ports: [{port: peers}]
     - ports: [{port: metrics}]
 ---
@@ -33,6 +44,10 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: quorate-ensemble
+    matchExpressions:
+      - key: statefulset.kubernetes.io/pod-name
+        operator: In
+        values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -70,11 +85,14 @@ metadata:
   labels:
     app.kubernetes.io/name: quorate-ensemble
     app.kubernetes.io/component: peers
+    quorate/peers-of: quorate-ensemble
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: quorate-ensemble
+    # The next line keeps other applications' pods out. Enable it unless pods of 0.6.0 or earlier still run.
+    # quorate/node-of: quorate-ensemble
   ports:
     - {name: peers, port: 2888}
     - {name: client, port: 2181}
@@ -91,6 +109,8 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: quorate-ensemble
+    # The next line keeps other applications' pods out. Enable it unless pods of 0.6.0 or earlier still run.
+    # quorate/node-of: quorate-ensemble
   ports:
     - {name: client, port: 2181}
 ---
@@ -117,6 +137,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: quorate-ensemble
+        quorate/node-of: quorate-ensemble
       annotations:
         checksum/config: "ac8c511f73931bf95212f822d8c172809a41ef2c7ba740328f8233450e6b0c7f"
     spec:
@@ -143,17 +164,52 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           # Otherwise a tainted machine counts as an empty one, and no other may get a second pod.
           nodeTaintsPolicy: Honor
-          labelSelector: {matchLabels: {app.kubernetes.io/name: quorate-ensemble}}
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: quorate-ensemble
+            matchExpressions:
+              - key: statefulset.kubernetes.io/pod-name
+                operator: In
+                values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           nodeTaintsPolicy: Honor
-          labelSelector: {matchLabels: {app.kubernetes.io/name: quorate-ensemble}}
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: quorate-ensemble
+            matchExpressions:
+              - key: statefulset.kubernetes.io/pod-name
+                operator: In
+                values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
       initContainers:
         # Cluster DNS may still give out this pod's former address, and no drain may go on until that has expired.
         # Delaying readiness instead would keep clients out of the Service while their sessions time out.
         - name: wait-for-dns
           command: [sh, -c, "trap 'exit 1' TERM; sleep 35 & wait"]
+          resources:
+            requests: {cpu: 500m, memory: 2Gi}
+            limits: {memory: 2Gi}
+          image: quorate:0.7.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/quorate}
+            - {name: config, mountPath: /etc/quorate, readOnly: true}
+        # A kept claim does not show which kind of node wrote to it, so Helm cannot check that.
+        - name: check-volume
+          command:
+            - sh
+            - -c
+            - |
+              own=/var/lib/quorate/zookeeper other=/var/lib/quorate/controller
+              [ -e $other/meta.properties ] && [ ! -e $own/meta.properties ] || exit 0
+              echo "This volume has an earlier cluster's data in $other. To use it, uninstall, and install with kind=controllers."
+              echo "To start empty and lose that data, delete the claims and their pods."
+              exit 1
+          terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}

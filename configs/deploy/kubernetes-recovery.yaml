@@ -7,10 +7,11 @@ metadata:
   name: quorate-recovery-0
   labels:
     app.kubernetes.io/name: quorate-recovery
+    quorate/recovery-of: quorate
     apps.kubernetes.io/pod-index: "0"
 spec:
-  restartPolicy: Never
   terminationGracePeriodSeconds: 1
+  restartPolicy: Never
   automountServiceAccountToken: false
   # Service links would be variables named QUORATE_*, which nodes read as configuration.
   enableServiceLinks: false
@@ -69,10 +70,11 @@ metadata:
   name: quorate-recovery-1
   labels:
     app.kubernetes.io/name: quorate-recovery
+    quorate/recovery-of: quorate
     apps.kubernetes.io/pod-index: "1"
 spec:
-  restartPolicy: Never
   terminationGracePeriodSeconds: 1
+  restartPolicy: Never
   automountServiceAccountToken: false
   # Service links would be variables named QUORATE_*, which nodes read as configuration.
   enableServiceLinks: false
@@ -131,10 +133,11 @@ metadata:
   name: quorate-recovery-2
   labels:
     app.kubernetes.io/name: quorate-recovery
+    quorate/recovery-of: quorate
     apps.kubernetes.io/pod-index: "2"
 spec:
-  restartPolicy: Never
   terminationGracePeriodSeconds: 1
+  restartPolicy: Never
   automountServiceAccountToken: false
   # Service links would be variables named QUORATE_*, which nodes read as configuration.
   enableServiceLinks: false

@@ -11,13 +11,24 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: quorate
+    matchExpressions:
+      - key: statefulset.kubernetes.io/pod-name
+        operator: In
+        values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
   ingress:
     - from:
         - podSelector: {}
       ports: [{port: controller}]
     - from:
-        - podSelector: {matchLabels: {app.kubernetes.io/name: quorate}}
-        - podSelector: {matchLabels: {app.kubernetes.io/name: quorate-backup}}
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: quorate
+            matchExpressions:
+              - key: statefulset.kubernetes.io/pod-name
+                operator: In
+                values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
+        - podSelector: {matchLabels: {quorate/backup-of: quorate}}
+        - podSelector: {matchLabels: {quorate/test-of: quorate}}
       ports: [{port: controller}]
     - ports: [{port: metrics}]
 ---
@@ -33,6 +44,10 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: quorate
+    matchExpressions:
+      - key: statefulset.kubernetes.io/pod-name
+        operator: In
+        values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -63,11 +78,14 @@ metadata:
   labels:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/component: peers
+    quorate/peers-of: quorate
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: quorate
+    # The next line keeps other applications' pods out. Enable it unless pods of 0.6.0 or earlier still run.
+    # quorate/node-of: quorate
   ports:
     - {name: controller, port: 9093}
     - {name: metrics, port: 9464}
@@ -83,6 +101,8 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: quorate
+    # The next line keeps other applications' pods out. Enable it unless pods of 0.6.0 or earlier still run.
+    # quorate/node-of: quorate
   ports:
     - {name: controller, port: 9093}
 ---
@@ -109,6 +129,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: quorate
+        quorate/node-of: quorate
       annotations:
         checksum/config: "6abe5871c928d05f8fa35dc0eed1f1146a2eff5b36fdd6cac13df041a49957b2"
     spec:
@@ -135,17 +156,52 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           # Otherwise a tainted machine counts as an empty one, and no other may get a second pod.
           nodeTaintsPolicy: Honor
-          labelSelector: {matchLabels: {app.kubernetes.io/name: quorate}}
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: quorate
+            matchExpressions:
+              - key: statefulset.kubernetes.io/pod-name
+                operator: In
+                values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           nodeTaintsPolicy: Honor
-          labelSelector: {matchLabels: {app.kubernetes.io/name: quorate}}
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: quorate
+            matchExpressions:
+              - key: statefulset.kubernetes.io/pod-name
+                operator: In
+                values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
       initContainers:
         # Cluster DNS may still give out this pod's former address, and no drain may go on until that has expired.
         # Delaying readiness instead would keep clients out of the Service while their sessions time out.
         - name: wait-for-dns
           command: [sh, -c, "trap 'exit 1' TERM; sleep 35 & wait"]
+          resources:
+            requests: {cpu: 500m, memory: 1Gi}
+            limits: {memory: 1Gi}
+          image: quorate:0.7.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/quorate}
+            - {name: config, mountPath: /etc/quorate, readOnly: true}
+        # A kept claim does not show which kind of node wrote to it, so Helm cannot check that.
+        - name: check-volume
+          command:
+            - sh
+            - -c
+            - |
+              own=/var/lib/quorate/controller other=/var/lib/quorate/zookeeper
+              [ -e $other/meta.properties ] && [ ! -e $own/meta.properties ] || exit 0
+              echo "This volume has an earlier cluster's data in $other. To use it, uninstall, and install with kind=ensemble."
+              echo "To start empty and lose that data, delete the claims and their pods."
+              exit 1
+          terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}

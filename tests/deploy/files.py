@@ -8,6 +8,8 @@ from typing import Any, Final
 import pytest
 import yaml
 
+from tests.compatibility.releases import extract
+
 DEPLOY: Final = pathlib.Path(__file__).parents[2] / "configs" / "deploy"
 RELEASED: Final = pathlib.Path(__file__).parent / "manifests-0.5.0"
 UNIT: Final = (DEPLOY / "systemd" / "quorate@.service").read_text()
@@ -70,3 +72,48 @@ def alerts() -> dict[str, str]:
     """The expression of each alert."""
     groups = prometheus_file("alerts.yml")["groups"]
     return {rule["alert"]: rule["expr"] for group in groups for rule in group["rules"]}
+
+
+def chart_of_0_6_0(directory: pathlib.Path) -> pathlib.Path:
+    """Writes the last chart whose pods lack the label quorate/node-of, and returns its path."""
+    extract("0378281e:configs/deploy", directory, "chart")
+    return directory / "chart"
+
+
+def foreign_stateful_set(label: str) -> dict:
+    """Another chart's two idle pods, broker-0 and broker-1, whose app.kubernetes.io/name is `label`."""
+    labels = {"app.kubernetes.io/name": label, "app.kubernetes.io/instance": "other"}
+    container = {
+        "name": "broker",
+        "image": "broker",
+        "command": ["sleep", "infinity"],
+        "volumeMounts": [{"name": "data", "mountPath": "/var/lib/quorate"}],
+        "securityContext": CONTROLLERS.pod["containers"][0]["securityContext"],
+    }
+    pod = {
+        "terminationGracePeriodSeconds": 1,
+        "securityContext": CONTROLLERS.pod["securityContext"],
+        "volumes": [{"name": "data", "emptyDir": {}}],
+        "containers": [container],
+    }
+    spec = {
+        "replicas": 2,
+        "serviceName": "broker",
+        "podManagementPolicy": "Parallel",
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod},
+    }
+    return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "broker"}, "spec": spec}
+
+
+def node_labels(stateful_set: dict, pod: str) -> dict[str, str]:
+    """The labels of a pod, given its StatefulSet's spec."""
+    return stateful_set["template"]["metadata"]["labels"] | {"statefulset.kubernetes.io/pod-name": pod}
+
+
+def selects(selector: dict, labels: dict[str, str]) -> bool:
+    """Evaluates a label selector whose expressions use the operator In."""
+    return selector["matchLabels"].items() <= labels.items() and all(
+        rule["operator"] == "In" and labels.get(rule["key"]) in rule["values"]
+        for rule in selector.get("matchExpressions", [])
+    )

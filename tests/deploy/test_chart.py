@@ -2,6 +2,7 @@
 
 import hashlib
 import pathlib
+import shutil
 import subprocess
 import tomllib
 
@@ -9,11 +10,14 @@ import pytest
 import yaml
 
 import quorate
-from tests.deploy.files import BOTH, RELEASED, Deployment
+from quorate.metadata.server.config.files import read_properties
+from tests.deploy.files import BOTH, RELEASED, Deployment, foreign_stateful_set, node_labels, selects
 from tests.e2e.conftest import needs
 from tools.manifests import CHART, ChartError, manifests, render
 
 CLUSTER_ID = "7n8XvgPdowKSvhuEh8JPiA"
+DIGEST = "sha256:" + "a" * 64
+ODD_TEXT = 'a: b #c {{ .Values }} <no value> "\\ \u2028--- \u2029\x01\té'
 
 
 def objects(**values: object) -> dict[str, dict]:
@@ -158,6 +162,18 @@ def test_settings_reach_the_file_and_its_checksum() -> None:
         ({"image": {"repository": "team/quorate:7"}}, "to image.tag"),
         ({"kind": "ensemble", "tls": {"secretName": "a", "clientSecretName": "a"}}, "separate authorities"),
         ({"tls": {"secret": "tls"}}, "secret"),
+        ({"image": {"tag": "1 #x"}}, "image.tag"),
+        ({"image": {"tag": DIGEST}}, "set image.digest"),
+        ({"image": {"tag": f"7@{DIGEST}", "digest": DIGEST}}, "Keep only image.digest"),
+        ({"image": {"repository": "a #b"}}, "repository"),
+        ({"settings": {"large": 2**53 + 1}}, "large in settings is a number that Helm rounds"),
+        ({"clientSettings": {"small": -(2**63)}}, "small in clientSettings"),
+        ({"extraEnv": [{"name": "A", "value": "a\x85b"}]}, "extraEnv has a control character"),
+        ({"podLabels": {"app.kubernetes.io/name": "a"}}, "Remove it from podLabels"),
+        ({"podAnnotations": {"checksum/config": "a"}}, "Remove it from podAnnotations"),
+        ({"fullnameOverride": "a: b"}, "names a Service"),
+        ({"replicas": 5, "shrinkTo": 3}, "set shrinkTo=0"),
+        ({"enabled": False}, "condition: quorate.enabled"),
         ({"clusterId": "short"}, "clusterId"),
         ({"settings": {"num": {"partitions": 3}}}, "settings"),
         ({"settings": {"quorate.bootstrap.cluster.id": CLUSTER_ID}}, "Remove it from settings"),
@@ -170,3 +186,150 @@ def test_settings_reach_the_file_and_its_checksum() -> None:
 def test_wrong_values_are_rejected(values: dict, message: str) -> None:
     with pytest.raises(ChartError, match=message):
         objects(**values)
+
+
+def pods(**values: object) -> list[dict]:
+    """The nodes' pod template, followed by the backup, recovery and test pods."""
+    needs("helm")
+    items = list(yaml.safe_load_all(render("main", values | {"backup": {"enabled": True}, "recovery": True})))
+    specs = {item["kind"]: item.get("spec") for item in items}
+    templates = [specs["StatefulSet"]["template"], specs["CronJob"]["jobTemplate"]["spec"]["template"]]
+    return templates + [item for item in items if item["kind"] == "Pod"]
+
+
+@pytest.mark.parametrize("kind", ["controllers", "ensemble"])
+def test_every_pod_gets_the_pod_values_as_they_were_written(kind: str) -> None:
+    text = ODD_TEXT + "\n---\n\n"
+    affinity = {"nodeAffinity": {"a": "1"}, "podAntiAffinity": {"b": "2"}}
+    node, *others = pods(
+        kind=kind,
+        podLabels={"no": "007"},
+        podAnnotations={"1": text},
+        extraEnv=[{"name": "A", "value": text}],
+        affinity=affinity,
+        priorityClassName="1",
+        serviceAccount={"name": "true"},
+        image={"digest": DIGEST, "pullPolicy": "Always"},
+    )
+
+    assert node["spec"]["affinity"] == affinity
+    assert [pod["spec"]["affinity"] for pod in others] == [{"nodeAffinity": {"a": "1"}}] * 5
+    for pod in (node, *others):
+        metadata, spec = pod["metadata"], pod["spec"]
+        assert (metadata["labels"]["no"], metadata["annotations"]["1"]) == ("007", text)
+        assert (spec["priorityClassName"], spec["serviceAccountName"]) == ("1", "true")
+        assert spec["containers"][0]["env"][-1]["value"] == text
+        for container in spec["containers"] + spec.get("initContainers", []):
+            assert (container["image"], container["imagePullPolicy"]) == (f"quorate@{DIGEST}", "Always")
+
+
+def test_settings_stay_text(tmp_path: pathlib.Path) -> None:
+    settings = {"odd": ODD_TEXT, "long": str(2**63 - 1)}
+    files = objects(settings=settings)["ConfigMap"]["data"]
+    files |= objects(kind="ensemble", settings=settings, clientSettings=settings)["ConfigMap"]["data"]
+
+    assert settings.items() <= tomllib.loads(files["controller.toml"]).items()
+    for name in ("zoo.cfg", "client.properties"):
+        (tmp_path / name).write_text(files[name])
+        properties = read_properties(tmp_path / name)
+        assert {key: properties[key].value for key in settings} == settings
+
+
+@pytest.mark.parametrize(
+    ("repository", "tag"), [("quorate@sha256", "a" * 64), ("[::1]:5000/q", f"7@{DIGEST}")]
+)
+def test_a_digest_may_be_part_of_the_tag(repository: str, tag: str) -> None:
+    pod = objects(image={"repository": repository, "tag": tag})["Pod"]
+
+    assert pod["spec"]["containers"][0]["image"] == f"{repository}:{tag}"
+
+
+def test_the_pods_use_the_created_service_account() -> None:
+    items = objects(nameOverride="zk", serviceAccount={"create": True, "annotations": {"role": "1"}})
+    account = items["ServiceAccount"]["metadata"]
+
+    assert account["name"] == items["Pod"]["spec"]["serviceAccountName"] == "main-zk"
+    assert account["annotations"] == {"role": "1"}
+
+
+@pytest.mark.parametrize("kind", ["controllers", "ensemble"])
+def test_a_name_override_replaces_the_release_name_everywhere(kind: str) -> None:
+    needs("helm")
+    values = {
+        "kind": kind,
+        "recovery": True,
+        "backup": {"enabled": True},
+        "serviceMonitor": {"enabled": True},
+    }
+    items = list(yaml.safe_load_all(render("1.parent", values | {"fullnameOverride": "main"})))
+    (stateful_set,) = [item for item in items if item["kind"] == "StatefulSet"]
+
+    assert (
+        stateful_set["spec"]["volumeClaimTemplates"][0]["metadata"].pop("labels")["quorate/release"]
+        == "1.parent"
+    )
+    assert items == list(yaml.safe_load_all(render("main", values)))
+
+
+def test_a_parent_chart_can_include_both_kinds_and_disable_one(tmp_path: pathlib.Path) -> None:
+    needs("helm")
+    values = {
+        "a": {"nameOverride": "kraft"},
+        "b": {"nameOverride": "b", "kind": "ensemble"},
+        "c": {"enabled": False},
+    }
+    dependencies = [
+        {"name": "quorate", "version": "*", "alias": alias, "condition": f"{alias}.enabled"}
+        for alias in values
+    ]
+    parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": dependencies}
+    shutil.copytree(CHART, tmp_path / "charts" / "quorate")
+    (tmp_path / "Chart.yaml").write_text(yaml.safe_dump(parent))
+    (tmp_path / "values.yaml").write_text(yaml.safe_dump(values | {"global": {"team": "a"}}))
+
+    items = yaml.safe_load_all(subprocess.check_output(["helm", "template", "main", tmp_path]))
+
+    names = [(item["kind"], item["metadata"]["name"]) for item in items if item]
+    assert len(set(names)) == len(names)
+    assert [name for kind, name in names if kind == "StatefulSet"] == ["main-kraft", "main-b"]
+
+
+@pytest.mark.parametrize("is_required", [False, True])
+def test_the_selectors_leave_out_foreign_pods_and_keep_unlabeled_nodes(*, is_required: bool) -> None:
+    items = objects(requireNodeLabel=is_required, replicas=9, firstNodeId=100)
+    nodes, policy = items["StatefulSet"]["spec"], items["NetworkPolicy"]["spec"]
+    node, foreign = (
+        node_labels(nodes, "main-108"),
+        node_labels(foreign_stateful_set("main")["spec"], "broker-0"),
+    )
+    unlabeled = {key: value for key, value in node.items() if key != "quorate/node-of"}
+    service = {"matchLabels": items["Service"]["spec"]["selector"]}
+    spread = [rule["labelSelector"] for rule in nodes["template"]["spec"]["topologySpreadConstraints"]]
+
+    for selector in (
+        service,
+        policy["podSelector"],
+        items["PodDisruptionBudget"]["spec"]["selector"],
+        *spread,
+    ):
+        assert selects(selector, node)
+        assert is_required or selects(selector, unlabeled)
+        assert selects(selector, foreign) == (selector is service and not is_required)
+    test_pod = items["Pod"]["metadata"]["labels"]
+    assert any(selects(peer["podSelector"], test_pod) for peer in policy["ingress"][1]["from"])
+
+
+@pytest.mark.parametrize("of", BOTH)
+@pytest.mark.parametrize("directories", [[], ["controller"], ["zookeeper"], ["controller", "zookeeper"]])
+def test_a_pod_refuses_a_volume_with_only_the_other_kinds_data(
+    of: Deployment, directories: list[str], tmp_path: pathlib.Path
+) -> None:
+    (check,) = [container for container in of.pod["initContainers"] if container["name"] == "check-volume"]
+    other = "controller" if "zoo.cfg" in of.config else "zookeeper"
+    for directory in directories:
+        (tmp_path / directory).mkdir()
+        (tmp_path / directory / "meta.properties").touch()
+
+    code = subprocess.call([arg.replace("/var/lib/quorate", str(tmp_path)) for arg in check["command"]])
+
+    assert code == (directories == [other])

@@ -26,8 +26,10 @@ from tests.deploy.files import (
     Deployment,
     alerts,
     instruction,
+    node_labels,
     pod_variables,
     prometheus_file,
+    selects,
 )
 from tests.e2e.conftest import needs
 
@@ -67,7 +69,7 @@ def test_the_statefulset_can_restart_a_quorum_without_a_majority(of: Deployment)
 
     assert of.stateful_set["podManagementPolicy"] == "Parallel"
     assert (peers["clusterIP"], peers["publishNotReadyAddresses"]) == ("None", True)
-    assert peers["selector"] == of.stateful_set["template"]["metadata"]["labels"]
+    assert peers["selector"] == of.stateful_set["selector"]["matchLabels"]
     assert {container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe")} == {"/livez"}
 
 
@@ -83,7 +85,7 @@ def test_updates_and_drains_wait_for_the_quorum_and_the_dns_cache(of: Deployment
 
 @pytest.mark.parametrize("of", BOTH)
 def test_the_client_service_and_the_disruption_budget_follow_readiness(of: Deployment) -> None:
-    labels = of.stateful_set["template"]["metadata"]["labels"]
+    labels = of.stateful_set["selector"]["matchLabels"]
     clients = of.manifests["Service", of.name]["spec"]
     spread = of.pod["topologySpreadConstraints"][0]
     assert {rule["nodeTaintsPolicy"] for rule in of.pod["topologySpreadConstraints"]} == {"Honor"}
@@ -91,7 +93,7 @@ def test_the_client_service_and_the_disruption_budget_follow_readiness(of: Deplo
     assert (clients["selector"], clients.get("publishNotReadyAddresses")) == (labels, None)
     assert of.manifests["PodDisruptionBudget", of.name]["spec"] == {
         "minAvailable": "51%",
-        "selector": {"matchLabels": labels},
+        "selector": spread["labelSelector"],
     }
     assert (spread["minDomains"], spread["labelSelector"]["matchLabels"]) == (
         of.stateful_set["replicas"],
@@ -135,12 +137,17 @@ def test_a_members_configuration_is_valid_with_its_real_addresses(tmp_path: path
 
 def test_only_members_and_the_backup_reach_the_peers_port() -> None:
     policy = MEMBERS.manifests["NetworkPolicy", MEMBERS.name]["spec"]
-    members = {"matchLabels": MEMBERS.stateful_set["template"]["metadata"]["labels"]}
+    (peers,) = [rule["from"] for rule in policy["ingress"] if {"port": "peers"} in rule["ports"]]
 
-    assert policy["podSelector"] == members
-    assert [rule.get("from") for rule in policy["ingress"] if {"port": "peers"} in rule["ports"]] == [
-        [{"podSelector": members}, {"podSelector": {"matchLabels": MEMBERS.backup_pod["metadata"]["labels"]}}]
-    ]
+    def may_connect(labels: dict[str, str]) -> bool:
+        return any(selects(peer["podSelector"], labels) for peer in peers)
+
+    for labels in (
+        node_labels(MEMBERS.stateful_set, f"{MEMBERS.name}-0"),
+        MEMBERS.backup_pod["metadata"]["labels"],
+    ):
+        assert may_connect(labels)
+        assert not may_connect({"app.kubernetes.io/name": labels["app.kubernetes.io/name"]})
 
 
 def test_members_have_the_controllers_probes_and_restrictions() -> None:
@@ -242,6 +249,7 @@ def test_each_node_has_a_recovery_pod_that_no_service_selects(of: Deployment) ->
         (container,), labels = pod["spec"]["containers"], pod["metadata"]["labels"]
         assert labels == {
             "app.kubernetes.io/name": f"{of.name}-recovery",
+            "quorate/recovery-of": of.name,
             "apps.kubernetes.io/pod-index": node_id,
         }
         assert pod["spec"]["volumes"][1]["persistentVolumeClaim"]["claimName"] == f"data-{of.name}-{node_id}"

@@ -1,4 +1,4 @@
-"""The manifests and kubernetes-update.sh on a real API server and its controllers. The tests act as kubelets."""
+"""The chart, the manifests and kubernetes-update.sh on a real API server. The tests act as kubelets and nodes."""
 
 import contextlib
 import datetime
@@ -7,14 +7,24 @@ import os
 import random
 import shutil
 import subprocess
+import uuid
 
 import pytest
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from tests.deploy.files import BOTH, DEPLOY
+from tests.deploy.files import BOTH, CONTROLLERS, DEPLOY, chart_of_0_6_0, foreign_stateful_set
 from tests.deploy.site import wait_for_site
+from tests.e2e.conftest import needs
+from tools.manifests import CHART
 
-pytestmark = [pytest.mark.e2e, pytest.mark.full]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+# No container runs, so `kubectl exec` prints the metrics that the test has written for the pod.
+KUBECTL = """#!/bin/sh
+[ "$1" = exec ] || exec {kubectl} "$@"
+while [ "$2" != -- ]; do shift; done
+cat "$1.metrics"
+"""
 
 
 class ControlPlane:
@@ -22,12 +32,19 @@ class ControlPlane:
         self.of, self.set = of, f"statefulset/{of.name}"
         self.names = [f"{of.name}-{pod}" for pod in range(3)]
         self._directory, self._stack = directory, stack
-        self._environment = {"PATH": os.environ["PATH"], "HOME": str(directory), "KUBECONFIG": "config"}
+        self._environment = {
+            "PATH": f"{directory}:{os.environ['PATH']}",
+            "HOME": str(directory),
+            "KUBECONFIG": "config",
+        }
+        self._namespace = uuid.uuid4().hex
 
     def start(self, client_port, peer_port, api_port):
         subprocess.run(
             ["openssl", "genrsa", "-out", self._directory / "key"], check=True, capture_output=True
         )
+        (self._directory / "kubectl").write_text(KUBECTL.format(kubectl=shutil.which("kubectl")))
+        (self._directory / "kubectl").chmod(0o755)
         (self._directory / "tokens").write_text("test,test,1,system:masters\n")
         server = {"server": f"https://{LOOPBACK}:{api_port}", "certificate-authority": "certs/apiserver.crt"}
         config = {
@@ -40,7 +57,7 @@ class ControlPlane:
         etcd, peer = f"http://{LOOPBACK}:{client_port}", f"http://{LOOPBACK}:{peer_port}"
         self._serve(
             f"etcd --listen-client-urls={etcd} --advertise-client-urls={etcd} --listen-peer-urls={peer} "
-            f"--initial-advertise-peer-urls={peer} --initial-cluster=default={peer}"
+            f"--initial-advertise-peer-urls={peer} --initial-cluster=default={peer} --unsafe-no-fsync"
         )
         self._serve(
             f"kube-apiserver --etcd-servers={etcd} --bind-address={LOOPBACK} --advertise-address={LOOPBACK} "
@@ -65,17 +82,38 @@ class ControlPlane:
         self._stack.callback(process.kill)
         return process
 
-    def kubectl(self, *words, check=True):
-        done = subprocess.run(
-            ["kubectl", *words],
-            cwd=self._directory,
-            env=self._environment,
-            capture_output=True,
-            text=True,
-            check=False,
+    def run(self, *args, **variables):
+        environment = self._environment | variables
+        command = [*args, f"--namespace={self._namespace}"]
+        return subprocess.run(
+            command, cwd=self._directory, env=environment, capture_output=True, text=True, check=False
         )
-        assert done.returncode == 0 or not check, done.stderr
-        return done.stdout
+
+    def kubectl(self, *args, check=True):
+        result = self.run("kubectl", *args)
+        assert result.returncode == 0 or not check, result.stderr
+        return result.stdout
+
+    def create_namespace(self):
+        self.kubectl("create", "namespace", self._namespace)
+
+    def helm(self, values, *options, chart=CHART):
+        """Installs or upgrades the release quorate. Returns the error, or an empty text."""
+        result = self.run("helm", "upgrade", "--install", "quorate", chart, f"--set={values}", *options)
+        return result.stderr if result.returncode else ""
+
+    def start_pods(self):
+        self.kubectl("apply", "--validate=strict", "--filename", str(self.of.file))
+        self.kubectl("patch", self.set, "-p", '{"spec": {"minReadySeconds": 1}}')
+        wait_for_site(lambda: [*self.pods()] == self.names)
+        for name in self.names:
+            self.report(name, ready=True)
+            self.set_metrics(name, voters=3)
+        self.kubectl("wait", self.set, "--for=jsonpath={.status.readyReplicas}=3", "--timeout=10m")
+
+    def set_metrics(self, pod, *, voters, is_voter=True):
+        text = f"quorate_quorum_voter {is_voter:.1f}\nquorate_quorum_voters {voters:.1f}\n"
+        (self._directory / f"{pod}.metrics").write_text(text)
 
     def pods(self):
         """Name -> uid, which is another one after a replacement."""
@@ -100,31 +138,47 @@ class ControlPlane:
 
     def update(self, within_s):
         return self._spawn(
-            [DEPLOY / "kubernetes-update.sh", "--namespace=default"],
+            [DEPLOY / "kubernetes-update.sh", f"--namespace={self._namespace}"],
             None,
             WITHIN=str(within_s),
             STATEFULSET=self.of.name,
         )
 
 
-@pytest.fixture(params=BOTH)
-def plane(tmp_path, request):
-    for program in ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "openssl"):
-        if not shutil.which(program):
-            pytest.skip(f"{program} is not installed")
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory):
+    """Runs the control plane, and returns its directory."""
+    for program in ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "helm", "openssl"):
+        needs(program)
+    directory = tmp_path_factory.mktemp("kubernetes")
     with contextlib.ExitStack() as stack:
         ports, rng = stack.enter_context(HeldPorts()), random.Random()
-        made = ControlPlane(tmp_path, stack, request.param)
-        made.start(*(ports.reserve(rng) for _ in range(3)))
-        made.kubectl("apply", "--validate=strict", "--filename", str(made.of.file))
-        made.kubectl("patch", made.set, "-p", '{"spec": {"minReadySeconds": 1}}')
-        wait_for_site(lambda: [*made.pods()] == made.names)
-        for name in made.names:
-            made.report(name, ready=True)
-        made.kubectl("wait", made.set, "--for=jsonpath={.status.readyReplicas}=3", "--timeout=10m")
-        yield made
+        ControlPlane(directory, stack, CONTROLLERS).start(*(ports.reserve(rng) for _ in range(3)))
+        yield directory
 
 
+@contextlib.contextmanager
+def new_namespace(directory, of):
+    with contextlib.ExitStack() as stack:
+        plane = ControlPlane(directory, stack, of)
+        plane.create_namespace()
+        yield plane
+
+
+@pytest.fixture
+def namespace(servers):
+    with new_namespace(servers, CONTROLLERS) as plane:
+        yield plane
+
+
+@pytest.fixture(params=BOTH)
+def plane(servers, request):
+    with new_namespace(servers, request.param) as plane:
+        plane.start_pods()
+        yield plane
+
+
+@pytest.mark.full
 def test_an_update_begins_with_the_pod_that_is_down_and_waits_for_each_pod(plane):
     plane.report(plane.names[0], ready=False)
     before = plane.pods()
@@ -145,6 +199,7 @@ def test_an_update_begins_with_the_pod_that_is_down_and_waits_for_each_pod(plane
     assert update.wait() == 0
 
 
+@pytest.mark.full
 def test_an_update_to_a_bad_image_stops_after_one_pod_and_can_be_reverted(plane):
     before = plane.pods()
     plane.set_image("quorate:bad")
@@ -161,6 +216,7 @@ def test_an_update_to_a_bad_image_stops_after_one_pod_and_can_be_reverted(plane)
     assert plane.replaced_since(before) == [plane.names[2]]
 
 
+@pytest.mark.full
 def test_an_update_replaces_all_pods_if_all_are_down(plane):
     for name in plane.names:
         plane.report(name, ready=False)
@@ -175,3 +231,89 @@ def test_an_update_replaces_all_pods_if_all_are_down(plane):
     plane.update(within_s=180)
 
     wait_for_site(lambda: plane.replaced_since(before) == plane.names)
+
+
+def test_an_update_keeps_a_majority_of_the_voters_and_ignores_foreign_pods(namespace, servers):
+    def update(**variables):
+        return namespace.run(DEPLOY / "kubernetes-update.sh", WITHIN="0", **variables).stderr
+
+    namespace.start_pods()
+    (servers / "brokers.json").write_text(json.dumps(foreign_stateful_set("quorate")))
+    namespace.kubectl("apply", "--filename=brokers.json")
+    wait_for_site(lambda: len(namespace.pods()) == 5)
+    before = namespace.pods()
+    namespace.kubectl("patch", namespace.set, "-p", '{"spec": {"minReadySeconds": 0}}')
+    namespace.set_image("quorate:new")
+
+    assert "no container named controller" in update(STATEFULSET="broker")
+    assert "STATEFULSET must name" in update(STATEFULSET="")
+    namespace.set_metrics("quorate-0", voters=3, is_voter=False)
+    assert "1 of 3 voters would be healthy" in update()
+    for name in namespace.names:
+        (servers / f"{name}.metrics").unlink()
+    assert "The voters could not be checked" in update()
+    for name in namespace.names:
+        namespace.set_metrics(name, voters=5)
+    assert "would leave 2 of 5 voters" in update()
+    namespace.report("quorate-1", ready=False)
+    assert "2 of 5 voters would be healthy" in update()
+    assert namespace.pods() == before
+
+    update(OTHER_VOTERS="2")
+    wait_for_site(lambda: namespace.replaced_since(before) == ["quorate-1"])
+
+
+def test_lowering_the_replicas_needs_a_confirmation(namespace):
+    for values in ("replicas=5", "replicas=5,recovery=true"):
+        assert not namespace.helm(values)
+        assert "each of 3, 4, then confirm with shrinkTo=3" in namespace.helm("replicas=3")
+    assert not namespace.helm("replicas=3,shrinkTo=3")
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later", "claim"),
+    [
+        ("firstNodeId=100", "firstNodeId=0", "data-quorate-100"),
+        ("fullnameOverride=zk", "firstNodeId=0", "data-zk-0"),
+        ("fullnameOverride=quorate", "nameOverride=zk", "data-quorate-0"),
+    ],
+)
+def test_values_that_would_mount_no_kept_claim_are_refused(namespace, earlier, later, claim):
+    assert not namespace.helm(f"replicas=1,{earlier}")
+    wait_for_site(namespace.pods)
+    assert earlier in namespace.helm(later)
+    namespace.run("helm", "uninstall", "quorate").check_returncode()
+
+    error = namespace.helm(later)
+
+    assert earlier in error
+    assert f"ignoredClaims={{{claim}}}" in error
+    assert not namespace.helm(earlier, "--dry-run=server")
+    assert not namespace.helm(f"{later},ignoredClaims={{{claim}}}", "--dry-run=server")
+
+
+def test_the_services_require_the_node_label_once_all_nodes_have_it(namespace, tmp_path):
+    def required():
+        return namespace.kubectl("get", "services", "-o", "jsonpath={..selector.quorate/node-of}").split()
+
+    assert not namespace.helm("replicas=1", chart=chart_of_0_6_0(tmp_path))
+    wait_for_site(namespace.pods)
+    assert "First upgrade without it" in namespace.helm("replicas=1,requireNodeLabel=true")
+    for _ in range(2):
+        assert not namespace.helm("replicas=1", "--reuse-values")
+        assert required() == []
+
+    namespace.run(DEPLOY / "kubernetes-update.sh", WITHIN="0")  # This only labels the pod.
+
+    assert not namespace.helm("replicas=1")
+    assert required() == ["quorate", "quorate"]
+
+
+def test_the_notes_name_recovery_before_they_say_how_to_bootstrap(namespace):
+    assert not namespace.helm("clusterId=7n8XvgPdowKSvhuEh8JPiA")
+
+    notes = namespace.run("helm", "get", "notes", "quorate").stdout
+
+    assert (
+        notes.index("has run before") < notes.index("recover it") < notes.index("bootstrapWithClusterId=true")
+    )

@@ -1,9 +1,18 @@
-# docs/kubernetes.md has examples. The objects are named after the release.
+# docs/kubernetes.md has examples.
+
+# The objects are named RELEASE, or RELEASE-nameOverride, or fullnameOverride. The name cannot be changed later.
+# As in other charts, nameOverride is left out if the release name contains it.
+nameOverride: ""
+fullnameOverride: ""
+# For `condition: quorate.enabled` in a parent chart.
+enabled: true
 
 # "controllers" for a Kafka controller quorum, or "ensemble" for a ZooKeeper ensemble. It cannot be changed later.
 kind: controllers
 # An odd number. Before lowering it, run `quorate quorum remove-controller` for each pod that will go.
 replicas: 3
+# Confirms a lower number of replicas: set it to that number. Set it back to 0 when you grow again.
+shrinkTo: 0
 # Ensembles only. The running members must list a new member before it starts. To grow, first set this to the new size
 # and replace the pods. Then raise replicas, and set this back to 0.
 plannedReplicas: 0
@@ -15,17 +24,24 @@ image:
   repository: quorate
   # The default is the chart's version.
   tag: ""
+  # sha256:..., which replaces the tag.
+  digest: ""
+  # Always, IfNotPresent or Never. Empty: Kubernetes' default.
+  pullPolicy: ""
   pullSecrets: []
 
 # Controllers only. Empty: the quorum generates its cluster id, which is safer.
 clusterId: ""
-# Lets empty controllers create a quorum with that clusterId. Set it for the first start only.
+# If the cluster has run before, leave this off, and recover lost volumes (docs/kubernetes.md).
+# Only if it has never run: this lets empty controllers create a quorum with that clusterId.
 bootstrapWithClusterId: false
 
 storage:
   # The default is 5Gi for a controller, and 10Gi for an ensemble member.
   size: ""
   className: ""
+# The names of claims that an earlier installation has left, and beside which an empty cluster may start.
+ignoredClaims: []
 # The default is half a core, and 1Gi for a controller or 2Gi for an ensemble member.
 resources: {}
 
@@ -42,12 +58,27 @@ tls:
 settings: {}
 # More settings for /etc/quorate/client.properties, which the backup job and `kubectl exec` commands use.
 clientSettings: {}
-# These apply to the nodes, the backup job and the recovery pods.
+# These apply to the nodes, the backup job, the recovery pods and the pod of `helm test`.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 nodeSelector: {}
 tolerations: []
+podLabels: {}
+podAnnotations: {}
+priorityClassName: ""
+# podAffinity and podAntiAffinity apply only to the nodes.
+affinity: {}
+# Quorate does not use the Kubernetes API, so no token is mounted.
+serviceAccount:
+  create: false
+  # The default is the objects' name with create, and otherwise the namespace's default account.
+  name: ""
+  annotations: {}
+
+# Makes the Services select only pods with the label quorate/node-of. Helm does that by itself once all nodes have it.
+# Set this with `helm template` or Argo CD, which cannot see the pods, unless pods of 0.6.0 or earlier still run.
+requireNodeLabel: false
 
 # The pods must spread over this many Kubernetes nodes. Use 1 for a trial on a single machine.
 minMachines: 3

@@ -26,10 +26,19 @@ format.sh: |
 {{- sha256sum $text }}
 {{- end }}
 
+{{/* Escapes, for TOML and Java properties, what YAML would reject or read as a line break, and what Helm would delete. */}}
+{{- define "quorate.escape" }}
+{{- $text := replace "<no value>" "\\u003cno value>" . }}
+{{- range regexFindAll "[\\x00-\\x08\\x0a-\\x1f]" $text -1 }}
+{{- $text = replace . (printf "\\u00%x" .) $text }}
+{{- end }}
+{{- $text | replace "\u2028" "\\u2028" | replace "\u2029" "\\u2029" }}
+{{- end }}
+
 {{/* Writes a dict as Java properties. toJson keeps large numbers out of scientific notation. */}}
 {{- define "quorate.properties" }}
 {{- range $key, $value := . }}
-{{ $key }}={{ if kindIs "string" $value }}{{ replace "\\" "\\\\" $value }}{{ else }}{{ toJson $value }}{{ end }}
+{{ $key }}={{ if kindIs "string" $value }}{{ replace "\\" "\\\\" $value | include "quorate.escape" }}{{ else }}{{ toJson $value }}{{ end }}
 {{- end }}
 {{- end }}
 
@@ -51,11 +60,12 @@ format.sh: |
   "ssl.client.auth" "required") }}
 {{- end }}
 {{- range $key, $value := mergeOverwrite $settings .Values.settings }}
-{{ quote $key }} = {{ toRawJson $value }}
+{{ quote $key }} = {{ toRawJson $value | include "quorate.escape" }}
 {{- end }}
 {{- end }}
 
 {{- define "quorate.zooCfg" }}
+{{- $name := include "quorate.name" . }}
 {{- $tls := .Values.tls }}
 {{- /* A member listens on all addresses, because its own name may still resolve to its former one. */}}
 {{- $settings := dict
@@ -68,7 +78,7 @@ format.sh: |
   "quorate.watches.connection.max.bytes" 134217728 }}
 {{- range until (int (max .Values.replicas .Values.plannedReplicas)) }}
 {{- $id := add $.Values.firstNodeId . }}
-{{- $_ := set $settings (print "server." $id) (printf "%s-%d.%s-peers:2888:3888" $.Release.Name $id $.Release.Name) }}
+{{- $_ := set $settings (print "server." $id) (printf "%s-%d.%s-peers:2888:3888" $name $id $name) }}
 {{- end }}
 {{- if $tls.secretName }}
 {{- /* No certificate can name a caller's address: pod addresses change, and the backup job has no DNS name. */}}

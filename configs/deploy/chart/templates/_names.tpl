@@ -1,3 +1,19 @@
+{{/* The name of the StatefulSet, from which all other names follow. */}}
+{{- define "quorate.name" -}}
+{{- $suffix := .Values.nameOverride | default "" }}
+{{- .Values.fullnameOverride | default (contains $suffix .Release.Name | ternary .Release.Name (print .Release.Name "-" $suffix)) }}
+{{- end }}
+
+{{/* Empty for the namespace's default account. */}}
+{{- define "quorate.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ include "quorate.name" $ }}{{ end }}{{ end }}
+{{- end }}
+
+{{/* The ids of the largest cluster that the schema allows, separated by spaces. */}}
+{{- define "quorate.possibleIds" -}}
+{{ seq (int .Values.firstNodeId) (int (add .Values.firstNodeId 8)) }}
+{{- end }}
+
 {{/* The node ids, separated by spaces. A node's id is its pod's ordinal. */}}
 {{- define "quorate.ids" -}}
 {{ seq (int .Values.firstNodeId) (int (add .Values.firstNodeId .Values.replicas -1)) }}
@@ -7,9 +23,9 @@
 {{- define "quorate.bootstrap" -}}
 {{- if eq .Values.kind "ensemble" }}
 {{- range $index, $id := splitList " " (include "quorate.ids" .) }}
-{{- if $index }},{{ end }}{{ $.Release.Name }}-{{ $id }}.{{ $.Release.Name }}-peers:2888
+{{- if $index }},{{ end }}{{ include "quorate.name" $ }}-{{ $id }}.{{ include "quorate.name" $ }}-peers:2888
 {{- end }}
-{{- else }}{{ .Release.Name }}:9093{{ end }}
+{{- else }}{{ include "quorate.name" . }}:9093{{ end }}
 {{- end }}
 
 {{- define "quorate.clientPort" -}}
@@ -18,6 +34,7 @@
 
 {{/* The cluster's job in Prometheus. The alerts recognize the kind of cluster by its prefix. */}}
 {{- define "quorate.job" -}}
+{{- $name := include "quorate.name" . }}
 {{- $prefix := eq .Values.kind "ensemble" | ternary "quorate-ensemble" "quorate" }}
-{{- if not (hasPrefix $prefix .Release.Name) }}{{ $prefix }}-{{ end }}{{ .Release.Name }}
+{{- if not (hasPrefix $prefix $name) }}{{ $prefix }}-{{ end }}{{ $name }}
 {{- end }}

@@ -1,4 +1,30 @@
-{{/* What the pods of the nodes, of the backup job and of a recovery share. It ends with the list of volumes. */}}
+{{/* A pod's labels and annotations. Takes a dict with root and role, and optionally more labels and annotations. */}}
+{{- define "quorate.podMetadata" -}}
+{{- $name := include "quorate.name" .root -}}
+labels:
+  app.kubernetes.io/name: {{ $name }}{{ if ne .role "node" }}-{{ .role }}{{ end }}
+  quorate/{{ .role }}-of: {{ $name }}
+  {{- range $key, $value := merge dict (.labels | default dict) (.root.Values.podLabels | default dict) }}
+  {{ toYaml $key }}: {{ toJson $value }}
+  {{- end }}
+{{- with merge dict (.annotations | default dict) (.root.Values.podAnnotations | default dict) }}
+annotations:
+  {{- range $key, $value := . }}
+  {{ toYaml $key }}: {{ toJson $value }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* What the backup, recovery and test pods share. The nodes' anti-affinity could leave no machine for them. */}}
+{{- define "quorate.toolPod" -}}
+restartPolicy: Never
+{{- with (.Values.affinity).nodeAffinity }}
+affinity: {nodeAffinity: {{ toJson . }}}
+{{- end }}
+{{ include "quorate.pod" . }}
+{{- end }}
+
+{{/* What all pods share. It ends with the list of volumes. */}}
 {{- define "quorate.pod" -}}
 automountServiceAccountToken: false
 # Service links would be variables named QUORATE_*, which nodes read as configuration.
@@ -10,18 +36,24 @@ securityContext:
   fsGroup: 10001
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+{{- with include "quorate.serviceAccount" . }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- with .Values.image.pullSecrets }}
-imagePullSecrets: {{- toYaml . | nindent 2 }}
+imagePullSecrets: {{ toJson . }}
 {{- end }}
 {{- with .Values.nodeSelector }}
-nodeSelector: {{- toYaml . | nindent 2 }}
+nodeSelector: {{ toJson . }}
 {{- end }}
 {{- with .Values.tolerations }}
-tolerations: {{- toYaml . | nindent 2 }}
+tolerations: {{ toJson . }}
 {{- end }}
 volumes:
   - name: config
-    configMap: {name: {{ .Release.Name }}}
+    configMap: {name: {{ include "quorate.name" . }}}
   {{- with .Values.tls.secretName }}
   - name: quorum-tls
     secret: {secretName: {{ quote . }}}
@@ -30,12 +62,19 @@ volumes:
   - name: client-tls
     secret: {secretName: {{ quote . }}}
   {{- end }}
-  {{- with .Values.extraVolumes }}{{ toYaml . | nindent 2 }}{{ end }}
+  {{- range .Values.extraVolumes }}
+  - {{ toJson . }}
+  {{- end }}
 {{- end }}
 
 {{/* What all containers share. It ends with the list of mounts. */}}
 {{- define "quorate.container" -}}
-image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $image := .Values.image }}
+{{- $version := empty $image.digest | ternary (print ":" ($image.tag | default .Chart.AppVersion)) (print "@" $image.digest) -}}
+image: {{ print $image.repository $version | toYaml }}
+{{- with $image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -49,7 +88,9 @@ volumeMounts:
   {{- if .Values.tls.clientSecretName }}
   - {name: client-tls, mountPath: /etc/tls/client, readOnly: true}
   {{- end }}
-  {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
+  {{- range .Values.extraVolumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
 {{- end }}
 
 {{/* A member needs twice its tree, for snapshots; its watches; 256 MiB of buffers; and 512 MiB for all else. */}}
@@ -80,15 +121,15 @@ env:
   {{- $servers := list }}
   {{- $voters := list }}
   {{- range splitList " " (include "quorate.ids" .) }}
-  {{- $servers = append $servers (printf "%s-%s.$(DOMAIN):9093" $.Release.Name .) }}
+  {{- $servers = append $servers (printf "%s-%s.$(DOMAIN):9093" (include "quorate.name" $) .) }}
   {{- $voters = append $voters (print . "@" (last $servers)) }}
   {{- end }}
   - name: NAMESPACE
     valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
   - name: DOMAIN
-    value: {{ .Release.Name }}-peers.$(NAMESPACE).svc
+    value: {{ include "quorate.name" . }}-peers.$(NAMESPACE).svc
   - name: QUORATE_ADVERTISED_LISTENERS
-    value: CONTROLLER://{{ .Release.Name }}-$(QUORATE_NODE_ID).$(DOMAIN):9093
+    value: CONTROLLER://{{ include "quorate.name" . }}-$(QUORATE_NODE_ID).$(DOMAIN):9093
   - name: QUORATE_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS
     value: {{ join "," $servers }}
   {{- if or .Values.bootstrapWithClusterId (not .Values.clusterId) }}
@@ -103,7 +144,9 @@ env:
   - name: QUORATE_METRICS_LISTENER
     value: 0.0.0.0:9464
   {{- end }}
-  {{- with .Values.extraEnv }}{{ toYaml . | nindent 2 }}{{ end }}
+  {{- range .Values.extraEnv }}
+  - {{ toJson . }}
+  {{- end }}
 {{- end }}
 
 {{- define "quorate.myidContainer" -}}

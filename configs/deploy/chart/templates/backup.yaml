@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: {{ .Release.Name }}-backup
+  name: {{ include "quorate.name" . }}-backup
   annotations: {helm.sh/resource-policy: keep}
 spec:
   # Choose a storage class that does not fail together with the nodes' volumes.
@@ -29,13 +29,11 @@ spec:
       activeDeadlineSeconds: 1800
       template:
         metadata:
-          labels:
-            app.kubernetes.io/name: {{ .Release.Name }}-backup
+          {{- include "quorate.podMetadata" (dict "root" . "role" "backup") | nindent 10 }}
         spec:
-          restartPolicy: Never
-          {{- include "quorate.pod" . | nindent 10 }}
+          {{- include "quorate.toolPod" . | nindent 10 }}
             - name: data
-              persistentVolumeClaim: {claimName: {{ .Release.Name }}-backup}
+              persistentVolumeClaim: {claimName: {{ include "quorate.name" . }}-backup}
           containers:
             - name: backup
               args:
@@ -48,7 +46,7 @@ spec:
                 - --bootstrap={{ include "quorate.bootstrap" . }}
                 - --command-config=/etc/quorate/client.properties
               {{- with .Values.extraEnv }}
-              env: {{- toYaml . | nindent 16 }}
+              env: {{ toJson . }}
               {{- end }}
               {{- include "quorate.backupResources" . | nindent 14 }}
               {{- include "quorate.container" . | nindent 14 }}

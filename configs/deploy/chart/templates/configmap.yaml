@@ -4,6 +4,6 @@ kind: ConfigMap
 data:
   {{- include "quorate.files" . | nindent 2 }}
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "quorate.name" . }}
   labels:
-    app.kubernetes.io/name: {{ .Release.Name }}
+    app.kubernetes.io/name: {{ include "quorate.name" . }}

@@ -2,13 +2,11 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "quorate.name" . }}
   labels:
-    app.kubernetes.io/name: {{ .Release.Name }}
+    app.kubernetes.io/name: {{ include "quorate.name" . }}
 spec:
   # Kubernetes rounds up, so this is a majority of any number of replicas: 2 of 3, or 3 of 5.
   minAvailable: 51%
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: {{ .Release.Name }}
+  selector: {{- include "quorate.selector" . | nindent 4 }}
 {{- end }}

@@ -7,21 +7,18 @@
 apiVersion: v1
 kind: Pod
 metadata:
-  name: {{ $.Release.Name }}-recovery-{{ $id }}
-  labels:
-    app.kubernetes.io/name: {{ $.Release.Name }}-recovery
-    apps.kubernetes.io/pod-index: {{ quote $id }}
+  name: {{ include "quorate.name" $ }}-recovery-{{ $id }}
+  {{- include "quorate.podMetadata" (dict "root" $ "role" "recovery" "labels" (dict "apps.kubernetes.io/pod-index" $id)) | nindent 2 }}
 spec:
-  restartPolicy: Never
   terminationGracePeriodSeconds: 1
-  {{- include "quorate.pod" $ | nindent 2 }}
+  {{- include "quorate.toolPod" $ | nindent 2 }}
     - name: data
-      persistentVolumeClaim: {claimName: data-{{ $.Release.Name }}-{{ $id }}}
+      persistentVolumeClaim: {claimName: data-{{ include "quorate.name" $ }}-{{ $id }}}
     - name: copies
       emptyDir: {}
     {{- if $hasBackups }}
     - name: backups
-      persistentVolumeClaim: {claimName: {{ $.Release.Name }}-backup}
+      persistentVolumeClaim: {claimName: {{ include "quorate.name" $ }}-backup}
     {{- end }}
   {{- if eq $.Values.kind "ensemble" }}
   initContainers:

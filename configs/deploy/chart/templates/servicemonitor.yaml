@@ -2,15 +2,14 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
-  labels:
-    app.kubernetes.io/name: {{ .Release.Name }}
-    {{- with .Values.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  name: {{ include "quorate.name" . }}
+  labels: {{ mergeOverwrite (dict "app.kubernetes.io/name" (include "quorate.name" .)) .Values.serviceMonitor.labels | toJson }}
 spec:
   selector:
     matchLabels:
-      app.kubernetes.io/name: {{ .Release.Name }}
+      app.kubernetes.io/name: {{ include "quorate.name" . }}
       app.kubernetes.io/component: peers
+      quorate/peers-of: {{ include "quorate.name" . }}
   endpoints:
     - port: metrics
       interval: {{ .Values.serviceMonitor.interval }}

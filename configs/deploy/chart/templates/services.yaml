@@ -1,16 +1,17 @@
+{{- $selector := include "quorate.serviceSelector" . -}}
 # For the nodes themselves. They become ready only with a majority, so their names must resolve before that.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-peers
+  name: {{ include "quorate.name" . }}-peers
   labels:
-    app.kubernetes.io/name: {{ .Release.Name }}
+    app.kubernetes.io/name: {{ include "quorate.name" . }}
     app.kubernetes.io/component: peers
+    quorate/peers-of: {{ include "quorate.name" . }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector:
-    app.kubernetes.io/name: {{ .Release.Name }}
+  selector: {{- $selector | nindent 4 }}
   ports:
     {{- if eq .Values.kind "ensemble" }}
     - {name: peers, port: 2888}
@@ -22,12 +23,11 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "quorate.name" . }}
   labels:
-    app.kubernetes.io/name: {{ .Release.Name }}
+    app.kubernetes.io/name: {{ include "quorate.name" . }}
     app.kubernetes.io/component: clients
 spec:
-  selector:
-    app.kubernetes.io/name: {{ .Release.Name }}
+  selector: {{- $selector | nindent 4 }}
   ports:
     - {name: {{ eq .Values.kind "ensemble" | ternary "client" "controller" }}, port: {{ include "quorate.clientPort" . }}}

@@ -1,17 +1,18 @@
-{{- include "quorate.checks" . -}}
+{{- include "quorate.checks" . }}
+{{- include "quorate.installedChecks" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "quorate.name" . }}
   labels:
-    app.kubernetes.io/name: {{ .Release.Name }}
+    app.kubernetes.io/name: {{ include "quorate.name" . }}
 spec:
   # Before lowering this, run `quorate quorum remove-controller` for each pod that will go.
   replicas: {{ .Values.recovery | ternary 0 .Values.replicas }}
   {{- with int .Values.firstNodeId }}
   ordinals: {start: {{ . }}}
   {{- end }}
-  serviceName: {{ .Release.Name }}-peers
+  serviceName: {{ include "quorate.name" . }}-peers
   # The default waits for the first pod to be ready, which it never is alone.
   podManagementPolicy: Parallel
   # A rolling update would delete a ready pod while another one is down. kubernetes-update.sh replaces the pods.
@@ -20,36 +21,53 @@ spec:
   minReadySeconds: {{ add .Values.dnsCacheSeconds 5 }}
   selector:
     matchLabels:
-      app.kubernetes.io/name: {{ .Release.Name }}
+      app.kubernetes.io/name: {{ include "quorate.name" . }}
   template:
     metadata:
-      labels:
-        app.kubernetes.io/name: {{ .Release.Name }}
-      annotations:
-        checksum/config: {{ include "quorate.checksum" . | quote }}
+      {{- $checksum := dict "checksum/config" (include "quorate.checksum" .) }}
+      {{- include "quorate.podMetadata" (dict "root" . "role" "node" "annotations" $checksum) | nindent 6 }}
     spec:
       # Long enough for a leader to hand over and shut down.
       terminationGracePeriodSeconds: 45
       {{- include "quorate.pod" . | nindent 6 }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           # Lower this to 1 for a trial on a single machine.
-          minDomains: {{ .Values.minMachines }}
+          minDomains: {{ int .Values.minMachines }}
           whenUnsatisfiable: DoNotSchedule
           # Otherwise a tainted machine counts as an empty one, and no other may get a second pod.
           nodeTaintsPolicy: Honor
-          labelSelector: {matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}}}
+          labelSelector: {{- include "quorate.podNameSelector" . | nindent 12 }}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           nodeTaintsPolicy: Honor
-          labelSelector: {matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}}}
+          labelSelector: {{- include "quorate.podNameSelector" . | nindent 12 }}
       initContainers:
         # Cluster DNS may still give out this pod's former address, and no drain may go on until that has expired.
         # Delaying readiness instead would keep clients out of the Service while their sessions time out.
         - name: wait-for-dns
           command: [sh, -c, "trap 'exit 1' TERM; sleep {{ add .Values.dnsCacheSeconds 5 }} & wait"]
+          {{- include "quorate.nodeResources" . | nindent 10 }}
+          {{- include "quorate.container" . | nindent 10 }}
+        {{- $directories := dict "controllers" "/var/lib/quorate/controller" "ensemble" "/var/lib/quorate/zookeeper" }}
+        {{- $otherKind := eq .Values.kind "ensemble" | ternary "controllers" "ensemble" }}
+        # A kept claim does not show which kind of node wrote to it, so Helm cannot check that.
+        - name: check-volume
+          command:
+            - sh
+            - -c
+            - |
+              own={{ get $directories .Values.kind }} other={{ get $directories $otherKind }}
+              [ -e $other/meta.properties ] && [ ! -e $own/meta.properties ] || exit 0
+              echo "This volume has an earlier cluster's data in $other. To use it, uninstall, and install with kind={{ $otherKind }}."
+              echo "To start empty and lose that data, delete the claims and their pods."
+              exit 1
+          terminationMessagePolicy: FallbackToLogsOnError
           {{- include "quorate.nodeResources" . | nindent 10 }}
           {{- include "quorate.container" . | nindent 10 }}
         {{- if eq .Values.kind "ensemble" }}
@@ -103,6 +121,10 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
+        {{- if ne (include "quorate.name" .) .Release.Name }}
+        # The chart finds the release's claims by these labels if the name override changes or is forgotten.
+        labels: {quorate/release: {{ quote .Release.Name }}, quorate/chart: {{ quote .Chart.Name }}}
+        {{- end }}
         {{- with int .Values.firstNodeId }}
         # Claim templates are immutable, so Kubernetes rejects a change of the ids, which would abandon the volumes.
         annotations: {quorate/first-node-id: {{ quote . }}}
