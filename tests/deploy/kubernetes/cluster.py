@@ -28,14 +28,14 @@ class Cluster:
         self.directory, self.dns_cache_s = directory, dns_cache_s
         self.plane = ControlPlane(directory)
         self.pods: dict[str, Pod] = {}
-        self._network = Network(self.plane, dns_cache_s)
+        self.network = Network(self.plane, dns_cache_s)
 
     def start(self) -> None:
         require_isolation()
         shell(f"cd {self.directory}; mkdir memory; mount -t tmpfs -o mode=755,size=8g memory memory")
         write_script(self.directory / "bin" / "kubectl", _KUBECTL.format(kubectl=shutil.which("kubectl")))
         build_image(self.directory / "memory" / "image")
-        self._network.start()
+        self.network.start()
         self.plane.start()
         capacity = {"cpu": "64", "memory": "256Gi", "pods": "110"}
         ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": timestamp()}
@@ -60,7 +60,7 @@ class Cluster:
             for uid, pod in self.pods.items():
                 if uid not in pods or "deletionTimestamp" in pods[uid]["metadata"]:
                     pod.deleted.set()
-            self._network.update_services()
+            self.network.update_services()
 
     def _provision(self, claim: dict) -> None:
         path = self.directory / "memory" / claim["metadata"]["uid"]
@@ -120,6 +120,12 @@ class Namespace:
             for pod in self.cluster.pods.values()
             if (pod.namespace, pod.labels["app.kubernetes.io/name"]) == (self.name, application)
             and not pod.deleted.is_set()
+        }
+
+    def endpoints(self, service: str) -> set[str]:
+        """The names of the pods to which a Service routes."""
+        return {
+            endpoint["targetRef"]["name"] for endpoint in self.cluster.network.endpoints(self.name, service)
         }
 
     def clear(self) -> None:

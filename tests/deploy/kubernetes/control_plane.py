@@ -7,6 +7,7 @@ import os
 import ssl
 import subprocess
 import threading
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +33,8 @@ class ControlPlane:
     def __init__(self, directory: Path) -> None:
         self.objects: dict[str, dict[tuple[str, str], dict]] = {resource: {} for resource in _WATCHED}
         self.changed = threading.Event()
+        self.observers: list[Callable[[], None]] = []
+        """These are called after each change, so they also see states that last only a moment."""
         self._directory = directory
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
@@ -119,6 +122,8 @@ class ControlPlane:
                     if event["type"] == "DELETED":
                         del objects[_key(event["object"])]
                     self.objects[resource] = objects
+                    for observer in self.observers:
+                        observer()
                     self.changed.set()
 
 

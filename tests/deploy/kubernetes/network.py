@@ -33,7 +33,7 @@ class Network:
         wanted = {
             (service["spec"]["clusterIP"], port["port"]): key
             for key, service in self._plane.objects["services"].items()
-            if service["spec"]["clusterIP"] != "None" and self._endpoints(*key)
+            if service["spec"]["clusterIP"] != "None" and self.endpoints(*key)
             for port in service["spec"]["ports"]
         }
         for address in self._listeners.keys() - wanted:
@@ -42,7 +42,7 @@ class Network:
             self._listeners[address] = socket.create_server(address, reuse_port=True)
             start_thread(self._accept, self._listeners[address], wanted[address], address[1])
 
-    def _endpoints(self, namespace: str, service: str) -> list[dict]:
+    def endpoints(self, namespace: str, service: str) -> list[dict]:
         return [
             endpoint
             for part in self._plane.objects["endpointslices"].values()
@@ -59,7 +59,7 @@ class Network:
 
     def _forward(self, client: socket.socket, service: tuple[str, str], port: int) -> None:
         with contextlib.suppress(OSError, IndexError), client:
-            host = random.choice(self._endpoints(*service))["addresses"][0]
+            host = random.choice(self.endpoints(*service))["addresses"][0]
             with socket.create_connection((host, port)) as server:
                 other_end = {client: server, server: client}
                 while True:
@@ -75,7 +75,7 @@ class Network:
         service = self._plane.objects["services"].get((namespace, name))
         if service and service["spec"]["clusterIP"] != "None":
             return [] if host else [service["spec"]["clusterIP"]]
-        endpoints = self._endpoints(namespace, name)
+        endpoints = self.endpoints(namespace, name)
         return [
             endpoint["addresses"][0] for endpoint in endpoints if host in ([], [endpoint.get("hostname")])
         ]

@@ -4,6 +4,7 @@ import abc
 import json
 import re
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from kazoo.client import KazooClient
@@ -12,6 +13,7 @@ from kazoo.retry import KazooRetry
 from tests.deploy.kubernetes.cluster import Namespace
 from tests.deploy.kubernetes.kubelet import Pod
 from tests.rigs.waiting import wait_until
+from tools.manifests import CHART
 
 WITHIN_S = 240
 
@@ -60,17 +62,21 @@ class Release(abc.ABC):
         return range(self.values["firstNodeId"], self.values["firstNodeId"] + self.values["replicas"])
 
     def pods(self) -> list[Pod]:
-        return [pod for _, pod in sorted(self.namespace.pods(self.name).items())]
+        pods = sorted(self.namespace.pods(self.name).items())
+        return [pod for name, pod in pods if name.rpartition("-")[0] == self.name]
 
-    def helm(self, options: str = "", **changes: object) -> None:
+    def helm(self, options: str = "", chart: Path = CHART, **changes: object) -> None:
         self.values |= changes
         path = self.namespace.directory / "values.json"
         path.write_text(json.dumps(self.values))
-        self._notes = self.run(f"helm upgrade --install {self.name} configs/deploy/chart -f {path} {options}")
+        self._notes = self.run(f"helm upgrade --install {self.name} {chart} -f {path} {options}")
 
     def rejection_of(self, value: str) -> str:
         command = f"helm upgrade {self.name} configs/deploy/chart --reset-then-reuse-values --set {value}"
         return self.namespace.attempt(command).stderr
+
+    def revision(self) -> int:
+        return json.loads(self.run(f"helm get metadata {self.name} --output=json"))["revision"]
 
     def follow_notes(self, pattern: str) -> str:
         """Runs the commands that Helm has printed and that contain the pattern."""

@@ -1,11 +1,15 @@
 """The procedures of docs/kubernetes.md. Each step leaves three nodes, whose health and data the caller checks."""
 
+import contextlib
+import json
 import re
 import statistics
+from collections.abc import Iterator
 from typing import Final
 
-from tests.deploy.files import DEPLOY, RELEASED
+from tests.deploy.files import DEPLOY, RELEASED, chart_of_0_6_0, foreign_stateful_set
 from tests.deploy.kubernetes.cluster import MACHINES
+from tests.deploy.kubernetes.kubelet import Pod
 from tests.deploy.kubernetes.release import WITHIN_S, Release, wait_for
 
 _CLUSTER_ID: Final = "7n8XvgPdowKSvhuEh8JPiA"
@@ -23,12 +27,33 @@ def install(release: Release) -> None:
     assert "firstNodeId=100" in release.rejection_of("firstNodeId=0")
 
 
+def helm_test(release: Release) -> None:
+    """`helm test` must fail while a voter is down, and pass once it is back."""
+    command, down = f"helm test {release.name} --timeout={WITHIN_S}s", release.pods()[-1]
+    _hold_down(down)
+    assert release.namespace.attempt(command).returncode
+    log = release.namespace.directory / f"{release.name}-test-quorum.log"
+    assert f"voter {release.ids[-1]} does not respond" in log.read_text()
+    down.is_held_down = False
+    release.wait_until_ready()
+    assert "Succeeded" in release.run(command)
+
+
+def foreign_pods(release: Release) -> None:
+    """Replaces the nodes beside pods with the same name label, of which one is down."""
+    brokers = _start_brokers(release)
+    _check_selects_only_nodes(release)
+    _hold_down(brokers[0])
+    release.helm(podAnnotations={"example.com/note": "a: b #c"})
+    assert release.roll().count("evicted") == 3
+    assert not any(pod.deleted.is_set() for pod in brokers)
+    release.run("kubectl delete statefulset broker --cascade=foreground")
+
+
 def upgrade(release: Release) -> None:
     """Changes a setting while one pod is down. That pod must be replaced before any other."""
     down, *others = release.pods()
-    down.is_held_down = True
-    down.kill()
-    wait_for(lambda: not down.is_ready, "the killed pod is still ready")
+    _hold_down(down)
     release.helm(settings=release.settings | {"quorate.free.space.floor.bytes": 100_000_000})
     release.check_serves()
     assert release.pods() == [down, *others], "helm has replaced a pod"
@@ -77,25 +102,58 @@ def crash(release: Release) -> None:
 
 def scale(release: Release) -> None:
     """Grows to five, drains a machine with two pods, and shrinks to three."""
-    if release.kind == "ensemble":
-        assert "plannedReplicas=5" in release.rejection_of("replicas=5")
-        release.helm(plannedReplicas=5)
-        release.roll()
-    release.helm(replicas=5, plannedReplicas=0)
-    release.roll()
-    release.check_healthy()
+    _grow_to_five(release)
     drain(release)
     release.wait_until_ready()
 
     added = release.ids[3:]
     for node_id in reversed(added):
         release.quorate(f"quorum remove-controller {node_id}")
-    release.helm(replicas=3)
+    assert "shrinkTo=3" in release.rejection_of("replicas=3")
+    release.helm(replicas=3, shrinkTo=3)
     release.roll()
-    for node_id in added:
-        if release.kind == "controllers":
-            release.quorate(f"quorum unregister-controller --id {node_id}")
-        release.run(f"kubectl delete pvc data-{release.name}-{node_id}")
+    _clean_up_removed(release, added)
+
+
+def rollback(release: Release) -> None:
+    """Rolls back from five replicas to three. The script must refuse until the two voters are removed."""
+    revision, values = release.revision(), dict(release.values)
+    _grow_to_five(release)
+    added, kept = release.ids[3:], release.pods()[:3]
+    release.run(f"helm rollback {release.name} {revision}")
+    release.values = values
+
+    result = release.namespace.attempt(_update_command(release))
+
+    assert (result.returncode, release.pods()) == (1, kept), result
+    assert "The quorum has 5 voters, but the StatefulSet has 3 pods" in result.stderr, result
+    release.check_serves()
+    for node_id in reversed(added):
+        release.quorate(f"quorum remove-controller {node_id}")
+    assert release.roll().count("evicted") == 3
+    _clean_up_removed(release, added)
+
+
+def reinstall(release: Release) -> None:
+    """Uninstalls. Other ids, another name and the other kind must be refused, and the earlier values work."""
+    name, identities = release.name, [release.identity(node_id) for node_id in release.ids]
+    uninstall = f"helm uninstall {name} --cascade=foreground --wait"
+    install_again = f"helm install {name} configs/deploy/chart --set dnsCacheSeconds=0"
+    release.disconnect()
+    release.run(uninstall)
+    for values in ("firstNodeId=0", "firstNodeId=100,fullnameOverride=other"):
+        error = release.namespace.attempt(f"{install_again},kind={release.kind},{values}").stderr
+        assert re.search(f"data-{name}-100.*firstNodeId=100", error), error
+
+    other_kind = "ensemble" if release.kind == "controllers" else "controllers"
+    release.run(f"{install_again},kind={other_kind},firstNodeId=100")
+    wait_for(lambda: sum(pod.restarts > 0 for pod in release.pods()) == 3, "the other kind has started")
+    assert f"kind={release.kind}" in (release.namespace.directory / f"{name}-100.log").read_text()
+    release.run(uninstall)
+
+    release.helm()
+    release.wait_until_ready()
+    assert [release.identity(node_id) for node_id in release.ids] == identities
 
 
 def restore(release: Release) -> None:
@@ -127,11 +185,31 @@ def restore(release: Release) -> None:
     assert release.kind == "ensemble" or release.identity(first)["cluster.id"] == cluster_id
 
 
+def from_chart(release: Release) -> None:
+    """Upgrades from the chart of 0.6.0 beside foreign pods, and rolls back to it."""
+    release.helm(chart=chart_of_0_6_0(release.namespace.directory))
+    release.check_healthy()
+    brokers = _start_brokers(release)
+    with _services_keep_nodes(release):
+        release.helm("--reuse-values")  # The new values then have no defaults.
+        _check_budget(release)
+        assert release.roll().count("evicted") == 3
+        release.helm()
+        _check_selects_only_nodes(release)
+        assert "evicted" not in release.roll()
+        release.check_serves()
+        assert not any(pod.deleted.is_set() for pod in brokers)
+        release.run("kubectl delete statefulset broker --cascade=foreground")
+
+        release.run(f"helm rollback {release.name} 1")
+        assert release.roll().count("evicted") == 3
+
+
 def from_manifests(release: Release) -> None:
     """Goes from the manifest of 0.5.0 to the current one, edits its ConfigMap by hand, and moves to Helm."""
     name, wait_s = release.name, release.values["dnsCacheSeconds"] + 5
     shorten = rf"sed -E 's/(Seconds:|sleep) 35/\1 {wait_s}/'"
-    update = f"STATEFULSET={name} WITHIN={WITHIN_S} configs/deploy/kubernetes-update.sh"
+    update = _update_command(release)
     directory_ids = " ".join(letter + _CLUSTER_ID[1:] for letter in "abc")
     release.run(f"kubectl create configmap quorate-cluster --from-literal=id={_CLUSTER_ID}")
     release.run(
@@ -142,9 +220,14 @@ def from_manifests(release: Release) -> None:
     identities = [release.identity(node_id) for node_id in release.ids]
 
     edit = r"sed 's/security.protocol=PLAINTEXT/security.protocol = PLAINTEXT/'"
-    release.run(f"{shorten} {DEPLOY / release.manifest} | {edit} | kubectl apply -f -")
-    output = release.run(update)
-    assert ("patched" in output, output.count("evicted")) == (True, 3), output
+    manifest = f"{shorten} {DEPLOY / release.manifest} | {edit}"
+    with _services_keep_nodes(release):
+        release.run(f"{manifest} | kubectl apply -f -")
+        output = release.run(update)
+        assert ("patched" in output, output.count("evicted")) == (True, 3), output
+        release.run(f"{manifest} | sed 's|# quorate/node-of|quorate/node-of|' | kubectl apply -f -")
+        _start_brokers(release)
+        _check_selects_only_nodes(release)
     release.run("kubectl delete configmap quorate-cluster quorate-first-start")
     release.check_serves()
 
@@ -168,6 +251,70 @@ def configured_id(release: Release) -> None:
     assert release.identity(0)["cluster.id"] == _CLUSTER_ID
 
 
+def _update_command(release: Release) -> str:
+    return f"STATEFULSET={release.name} WITHIN={WITHIN_S} configs/deploy/kubernetes-update.sh"
+
+
+def _hold_down(pod: Pod) -> None:
+    pod.is_held_down = True
+    pod.kill()
+    wait_for(lambda: not pod.is_ready, "the killed pod is still ready")
+
+
+def _grow_to_five(release: Release) -> None:
+    if release.kind == "ensemble":
+        assert "plannedReplicas=5" in release.rejection_of("replicas=5,shrinkTo=0")
+        release.helm(plannedReplicas=5)
+        release.roll()
+    release.helm(replicas=5, plannedReplicas=0, shrinkTo=0)
+    release.roll()
+    release.check_healthy()
+
+
+def _clean_up_removed(release: Release, node_ids: range) -> None:
+    for node_id in node_ids:
+        if release.kind == "controllers":
+            release.quorate(f"quorum unregister-controller --id {node_id}")
+        release.run(f"kubectl delete pvc data-{release.name}-{node_id}")
+
+
+def _start_brokers(release: Release) -> list[Pod]:
+    release.run(f"echo '{json.dumps(foreign_stateful_set(release.name))}' | kubectl apply -f -")
+    release.run(f"kubectl wait sts/broker --for=jsonpath={{.status.readyReplicas}}=2 --timeout={WITHIN_S}s")
+    return [release.namespace.pods(release.name)[name] for name in ("broker-0", "broker-1")]
+
+
+def _check_budget(release: Release) -> None:
+    command = (
+        f"kubectl get pdb {release.name} -o jsonpath={{.status.disruptionsAllowed}}/{{.status.expectedPods}}"
+    )
+    wait_for(lambda: release.run(command) == "1/3", "the budget does not allow one eviction of three pods")
+
+
+def _check_selects_only_nodes(release: Release) -> None:
+    _check_budget(release)
+    nodes, services = {pod.name for pod in release.pods()}, (release.name, f"{release.name}-peers")
+    wait_for(
+        lambda: all(release.namespace.endpoints(service) == nodes for service in services),
+        "a Service does not route to exactly the nodes",
+    )
+
+
+@contextlib.contextmanager
+def _services_keep_nodes(release: Release) -> Iterator[None]:
+    """Checks every change of the endpoints: each Service must route to a node at all times."""
+    nodes, services = {pod.name for pod in release.pods()}, (release.name, f"{release.name}-peers")
+    emptied, observers = set(), release.namespace.cluster.plane.observers
+    observers.append(
+        lambda: emptied.update(name for name in services if not release.namespace.endpoints(name) & nodes)
+    )
+    try:
+        yield
+    finally:
+        observers.pop()
+    assert not emptied, f"{emptied} had no node"
+
+
 def _delete_volumes(release: Release, *node_ids: int) -> None:
     names = [f"{release.name}-{node_id}" for node_id in node_ids]
     objects = [*(f"pvc/data-{name}" for name in names), *(f"pod/{name}" for name in names)]
@@ -176,7 +323,22 @@ def _delete_volumes(release: Release, *node_ids: int) -> None:
 
 STEPS: Final = {
     step.__name__.replace("_", "-"): step
-    for step in (install, upgrade, lose_volume, drain, crash, scale, restore, from_manifests, configured_id)
+    for step in (
+        install,
+        helm_test,
+        foreign_pods,
+        upgrade,
+        lose_volume,
+        drain,
+        crash,
+        scale,
+        rollback,
+        reinstall,
+        restore,
+        from_chart,
+        from_manifests,
+        configured_id,
+    )
 }
-FROM_SCRATCH: Final = (install, from_manifests, configured_id)
+FROM_SCRATCH: Final = (install, from_chart, from_manifests, configured_id)
 """These steps need an empty namespace. The others need the result of `install`."""
