@@ -12,6 +12,14 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.kafka_disks.coordinator_logs import Release
+from quorate.admin.kafka_disks.source_release import (
+    ADDRESS_KEYS,
+    Releases,
+    ambiguous_keys,
+    ignored_keys,
+    possible_releases,
+)
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import base_name, key_for
 
@@ -69,20 +77,42 @@ class OldConfig:
     dynamic: Configs = attrs.field(repr=False)
     """The broker's own values over the cluster's defaults."""
     values: Configs = attrs.field(repr=False)
-    """The dynamic values over the file's."""
+    """The dynamic values over the file's, without `ignored`."""
+    releases: Releases
+    """The Kafka releases that the broker can have run."""
+    ignored: tuple[str, ...]
+    """The file's keys that none of them reads."""
+
+    @property
+    def ambiguous(self) -> dict[str, tuple[str, ...]]:
+        """The result of `ambiguous_keys`. Secrets are not compared, so that a file and its inventory agree."""
+        return ambiguous_keys({**self.values, **without_secrets(known(self.values))}, self.releases)
 
     def is_on(self, key: str) -> bool:
         return is_true(self.values.get(key))
 
 
-def effective_config(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]) -> OldConfig:
-    """Merges a broker's static and dynamic configuration. `broker_id` is None if it is unknown.
+def effective_config(
+    broker_id: int | None, file: Configs, stored: Mapping[str, Configs], release: Release | None = None
+) -> OldConfig:
+    """Merges a broker's static and dynamic configuration. `broker_id` and `release` are None if unknown.
 
     `stored` has the dynamic configs by broker id, and the cluster defaults under the empty string.
     """
     merged = {**stored.get("", {}), **stored.get(str(broker_id), {})}
-    dynamic = {key: value for key, value in merged.items() if key not in ONLY_DYNAMIC}
-    return OldConfig(file=file, defaults=stored.get("", {}), dynamic=dynamic, values={**file, **dynamic})
+    # No release applies a dynamic value of an old address key.
+    dynamic = {key: value for key, value in merged.items() if key not in (*ONLY_DYNAMIC, *ADDRESS_KEYS)}
+    releases = possible_releases(file, release)
+    ignored = ignored_keys(file, releases)
+    values = {key: value for key, value in file.items() if key not in ignored} | dynamic
+    return OldConfig(
+        file=file,
+        defaults=stored.get("", {}),
+        dynamic=dynamic,
+        values=values,
+        releases=releases,
+        ignored=ignored,
+    )
 
 
 def is_illegal_thread_change(key: str, present: str, new: str) -> bool | None:

@@ -48,6 +48,8 @@ class Journal:
     """The directory id under which the broker ran in KRaft mode, if it differs from the manifest's."""
     metadata_end: Int64 | None = attrs.field(default=None, metadata=ADDED)
     """The end offset of the metadata log that `revert` has removed."""
+    ignored_keys: tuple[str, ...] | None = attrs.field(default=None, metadata=ADDED)
+    """The keys of the old server.properties that the old broker ignored. None if its release made no difference."""
 
 
 def journal_bytes(journal: Journal) -> bytes:

@@ -4,13 +4,17 @@ mode.
 """
 
 import datetime
-import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from quorate.admin.kafka_disks.coordinator_logs import release_text
 from quorate.admin.kafka_disks.effective import OldConfig, is_true, known
 from quorate.admin.kafka_disks.inventory import Inventory
+from quorate.admin.kafka_disks.source_release import (
+    Releases,
+    parse_release,
+    required_releases,
+)
 from quorate.admin.offline_migration.config_rules import VENDORS_TIERING, block_tiered_storage
 from quorate.admin.offline_migration.lost_brokers import check_lost, lost_broker_advice
 from quorate.admin.offline_migration.survey import Survey
@@ -25,9 +29,10 @@ from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 from quorate.metadata.zookeeper.znodes import Tree
 
+IGNORED_KEYS: Final = "keys-ignored"
+
 _INSPECT: Final = "Run `quorate migrate offline inspect` on that broker's host, and add its file"
 _LATEST_MS: Final = 253_402_300_799_000
-_RELEASE: Final = re.compile(r"([0-9]{1,3})\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:\.[0-9]{1,3})?(?:-IV[0-9])?")
 
 
 def check_brokers(
@@ -59,12 +64,6 @@ def last_activity_ms(tree: Tree) -> int:
         node for path, node in tree.items() if path.endswith("/state") or path == paths.CONTROLLER_EPOCH
     )
     return max((node.stat.mtime for node in written), default=0)
-
-
-def parse_release(text: str) -> tuple[int, int, int] | None:
-    """Parses a Kafka release such as `2.8.2`, `2.8` or `2.8-IV1`. Returns None for other text."""
-    match = _RELEASE.fullmatch(text.strip())
-    return None if match is None else (int(match[1]), int(match[2]), int(match[3] or 0))
 
 
 def oldest_possible_release(settings: Mapping[str, str], cluster_id: str | None) -> tuple[int, int, int]:
@@ -139,6 +138,7 @@ def check_settings(
                 "add the secret to the file, and inspect again"
             )
             issues.block(Category.BROKER_CONFIGS, where, "password-ignored", message, remedy)
+    _check_release(where, old, issues)
     _check_retention(where, old, issues)
     if settings.get("authorizer.class.name"):
         acls = [record for record in reading.records() if isinstance(record, AccessControlEntryRecord)]
@@ -159,6 +159,27 @@ def check_settings(
             issues.block(
                 Category.TOPICS, f"{paths.DELETE_TOPICS}/{name}", "deletion-disabled", message, remedy
             )
+
+
+def ambiguity_message(key: str, old_keys: Sequence[str]) -> str:
+    return f"{key} comes from {' and '.join(old_keys)} only in older Kafka releases, and this broker's is unknown"
+
+
+def _check_release(where: str, old: OldConfig, issues: FindingCollector) -> None:
+    """Blocks if the broker's release is wrong, or is unknown and matters. Warns about the keys that it ignored."""
+    for key, required in required_releases(old.file).items():
+        if old.releases != Releases() and not required.overlaps(old.releases):
+            message = f"Kafka {release_text(old.releases.first)} does not start with {key}={old.file[key]}"
+            remedy = "Give --from the release that the brokers run in ZooKeeper mode"
+            issues.block(Category.BROKER_CONFIGS, where, "wrong-release", message, remedy)
+    for key, old_keys in old.ambiguous.items():
+        remedy = "Add --from RELEASE to `plan` and `convert`. A broker logs its release at startup, as `Kafka version`"
+        issues.block(
+            Category.BROKER_CONFIGS, where, "release-unknown", ambiguity_message(key, old_keys), remedy
+        )
+    if old.ignored:
+        message = f"Its Kafka release ignores {', '.join(sorted(old.ignored))}, so the migration does too"
+        issues.warn(Category.BROKER_CONFIGS, where, IGNORED_KEYS, message, "")
 
 
 def _check_retention(where: str, old: OldConfig, issues: FindingCollector) -> None:

@@ -32,6 +32,10 @@ from quorate.controller.mixed.settings_check import Difference, Handover, shown
 from quorate.controller.mixed.settings_check import differences as settings_differences
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
+from quorate.metadata.configs.java_values import (
+    listener_name,
+    split_list,
+)
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, key_for
 from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 
@@ -83,8 +87,8 @@ class BrokerCheck:
             or "${" in value
             or not server_properties.is_accepted(key, value, manifest.target)
         )
-        names = (running.values.get("controller.listener.names") or "CONTROLLER").upper().split(",")
-        self._controllers = {"CONTROLLER", *(name.strip() for name in names)}
+        names = split_list(running.values.get("controller.listener.names"))
+        self._controllers = {"CONTROLLER", *(name.upper() for name in names)}
 
     @property
     def held(self) -> list[str]:
@@ -164,10 +168,8 @@ class BrokerCheck:
         key = key_for(ResourceType.BROKER, name)
         if name not in LISTENER_KEYS:
             return key.canonical(value) if key and value else ""
-        entries = (entry.replace(" ", "").upper() for entry in (value or "").split(","))
-        return {
-            entry for entry in entries if name != _MAP or entry.partition(":")[0] not in self._controllers
-        }
+        entries = (entry.replace(" ", "").upper() for entry in split_list(value))
+        return {entry for entry in entries if name != _MAP or listener_name(entry) not in self._controllers}
 
 
 def controller_differences(

@@ -5,6 +5,9 @@ from typing import Final
 
 from quorate.admin.kafka_disks.effective import HOLD, LISTENER_KEYS, is_true
 from quorate.admin.offline_migration.formats import Target
+from quorate.metadata.configs.java_values import (
+    MAX_LONG,
+)
 from quorate.metadata.configs.releases import (
     KAFKA_3_9,
     KAFKA_4,
@@ -35,6 +38,11 @@ def becomes_static(name: str, key: str) -> bool:
     return key in HOLD or (bool(name) and key in LISTENER_KEYS)
 
 
+def is_timestamp_limit(value: str | None) -> bool:
+    """Whether a limit for one direction overrides the limit for both. In Kafka 3, the default does not, even if set."""
+    return value is not None and value.strip() != str(MAX_LONG)
+
+
 def converted_configs(
     kind: int, name: str, settings: Mapping[str, str], target: Target, issues: FindingCollector
 ) -> dict[str, str]:
@@ -55,7 +63,7 @@ def converted_configs(
         successor_keys = [
             prefix + successor
             for successor in _SUCCESSORS
-            if key == prefix + _DIFFERENCE and prefix + successor not in converted
+            if key == prefix + _DIFFERENCE and not is_timestamp_limit(converted.get(prefix + successor))
         ]
         converted.update(dict.fromkeys(successor_keys, value))
         if successor_keys:

@@ -29,7 +29,12 @@ from quorate.admin.kafka_disks.effective import (
 from quorate.admin.kafka_disks.inventory import Inventory, secret_hash
 from quorate.admin.offline_migration import server_properties
 from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
-from quorate.admin.offline_migration.server_properties import Choices, Protocol
+from quorate.admin.offline_migration.server_properties import (
+    Choices,
+    Protocol,
+    controller_listener,
+    listener_protocols,
+)
 from quorate.admin.offline_migration.survey import Survey
 from quorate.admin.text.config_text import properties_text
 from quorate.controller.mixed.compared_settings import (
@@ -44,8 +49,12 @@ from quorate.controller.mixed.compared_settings import (
 )
 from quorate.controller.mixed.protections import rule_of
 from quorate.controller.mixed.settings_check import Handover, differences, shown
+from quorate.metadata.configs.java_values import (
+    split_list,
+)
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
 from quorate.metadata.findings import Category
+from quorate.metadata.network.security.jaas import parse_login_entry
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.config.node import inherited_keys
@@ -64,7 +73,9 @@ _FALSE_IS_SAFE: Final = (ALLOW_EVERYONE, "delete.topic.enable", UNCLEAN_ELECTION
 _MAP: Final = "listener.security.protocol.map"
 _MECHANISM: Final = "sasl.mechanism.controller.protocol"
 _ANONYMOUS: Final = "User:ANONYMOUS"
-_USERNAME: Final = re.compile(r'\busername\s*=\s*"?([^"\s;]+)')
+_MASTER_KEY: Final = "delegation.token.master.key"
+_PLACEHOLDER: Final = re.compile(r"\$\{[\w.-]+:[^{}]*\}")
+_MASKED_SLASH: Final = "\uffff"
 _JAVA_STORES: Final = ("JKS", "JCEKS")
 _WHERE: Final = "the controllers' files"
 _GIVE_FILE: Final = "Add --server-properties with a copy of a broker's file, or --controller-set KEY=VALUE"
@@ -100,14 +111,16 @@ def old_brokers(
     survey: Survey, inventories: Sequence[Inventory], files: Sequence[Mapping[str, str]]
 ) -> list[OldBroker]:
     """Returns the brokers' old configurations, with secrets from matching `files`. Brokers with a file come first."""
-    secrets = (file.get(key, "") for file in files for key in (TOKEN_SECRET, "delegation.token.master.key"))
+    secrets = (file.get(key, "") for file in files for key in (TOKEN_SECRET, _MASTER_KEY))
     secrets_by_hash = {secret_hash(secret): secret for secret in secrets if secret}
     with_file, without = list[OldBroker](), list[OldBroker]()
     for inventory in inventories:
         matching_file = next((file for file in files if _belongs_to(file, inventory)), None)
         file = {**(inventory.file if matching_file is None else matching_file)}
         if inventory.token_secret is not None:
-            file[TOKEN_SECRET] = secrets_by_hash.get(inventory.token_secret)
+            file[TOKEN_SECRET if TOKEN_SECRET in file else _MASTER_KEY] = secrets_by_hash.get(
+                inventory.token_secret
+            )
         (without if matching_file is None else with_file).append(
             OldBroker(
                 where=f"broker {inventory.broker_id}, {inventory.server_properties}",
@@ -144,16 +157,15 @@ def controller_settings(
     settings: dict[str, str | None] = {**merge_broker_settings(new, issues)}
     if controllers_of is ControllersOf.KAFKA and new:
         settings |= _kafka_only_settings(new[0], brokers[0].config, issues)
-    node_principal = _add_listener_security(
-        settings, {**(new[0] if new else {}), **choices.settings}, controllers_of, issues
-    )
+    _add_listener_security(settings, {**(new[0] if new else {}), **choices.settings}, controllers_of, issues)
     if has_tokens and new:
         settings.setdefault(TOKEN_SECRET, None)
     settings |= choices.settings
+    if controllers_of is ControllersOf.QUORATE:
+        _check_login_entries(settings, issues)
     if settings.get(AUTHORIZER):
-        _extend_super_users(
-            settings, node_principal if count > 1 and SUPER_USERS not in choices.settings else None, issues
-        )
+        needs_principal = count > 1 and SUPER_USERS not in choices.settings
+        _extend_super_users(settings, _node_principal(settings, issues) if needs_principal else None, issues)
     if any("${" in value for value in known(settings).values()) and new:
         providers = {key: value for key, value in new[0].items() if key.startswith("config.providers")}
         settings = providers | settings
@@ -174,8 +186,7 @@ def check_stores(
 
     Java reads PKCS12 under the type JKS too, so the type and the name count only without the file.
     """
-    listener, _, protocol = (settings.get(_MAP) or "").partition(":")
-    prefix = f"listener.name.{listener.lower()}."
+    prefix, protocol = _listener(settings)
     for store in ("ssl.keystore", "ssl.truststore") if "SSL" in protocol else ():
         path_key, type_key = (
             prefix + key if prefix + key in settings else key
@@ -220,7 +231,7 @@ def merge_broker_settings(brokers: Sequence[Configs], issues: FindingCollector) 
 
 
 def principals(super_users: str | None) -> list[str]:
-    return [principal.strip() for principal in (super_users or "").split(";") if principal.strip()]
+    return split_list(super_users, ";")
 
 
 def file_name(controller: Controller) -> str:
@@ -233,7 +244,7 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
     identity = {
         "process.roles": "controller",
         "node.id": str(own.id),
-        "listeners": f"{name.partition(',')[0]}://{own.address}",
+        "listeners": f"{next(iter(split_list(name)), name)}://{own.address}",
         LISTENER_NAMES: name,
         "controller.quorum.bootstrap.servers": ",".join(voter.address for voter in voters),
         "metadata.log.dir": directory,
@@ -358,15 +369,10 @@ def _kafka_only_settings(values: Configs, old: OldConfig, issues: FindingCollect
 
 def _add_listener_security(
     settings: dict[str, str | None], broker: Configs, controllers_of: ControllersOf, issues: FindingCollector
-) -> str | None:
-    """Adds the listener's security, as the brokers' new files expect it. Returns the nodes' principal, if known."""
-    listener_name = (broker.get(LISTENER_NAMES) or "CONTROLLER").partition(",")[0].strip().upper()
-    prefix = f"listener.name.{listener_name.lower()}."
-    entries = (entry.strip().upper().partition(":") for entry in (broker.get(_MAP) or "").split(","))
-    protocol = next(
-        (security.strip() for name, _, security in entries if name.strip() == listener_name), "PLAINTEXT"
-    )
-    settings[_MAP] = f"{listener_name}:{protocol}"
+) -> None:
+    """Adds the listener's security, as the brokers' new files expect it."""
+    prefix, protocol = _listener(broker)
+    settings[_MAP] = f"{controller_listener(broker.get(LISTENER_NAMES))}:{protocol}"
     kinds = ("ssl.",) * protocol.endswith("SSL") + ("sasl.",) * protocol.startswith("SASL")
     for key, value in broker.items():
         base = base_name(key)
@@ -390,9 +396,13 @@ def _add_listener_security(
         mechanism = broker.get(_MECHANISM) or "GSSAPI"
         if controllers_of is ControllersOf.QUORATE:
             _check_credentials(broker, prefix, mechanism, issues)
-        return _configure_sasl(settings, prefix, mechanism)
-    client_auth = settings.get(f"{prefix}ssl.client.auth") or settings.get("ssl.client.auth") or "none"
-    return _ANONYMOUS if client_auth.lower() == "none" else None
+        _configure_sasl(settings, prefix, mechanism)
+
+
+def _listener(settings: Configs) -> tuple[str, str]:
+    """Returns the key prefix and the security protocol of the controller listener."""
+    name = controller_listener(settings.get(LISTENER_NAMES))
+    return f"listener.name.{name.lower()}.", listener_protocols(settings.get(_MAP)).get(name, "PLAINTEXT")
 
 
 def _has_users(mechanism: str) -> bool:
@@ -414,12 +424,12 @@ def _check_credentials(broker: Configs, prefix: str, mechanism: str, issues: Fin
     issues.block(Category.CLUSTER, _WHERE, "controller-login", message, remedy)
 
 
-def _configure_sasl(settings: dict[str, str | None], prefix: str, mechanism: str) -> str | None:
-    """Adds the SASL settings with which controllers authenticate to each other. Returns their principal, if known."""
+def _configure_sasl(settings: dict[str, str | None], prefix: str, mechanism: str) -> None:
+    """Adds the SASL settings with which controllers authenticate to each other."""
     settings.pop(f"{prefix}sasl.enabled.mechanisms", None)
     settings |= {"sasl.enabled.mechanisms": mechanism, _MECHANISM: mechanism}
     if not _has_users(mechanism):
-        return None
+        return
     jaas_config = settings.get(f"{prefix}{mechanism.lower()}.sasl.jaas.config")
     if mechanism != "PLAIN":
         # A controller learns the SCRAM users only after joining the quorum. Every run derives the same credentials.
@@ -434,8 +444,51 @@ def _configure_sasl(settings: dict[str, str | None], prefix: str, mechanism: str
         )
         settings |= {"sasl.enabled.mechanisms": f"PLAIN,{mechanism}", _MECHANISM: "PLAIN"}
     settings[f"{prefix}plain.sasl.jaas.config"] = jaas_config
-    named = _USERNAME.search(jaas_config or "")
-    return None if named is None else f"User:{named[1]}"
+
+
+def _check_login_entries(settings: Configs, issues: FindingCollector) -> None:
+    """Blocks a JAAS entry with which Quorate controllers do not start."""
+    key = f"{_listener(settings)[0]}plain.sasl.jaas.config"
+    text = settings.get(key)
+    if not text or _PLACEHOLDER.search(text) or settings.get(_MECHANISM) != "PLAIN":
+        return
+    try:
+        parse_login_entry(text)
+    except ValueError:  # The reason may quote a part of a password.
+        message = f"{key} is not one entry of Kafka's PlainLoginModule with distinct options"
+        remedy = f"Give such an entry with --controller-set {key}=ENTRY, or use --controllers-of kafka"
+        issues.block(Category.CLUSTER, _WHERE, "controller-login", message, remedy)
+
+
+def _node_principal(settings: Configs, issues: FindingCollector) -> str | None:
+    """Returns the principal with which the controllers connect to each other, if their settings show it."""
+    prefix, protocol = _listener(settings)
+    if not protocol.startswith("SASL"):
+        client_auth = settings.get(f"{prefix}ssl.client.auth") or settings.get("ssl.client.auth") or "none"
+        return _ANONYMOUS if client_auth.lower() == "none" else None
+    mechanism = settings.get(_MECHANISM) or ""
+    key = f"{prefix}{mechanism.lower()}.sasl.jaas.config"
+    jaas_config = settings.get(key)
+    if not jaas_config or not _has_users(mechanism):
+        return None
+    user = _username(jaas_config)
+    if user and principals(user) == [user]:
+        return f"User:{user}"
+    message = f"The user in {key} cannot be added to {SUPER_USERS}. Unless it is there, no leader is elected"
+    remedy = f"List all super users with --controller-set {SUPER_USERS}=PRINCIPALS"
+    issues.warn(Category.ACLS, _WHERE, "controller-principal", message, remedy)
+    return None
+
+
+def _username(jaas_config: str) -> str | None:
+    """Returns the user of a JAAS entry. It keeps placeholders, which config providers replace in super.users too."""
+    # Kafka replaces placeholders before it parses the entry, so a slash in one begins no comment.
+    masked = _PLACEHOLDER.sub(lambda match: match[0].replace("/", _MASKED_SLASH), jaas_config)
+    try:
+        user = parse_login_entry(masked, modules=None).username
+    except ValueError:
+        return None
+    return user and user.replace(_MASKED_SLASH, "/")
 
 
 def _extend_super_users(settings: dict[str, str | None], nodes: str | None, issues: FindingCollector) -> None:

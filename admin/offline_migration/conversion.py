@@ -10,10 +10,12 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.kafka_disks.coordinator_logs import Release, release_text
 from quorate.admin.kafka_disks.effective import UNCLEAN_ELECTION, is_true
 from quorate.admin.kafka_disks.inventory import NONE, DirectoryInventory, Inventory
 from quorate.admin.offline_migration import claims
 from quorate.admin.offline_migration.broker_rules import (
+    IGNORED_KEYS,
     broker_location,
     check_brokers,
     last_activity_ms,
@@ -82,6 +84,8 @@ class ConversionRequest:
     controllers_of: ControllersOf
     controllers: tuple[Controller, ...]
     inventories: Sequence[Inventory]
+    source: Release | None = None
+    """The release that the old brokers ran, if the operator stated it."""
     lost: Collection[int] = ()
     """The brokers whose disks are permanently lost."""
     zookeeper: str = ""
@@ -114,7 +118,9 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
         request, inventories=sorted(request.inventories, key=lambda inventory: inventory.broker_id)
     )
     controller_ids = [controller.id for controller in request.controllers]
-    surveyed = survey(tree, request.target, request.secrets, controller_ids, request.inventories)
+    surveyed = survey(
+        tree, request.target, request.secrets, controller_ids, request.inventories, request.source
+    )
     issues = FindingCollector(frozenset(), list(surveyed.issues))
     claims.check_stopped(tree, issues)
     check_brokers(tree, surveyed, request.inventories, request.lost, issues)
@@ -124,9 +130,9 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
     issues.findings += rejected
     brokers = tuple(map(converter.broker_plan, request.inventories))
     _check_tree(request, brokers, surveyed.reading.pending_deletions, issues)
-    notices = in_order(
-        dict.fromkeys(issues.findings)
-    )  # the manifest does not depend on the controllers' files
+    # The manifest does not depend on the controllers' files. It omits ignored keys, so that a repeated conversion
+    # matches the claim of release 0.6.0.
+    notices = in_order(dict.fromkeys(issue for issue in issues.findings if issue.code != IGNORED_KEYS))
     of_controllers = controller_settings(
         old_brokers(surveyed, request.inventories, request.files),
         request.target,
@@ -144,6 +150,7 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
     image = attrs.evolve(
         image, provenance=Provenance(offset=0, epoch=1, append_time_ms=last_activity_ms(tree))
     )
+    source = None if request.source is None else release_text(request.source)
     manifest = Manifest(
         cluster_id=surveyed.reading.cluster_id or "",
         target=request.target,
@@ -153,7 +160,8 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
         topics=converter.topics,
         features=dict(image.features.levels),
         controller_epoch=surveyed.reading.controller_epoch or 0,
-        oldest_release=oldest_release(request.inventories),
+        oldest_release=source or oldest_release(request.inventories),
+        source_release=source,
         notices=tuple(Notice(code=issue.code, where=issue.path, words=issue.message) for issue in notices),
         file_configs=surveyed.file_configs or None,
     )

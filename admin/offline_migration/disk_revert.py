@@ -13,7 +13,6 @@ The new server.properties goes first, and meta.properties returns last: in betwe
 import contextlib
 import os
 import pathlib
-import re
 import shutil
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Protocol, TypeVar
@@ -34,6 +33,11 @@ from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal
 from quorate.admin.kafka_disks.log_dirs import METADATA_LOG, Broker, LogDir, Progress
 from quorate.admin.kafka_disks.meta_properties import META
 from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE, Unreadable
+from quorate.admin.kafka_disks.source_release import (
+    Releases,
+    ignored_keys,
+    possible_releases,
+)
 from quorate.admin.offline_migration import host_files, server_properties
 from quorate.admin.offline_migration.broker_rules import oldest_possible_release
 from quorate.admin.offline_migration.claims import Claim
@@ -43,8 +47,6 @@ from quorate.admin.offline_migration.zookeeper_revert import compare_disks, repo
 from quorate.metadata.findings import Finding
 from quorate.metadata.zookeeper.interface import ZooKeeper
 
-_RELEASE = re.compile(r"([0-9]{1,2})\.([0-9]{1,2})(?:\.([0-9]{1,2}))?")
-_OLDEST: Release = (2, 0, 0)
 _KNOWS_STRAYS: Release = (3, 7, 0)
 """The first Kafka release that starts with a -stray directory in its log directory."""
 _T = TypeVar("_T")
@@ -77,15 +79,6 @@ class Reversal:
     """Whether the disks were compared with ZooKeeper, and the result was recorded in the claim, if there is one."""
     claim: Claim | None = None
     """The conversion's claim in ZooKeeper after this step."""
-
-
-def parse_release(text: str) -> Release:
-    """Parses a Kafka release from 2.0 to 3.9, and raises `ValueError` for anything else."""
-    match = _RELEASE.fullmatch(text)
-    release = (0, 0, 0) if match is None else (int(match[1]), int(match[2]), int(match[3] or 0))
-    if not _OLDEST <= release < (4, 0, 0):
-        raise ValueError(f"{text!r} is not a release of Kafka from 2.0 to 3.9, such as 2.8.2")
-    return release
 
 
 def revert_broker(
@@ -151,12 +144,7 @@ def _decide(broker: Broker, requested_release: Release | None, progress: Progres
     has_config = bool(journals) and path.exists()
     release = requested_release or oldest_possible_release(broker.settings, broker.cluster_id)
     blockers = list(_other_directories(broker, path)) if has_config else []
-    for message, change in (
-        () if requested_release is None else incompatible_settings(broker.settings, requested_release)
-    ):
-        blockers.append(
-            host_blocker(code="old-config", path=str(broker.config), message=message, remedy=change)
-        )
+    blockers += () if requested_release is None else _config_blockers(broker, requested_release)
     renames: dict[str, str] = {}
     blockers += (
         log_dirs.unexpected_directories(broker) if after_start else log_dirs.false_clean_shutdowns(broker)
@@ -187,6 +175,21 @@ def _decide(broker: Broker, requested_release: Release | None, progress: Progres
         config_path=path,
         kept_config=_free_name(path) if has_config and _has_own_values(path, after_start) else None,
     )
+
+
+def _config_blockers(broker: Broker, release: Release) -> Iterator[Finding]:
+    """Yields blockers if the old file does not suit `release`. An unprepared broker is assumed to keep its release."""
+    journal = next(
+        filter(None, (log_dir.journal or log_dir.reverted for log_dir in broker.directories)), None
+    )
+    was_ignored = None if journal is None else journal.ignored_keys
+    if was_ignored is None:
+        releases = possible_releases(broker.settings)
+        if journal is None and releases.includes(Releases.only(release)):
+            releases = Releases.only(release)
+        was_ignored = ignored_keys(broker.settings, releases)
+    for message, change in incompatible_settings(broker.settings, release, was_ignored):
+        yield host_blocker(code="old-config", path=str(broker.config), message=message, remedy=change)
 
 
 def _has_own_values(path: pathlib.Path, after_start: bool) -> bool:

@@ -12,6 +12,7 @@ from typing import Annotated, Final, NamedTuple
 import attrs
 
 from quorate.admin.kafka_disks.checked_files import invalid_file, read_checked, write_checked
+from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.kafka_disks.effective import Configs, OldConfig, effective_config
 from quorate.admin.kafka_disks.inventory import (
     FileName,
@@ -20,6 +21,9 @@ from quorate.admin.kafka_disks.inventory import (
     Int32OrNone,
     Int64,
     TopicName,
+)
+from quorate.admin.kafka_disks.source_release import (
+    parse_release,
 )
 from quorate.admin.kafka_disks.typed_json import ADDED, Rule
 
@@ -159,6 +163,10 @@ class Manifest:
     """The controller epoch in ZooKeeper. It rises when a broker in ZooKeeper mode becomes the controller."""
     oldest_release: str = "2.0.0"
     """The old brokers ran this release of Kafka, or a newer one."""
+    source_release: Annotated[str, Rule("a Kafka release", parse_release)] | None = attrs.field(
+        default=None, metadata=ADDED
+    )
+    """The release that the old brokers ran, if the operator stated it."""
     broker_configs: Mapping[str, Mapping[str, str | None]] = attrs.field(factory=dict)
     """Dynamic configs by broker id; "" is the default of all brokers. A password is None."""
     file_configs: Mapping[str, Mapping[str, str]] | None = attrs.field(default=None, metadata=ADDED)
@@ -175,6 +183,10 @@ class Manifest:
     def had_authorizer(self) -> bool:
         return any(broker.settings.get("authorizer.class.name") for broker in self.brokers)
 
+    @property
+    def source(self) -> Release | None:
+        return parse_release(self.source_release or "")
+
     def broker(self, id: int) -> BrokerPlan | None:
         return next((broker for broker in self.brokers if broker.id == id), None)
 
@@ -188,7 +200,10 @@ class Manifest:
             for name in ("", str(broker.id))
         }
         return effective_config(
-            broker.id, {**(broker.config or {}), **broker.settings} if file is None else file, stored
+            broker.id,
+            {**(broker.config or {}), **broker.settings} if file is None else file,
+            stored,
+            self.source,
         )
 
 

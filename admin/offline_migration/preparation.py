@@ -25,7 +25,13 @@ from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal
 from quorate.admin.kafka_disks.log_dirs import Broker, LogDir, Progress
 from quorate.admin.kafka_disks.meta_properties import META
 from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE, Unreadable
+from quorate.admin.kafka_disks.source_release import (
+    ADDRESS_KEYS,
+    derived_listeners,
+    moved_addresses,
+)
 from quorate.admin.offline_migration import host_files, server_properties
+from quorate.admin.offline_migration.broker_rules import ambiguity_message
 from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, DirectoryPlan, Manifest
 from quorate.admin.offline_migration.inspection import relevant, started_unprepared
 from quorate.admin.offline_migration.server_properties import Choices, NewConfig
@@ -168,10 +174,19 @@ def _decide(
     new = server_properties.rewrite(str(broker.config), statements, old, broker.id, manifest, choices)
     existing = path.read_bytes() if path.exists() else None
     is_edited = existing is not None and not server_properties.is_unedited(existing)
-    blockers += [*new.blockers, *_config_path_blockers(broker, path, existing)]
+    blockers += [
+        *new.blockers,
+        *_ambiguous_values(broker, old, choices),
+        *_config_path_blockers(broker, path, existing),
+    ]
     if is_edited and not blockers:
         blockers += _lacks_dynamic_values(path, new)
     raise_if_any(broker.id, blockers)
+    if old.ignored or moved_addresses(old.file):
+        ignored = _ignored_keys(old, choices)
+        works = [
+            attrs.evolve(work, journal=attrs.evolve(work.journal, ignored_keys=ignored)) for work in works
+        ]
     return Preparation(
         broker_id=broker.id,
         directories=tuple(works),
@@ -275,8 +290,32 @@ def _old_config(
             [host_blocker(code="dynamic-password", path=str(broker.config), message=message, remedy=remedy)],
         )
     return effective_config(
-        broker.id, broker.settings, {"": {**old.dynamic, **{key: clear[key] for key in hidden}}}
+        broker.id,
+        broker.settings,
+        {"": {**old.dynamic, **{key: clear[key] for key in hidden}}},
+        manifest.source,
     )
+
+
+def _ignored_keys(old: OldConfig, choices: Choices) -> tuple[str, ...]:
+    """Returns the keys that the broker ignored. If its release is unknown, the address in --set shows that."""
+    derived = derived_listeners(old.values)
+    if any(choices.settings.get(key) != derived[key] for key in old.ambiguous if key in derived):
+        return (*old.ignored, *(key for key in ADDRESS_KEYS if key in old.file))
+    return old.ignored
+
+
+def _ambiguous_values(broker: Broker, old: OldConfig, choices: Choices) -> Iterator[Finding]:
+    """Yields blockers that `convert` missed, because the file was edited since or an earlier release converted."""
+    for key, old_keys in old.ambiguous.items():
+        if key not in choices.settings:
+            message, remedy = (
+                ambiguity_message(key, old_keys),
+                f"give the value that it ran with: --set {key}=VALUE",
+            )
+            yield host_blocker(
+                code="release-unknown", path=str(broker.config), message=message, remedy=remedy
+            )
 
 
 def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Finding]:

@@ -18,7 +18,16 @@ from quorate.admin.kafka_disks.coordinator_logs import Release, release_text
 from quorate.admin.kafka_disks.effective import Configs
 from quorate.admin.kafka_disks.host_blockers import host_blocker
 from quorate.admin.kafka_disks.inventory import Inventory
-from quorate.admin.offline_migration.broker_rules import broker_location, parse_release
+from quorate.admin.kafka_disks.source_release import (
+    ACL_AUTHORIZER,
+    ADDRESS_KEYS,
+    SIMPLE_AUTHORIZER,
+    Releases,
+    ignored_keys,
+    moved_addresses,
+    required_releases,
+)
+from quorate.admin.offline_migration.broker_rules import broker_location
 from quorate.admin.offline_migration.claims import UNKNOWN, UNSTARTED, Claim, PendingRollback
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
 from quorate.admin.offline_migration.leaders import Copy, NoSafeLeader, choose
@@ -45,12 +54,7 @@ _SAVE_FOR_DISK: Final = (
     "save`, and run `revert --zookeeper` with it as --backup. Then run this command again"
 )
 _SECRET: Final = "password.encoder.secret"
-_SIMPLE_AUTHORIZER: Final = "kafka.security.auth.SimpleAclAuthorizer"
-_ACL_AUTHORIZER: Final = "kafka.security.authorizer.AclAuthorizer"
-_ADDRESSES: Final = {
-    "listeners": ("host.name", "port"),
-    "advertised.listeners": ("advertised.host.name", "advertised.port"),
-}
+_TOKEN_SECRET: Final = "delegation.token.secret.key"
 
 
 @attrs.frozen(kw_only=True)
@@ -78,36 +82,40 @@ class OwnDisks:
     """The last leader epoch of each replica that may have changed since `prepare`, by path."""
 
 
-def incompatible_settings(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
-    """Yields a problem and a remedy for each setting that keeps `release` from starting or serving clients."""
-    kafka = f"Kafka {release_text(release)}"
-    authorizer = file.get("authorizer.class.name")
-    for lacking, other in (
-        (release >= (3, 0, 0), _SIMPLE_AUTHORIZER),
-        (release < (2, 4, 0), _ACL_AUTHORIZER),
-    ):
-        if lacking and authorizer == other:
-            instead = _ACL_AUTHORIZER if other == _SIMPLE_AUTHORIZER else _SIMPLE_AUTHORIZER
-            yield f"{kafka} lacks the authorizer {other}", f"set authorizer.class.name={instead}"
-    for key in ("inter.broker.protocol.version", "log.message.format.version"):
-        if (parse_release(file.get(key) or "") or (0, 0, 0))[:2] > release[:2]:
+def incompatible_settings(
+    file: Configs, release: Release, was_ignored: Collection[str]
+) -> Iterator[tuple[str, str]]:
+    """Yields a problem and a remedy for each setting that keeps `release` from starting or serving clients as before.
+
+    `was_ignored` has the keys that the broker ignored before the migration.
+    """
+    kafka, releases = f"Kafka {release_text(release)}", Releases.only(release)
+    for key, required in required_releases(file).items():
+        if required.includes(releases):
+            continue
+        if key == "authorizer.class.name":
+            instead = ACL_AUTHORIZER if file[key] == SIMPLE_AUTHORIZER else SIMPLE_AUTHORIZER
+            yield f"{kafka} lacks the authorizer {file[key]}", f"set {key}={instead}"
+        elif key == "principal.builder.class":
+            yield f"{kafka} lacks DefaultPrincipalBuilder", f"remove {key}"
+        else:
             yield f"{kafka} does not know {key}={file[key]}", f"lower {key}"
-    if (
-        release < (2, 8, 0)
-        and "delegation.token.secret.key" in file
-        and "delegation.token.master.key" not in file
-    ):
-        yield f"{kafka} ignores delegation.token.secret.key", "rename that key to delegation.token.master.key"
-    if release < (3, 0, 0):
-        return
-    if (file.get("principal.builder.class") or "").endswith(".auth.DefaultPrincipalBuilder"):
-        yield f"{kafka} lacks DefaultPrincipalBuilder", "remove principal.builder.class"
-    for key, earlier in _ADDRESSES.items():
-        if key not in file and (used := [old_key for old_key in earlier if old_key in file]):
+    will_ignore, moved = set(ignored_keys(file, releases)), moved_addresses(file)
+    lost = will_ignore.difference(was_ignored)
+    if _TOKEN_SECRET in lost and "delegation.token.master.key" not in file:
+        yield f"{kafka} ignores {_TOKEN_SECRET}", "rename that key to delegation.token.master.key"
+    for key, old_keys in moved.items():
+        if lost.intersection(old_keys):
             yield (
-                f"{kafka} ignores {' and '.join(used)}, so clients would not find it",
+                f"{kafka} ignores {' and '.join(old_keys)}, so clients would not find it",
                 f"write the address in {key}",
             )
+    harmless = will_ignore.union(() if moved else ADDRESS_KEYS)
+    if revived := ", ".join(key for key in was_ignored if key in file and key not in harmless):
+        yield (
+            f"{kafka} would apply {revived}, which the broker ignored before the migration",
+            f"remove {revived}",
+        )
 
 
 def check_local_disks(
@@ -188,7 +196,10 @@ def check_disks(
             issues.block(Category.BROKERS, where, "inventory-outdated", why, _INSPECT)
         else:
             usable.append((plan, inventory))
-            for message, change in () if release is None else incompatible_settings(inventory.file, release):
+            ignored = manifest.old_config(plan, inventory.file if plan.config is None else None).ignored
+            for message, change in (
+                () if release is None else incompatible_settings(inventory.file, release, ignored)
+            ):
                 where = broker_location(plan.id, inventory.server_properties)
                 issues.block(
                     Category.BROKERS, where, "old-config", message, f"In that file, {change}; inspect again"

@@ -24,10 +24,21 @@ from quorate.admin.kafka_disks.effective import (
     without_secrets,
 )
 from quorate.admin.kafka_disks.host_blockers import host_blocker
-from quorate.admin.offline_migration.config_rules import JMX_REPORTER
+from quorate.admin.kafka_disks.source_release import (
+    ACL_AUTHORIZER,
+    ADDRESS_KEYS,
+    SIMPLE_AUTHORIZER,
+    derived_listeners,
+)
+from quorate.admin.offline_migration.config_rules import JMX_REPORTER, is_timestamp_limit
 from quorate.admin.offline_migration.formats import Manifest, Target
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.codes import ConfigType, ResourceType
+from quorate.metadata.configs.java_values import (
+    listener_name,
+    split_list,
+    split_pairs,
+)
 from quorate.metadata.configs.keys import InvalidConfigValue, base_name, key_for
 from quorate.metadata.findings import Category, Finding, Severity
 
@@ -47,10 +58,6 @@ _HIDDEN: Final = "${hidden}"
 _MAP: Final = "listener.security.protocol.map"
 _AUTHORIZER: Final = "authorizer.class.name"
 _STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-_ZOOKEEPER_AUTHORIZERS: Final = (
-    "kafka.security.auth.SimpleAclAuthorizer",
-    "kafka.security.authorizer.AclAuthorizer",
-)
 _AHEAD: Final = "log.message.timestamp.after.max.ms"
 _OLD_FORMAT: Final = re.compile(r"0\.(8|9|10)\b")
 
@@ -171,6 +178,16 @@ def migrated_values(old: OldConfig, target: Target, choices: Choices | None = No
     }
 
 
+def controller_listener(names: str | None) -> str:
+    """Returns the first of controller.listener.names, on which nodes connect to the controllers."""
+    return next(iter(split_list(names)), "CONTROLLER").upper()
+
+
+def listener_protocols(protocol_map: str | None) -> dict[str, str]:
+    """Returns each listener's security protocol. It validates nothing, because the map may have placeholders."""
+    return {name.upper(): protocol.upper() for name, protocol in split_pairs(protocol_map or "")}
+
+
 def is_accepted(name: str, value: str, target: Target) -> bool:
     return _rejection(name, value, target is not Target.KAFKA_3_9) is None
 
@@ -248,7 +265,7 @@ class _Draft:
         self.blockers.append(host_blocker(code=code, path=self.path, message=message, remedy=remedy))
 
     def items(self, key: str) -> list[str]:
-        return [item.strip() for item in self.values.get(key, "").split(",") if item.strip()]
+        return split_list(self.values.get(key))
 
     def was_on(self, key: str) -> bool:
         return self.old.get(key, "").lower() == "true"
@@ -257,6 +274,8 @@ class _Draft:
 def _draft(path: str, old: OldConfig, target: Target, choices: Choices) -> _Draft:
     values = known(old.values)
     draft = _Draft(path, old.file, values, target is not Target.KAFKA_3_9, choices, known(old.file))
+    for key in old.ignored:
+        draft.remove(key, "the broker's Kafka release ignored it")
     for key, value in values.items():
         draft.set(key, value, "the broker ran with this dynamic value, and must start with it")
     return draft
@@ -279,6 +298,7 @@ def _convert(draft: _Draft) -> None:
     _own_listeners(draft)
     _controller_listener(draft)
     _plugins(draft)
+    _empty_entries(draft)
     for key, value in draft.choices.settings.items():
         draft.set(key, value, "given with --set")
     _check(draft)
@@ -298,7 +318,8 @@ def _obsolete_keys(draft: _Draft) -> None:
     if draft.is_kafka_4 and difference in draft.old:  # in 3.9 its heirs would override a topic's limit
         draft.remove(difference, "one limit for each direction replaces it")
         for key in ("log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"):
-            draft.set(key, draft.old.get(key, draft.old[difference]), f"the value of {difference}")
+            if not is_timestamp_limit(draft.old.get(key)):
+                draft.set(key, draft.old[difference], f"the value of {difference}")
     if draft.is_kafka_4 and _AHEAD not in draft.values:
         draft.set(
             _AHEAD, str(2**63 - 1), "the old default; Kafka 4 would reject timestamps over an hour ahead"
@@ -307,37 +328,29 @@ def _obsolete_keys(draft: _Draft) -> None:
 
 def _own_listeners(draft: _Draft) -> None:
     old = draft.old
-    host, port = old.get("host.name", ""), old.get("port", "9092")
-    if "listeners" not in old and old.keys() & {"host.name", "port"}:
-        draft.set("listeners", _plaintext(host, port), "from host.name and port")
-    if "advertised.listeners" not in old and old.keys() & {"advertised.host.name", "advertised.port"}:
-        address = _plaintext(old.get("advertised.host.name", host), old.get("advertised.port", port))
-        draft.set("advertised.listeners", address, "from advertised.host.name and advertised.port")
-    for key in ("host.name", "port", "advertised.host.name", "advertised.port"):
+    for key, listener in derived_listeners(old).items():
+        prefix = key.removesuffix("listeners")
+        draft.set(key, listener, f"from {prefix}host.name and {prefix}port")
+    for key in filter(old.__contains__, ADDRESS_KEYS):
         draft.remove(key, "Kafka 3.0 removed it; listeners and advertised.listeners have the addresses")
-    draft.remove("control.plane.listener.name", "KRaft's controllers do not connect to brokers")
+    if "control.plane.listener.name" in old:
+        draft.remove("control.plane.listener.name", "KRaft's controllers do not connect to brokers")
     if control_plane := old.get("control.plane.listener.name", "").upper():
         for key in ("listeners", "advertised.listeners"):
             if key in draft.values:
-                remaining = [listener for listener in draft.items(key) if _name(listener) != control_plane]
+                remaining = [
+                    listener for listener in draft.items(key) if listener_name(listener) != control_plane
+                ]
                 draft.set(key, ",".join(remaining), f"without the control plane's listener {control_plane}")
-
-
-def _plaintext(host: str, port: str) -> str:
-    return f"PLAINTEXT://[{host}]:{port}" if ":" in host else f"PLAINTEXT://{host}:{port}"
-
-
-def _name(listener: str) -> str:
-    return listener.partition(":")[0].strip().upper()
 
 
 def _controller_listener(draft: _Draft) -> None:
     key, old = "controller.listener.names", draft.old
     names = draft.choices.settings.get(key, "CONTROLLER")
-    name = _name(names.partition(",")[0])
+    name = controller_listener(names)
     draft.set(key, names, "the controllers' listener; the broker connects to it and does not listen on it")
     entries = draft.items(_MAP) or [f"{standard}:{standard}" for standard in Protocol]
-    protocols = {_name(entry): entry.partition(":")[2].strip().upper() for entry in entries}
+    protocols = listener_protocols(",".join(entries))
     inter_broker = old.get(
         "inter.broker.listener.name", old.get("security.inter.broker.protocol", "PLAINTEXT")
     ).upper()
@@ -345,7 +358,7 @@ def _controller_listener(draft: _Draft) -> None:
     protocol = chosen or protocols.get(name) or protocols.get(inter_broker, inter_broker)
     if protocols.get(name) != protocol:
         source = "as --controller-security says" if chosen else f"like {inter_broker} between brokers"
-        remaining = [entry for entry in entries if _name(entry) != name]
+        remaining = [entry for entry in entries if listener_name(entry) != name]
         draft.set(_MAP, ",".join([*remaining, f"{name}:{protocol}"]), f"{name} uses {protocol}, {source}")
     mechanism = "sasl.mechanism.controller.protocol"
     if protocol.startswith("SASL") and mechanism not in old:
@@ -364,7 +377,7 @@ def _controller_listener(draft: _Draft) -> None:
 
 def _plugins(draft: _Draft) -> None:
     authorizer = draft.old.get(_AUTHORIZER, "")
-    if authorizer in _ZOOKEEPER_AUTHORIZERS:
+    if authorizer in (SIMPLE_AUTHORIZER, ACL_AUTHORIZER):
         draft.set(_AUTHORIZER, _STANDARD_AUTHORIZER, "the old one reads ACLs from ZooKeeper")
     elif authorizer not in ("", _STANDARD_AUTHORIZER) and _AUTHORIZER not in draft.choices.settings:
         remedy = f"name one that works without ZooKeeper, this one or another: --set {_AUTHORIZER}=CLASS"
@@ -379,6 +392,18 @@ def _plugins(draft: _Draft) -> None:
         )
 
 
+def _empty_entries(draft: _Draft) -> None:
+    for name, value in list(draft.values.items()):
+        key, entries = key_for(ResourceType.BROKER, name), ",".join(draft.items(name))
+        is_list = key is not None and key.type is ConfigType.LIST
+        if (
+            is_list
+            and _rejection(name, value, draft.is_kafka_4)
+            and not _rejection(name, entries, draft.is_kafka_4)
+        ):
+            draft.set(name, entries, "Kafka 4 rejects the empty entries of a list")
+
+
 def _check(draft: _Draft) -> None:
     old = draft.old
     if old.get("authorizer.zookeeper.url", old.get("zookeeper.connect")) != old.get("zookeeper.connect"):
@@ -389,8 +414,8 @@ def _check(draft: _Draft) -> None:
     if draft.was_on("zookeeper.metadata.migration.enable"):
         message = "zookeeper.metadata.migration.enable: the broker takes part in Kafka's own migration"
         draft.block("live-migration", message, "finish that migration, or roll it back and remove the key")
-    for name in {*map(_name, draft.items("controller.listener.names"))} & {
-        *map(_name, draft.items("listeners"))
+    for name in {*map(listener_name, draft.items("controller.listener.names"))} & {
+        *map(listener_name, draft.items("listeners"))
     }:
         remedy = (
             "give the controllers' listener another name, on them too: --set controller.listener.names=NAME"
@@ -399,7 +424,11 @@ def _check(draft: _Draft) -> None:
     for name, value in draft.values.items():
         if (rejection := _rejection(name, value, draft.is_kafka_4)) is not None:
             message = f"{name}={value!r:.80} would keep the new broker from starting: {rejection[0]}"
-            draft.block("invalid-value", message, f"give it {rejection[1]}: --set {name}=VALUE")
+            if name in FIXED_KEYS:
+                remedy = f"in that file, remove it or give it {rejection[1]}"
+            else:
+                remedy = f"give it {rejection[1]}: --set {name}=VALUE"
+            draft.block("invalid-value", message, remedy)
 
 
 def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
@@ -457,10 +486,11 @@ def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Itera
         yield "Messages of the formats v0 and v1 stay readable. New ones get v2, which needs clients from 0.11 on."
     if values.get(_AUTHORIZER):
         yield "The broker's principal on the controllers' listener must be a super user, or have CLUSTER_ACTION."
-    listener = values["controller.listener.names"].partition(",")[0].strip().lower()
+    listener = controller_listener(values["controller.listener.names"]).lower()
     mechanism = values.get("sasl.mechanism.controller.protocol", "").lower()
+    protocol = listener_protocols(values.get(_MAP)).get(listener.upper(), "")
     jaas_key = f"listener.name.{listener}.{mechanism}.sasl.jaas.config"
-    if f"{listener}:sasl" in values.get(_MAP, "").lower() and jaas_key not in values:
+    if protocol.startswith("SASL") and jaas_key not in values:
         yield f"Put the credentials for the controllers in the JAAS section KafkaServer or {listener}.KafkaServer."
     if any("file.delete.delay.ms" in topic.configs for topic in manifest.topics.values()):
         yield "A topic's own file.delete.delay.ms overrides the delay: its deleted segments may not wait for `verify`."

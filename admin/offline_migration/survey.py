@@ -10,6 +10,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.kafka_disks.effective import (
     UNCLEAN_ELECTION,
     Configs,
@@ -68,6 +69,8 @@ class Survey:
     file_configs: Mapping[str, Mapping[str, str]]
     """The brokers' dynamic configs that move only into their files, by id; "" is the default of all."""
     issues: tuple[Finding, ...]
+    source: Release | None
+    """The release that the old brokers ran, if the operator stated it."""
 
     @property
     def has_tokens(self) -> bool:
@@ -78,7 +81,7 @@ class Survey:
             name: {**self.configs.get((BROKER, name), {}), **self.file_configs.get(name, {})}
             for name in ("", str(broker_id))
         }
-        return effective_config(broker_id, file, stored)
+        return effective_config(broker_id, file, stored, self.source)
 
 
 def survey(
@@ -87,6 +90,7 @@ def survey(
     secrets: tuple[str, ...],
     controller_ids: Collection[int],
     inventories: Sequence[Inventory] = (),
+    source: Release | None = None,
 ) -> Survey:
     """Reads the tree for a target release. Running brokers are no issue here."""
     options = ReadOptions(metadata_version=FIRST_METADATA_VERSION, secrets=secrets)
@@ -113,7 +117,9 @@ def survey(
     check_controller_ids(issues, controller_ids, brokers)
     claims.check_no_quorum(tree, issues)
     _check_old_consumers(tree, issues)
-    return Survey(reading=reading, configs=configs, file_configs=file_configs, issues=issues.sorted())
+    return Survey(
+        reading=reading, configs=configs, file_configs=file_configs, issues=issues.sorted(), source=source
+    )
 
 
 def forecast(surveyed: Survey, files: Mapping[str, OldConfig]) -> list[Finding]:

@@ -7,6 +7,7 @@ verdicts with Kafka's.
 
 import ipaddress
 import re
+from collections.abc import Iterator
 from typing import Final
 
 BLANKS: Final = "".join(map(chr, range(0x21)))
@@ -20,6 +21,31 @@ _DURATION: Final = re.compile(
     r"P(?=.)(?:([0-9]++)D)?(?:T(?=.)(?:([0-9]++)H)?(?:([0-9]++)M)?(?:([0-9]++)(?:[.,][0-9]{0,9})?S)?)?",
     re.IGNORECASE | re.ASCII,
 )
+
+
+def split_list(text: str | None, separator: str = ",") -> list[str]:
+    """Splits a list into its trimmed entries, without the empty ones."""
+    return [entry for part in (text or "").split(separator) if (entry := part.strip(BLANKS))]
+
+
+def split_pairs(text: str) -> Iterator[tuple[str, str]]:
+    """Splits text such as `a:1,b:2` into pairs. Like Java's split(), it drops trailing empty entries."""
+    entries = text.strip(BLANKS).rstrip(", \t\n\r\f\v")
+    for entry in entries.split(",") if entries else ():
+        key, colon, value = entry.rpartition(":")
+        yield key.strip(BLANKS), value.strip(BLANKS) if colon else ""
+
+
+def split_listener(text: str) -> tuple[str, str, str] | None:
+    """Splits `NAME://host:port` into its unvalidated parts, without brackets. Returns None for another form."""
+    name, slashes, address = text.rpartition("://")
+    host, colon, port = address.rpartition(":")
+    return (name, host.removeprefix("[").removesuffix("]"), port) if slashes and colon else None
+
+
+def listener_name(entry: str) -> str:
+    """Returns the upper-case name in a listener, or in an entry of a protocol map."""
+    return entry.partition(":")[0].strip(BLANKS).upper()
 
 
 def whole_number(text: str, highest: int = MAX_INT) -> int | None:

@@ -8,7 +8,12 @@ from typing import Annotated
 import typer
 
 from quorate.admin.errors import WrongUsage
+from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.kafka_disks.segments import Unreadable, read_small
+from quorate.admin.kafka_disks.source_release import (
+    Releases,
+    parse_release,
+)
 from quorate.admin.offline_migration.controller_config import OWN_KEYS, ControllerChoices
 from quorate.admin.offline_migration.formats import ControllersOf
 from quorate.admin.offline_migration.server_properties import Protocol
@@ -40,12 +45,33 @@ ControllerSetOption = Annotated[
         help="A setting for the controller configurations; an empty value omits the key. Repeatable.",
     ),
 ]
+SourceOption = Annotated[
+    str | None,
+    typer.Option(
+        "--from",
+        metavar="RELEASE",
+        help="The Kafka release that the brokers run in ZooKeeper mode, such as 2.8.2. "
+        "Keys that it ignores are not migrated.",
+    ),
+]
 LostBrokerOption = Annotated[
     list[int] | None,
     typer.Option(
         "--lost-broker", metavar="ID", min=0, help="A broker whose disks are permanently lost. Repeatable."
     ),
 ]
+
+
+def old_release(option: str, text: str | None) -> Release | None:
+    """Parses an option that names a Kafka release with ZooKeeper mode."""
+    if text is None:
+        return None
+    release = parse_release(text)
+    if release is None or not Releases().includes(Releases.only(release)):
+        raise WrongUsage(
+            f"Invalid {option}.", why=f"{text!r} is not a release of Kafka from 2.0 to 3.9, such as 2.8.2"
+        )
+    return release
 
 
 def controller_choices(security: Protocol | None, pairs: Sequence[str] | None) -> ControllerChoices:

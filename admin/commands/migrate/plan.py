@@ -22,12 +22,15 @@ from quorate.admin.commands.migrate.offline_options import (
     ControllerSetOption,
     ControllersOfOption,
     LostBrokerOption,
+    SourceOption,
     controller_choices,
     is_java_store,
+    old_release,
 )
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks import log_dirs
+from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.kafka_disks.effective import UNREAD_CONFIG_SOURCES
 from quorate.admin.offline_migration import server_properties
 from quorate.admin.offline_migration.broker_rules import check_settings
@@ -79,6 +82,9 @@ _ControllerFilesOption = Annotated[
         help="Without --to: a controller's configuration, to compare with the brokers' settings. Repeatable.",
     ),
 ]
+_TargetOption = Annotated[
+    Target | None, typer.Option("--to", help="Plan an offline migration of Kafka brokers to this release.")
+]
 _ControllersOption = Annotated[
     list[int] | None,
     typer.Option(
@@ -99,10 +105,8 @@ def plan(
     ] = None,
     lenient: LenientOption = None,
     replace: ReplaceOption = None,
-    target: Annotated[
-        Target | None,
-        typer.Option("--to", help="Plan an offline migration of Kafka brokers to this release."),
-    ] = None,
+    target: _TargetOption = None,
+    source: SourceOption = None,
     configs: _FilesOption = None,
     controllers_of: ControllersOfOption = ControllersOf.QUORATE,
     controller_security: ControllerSecurityOption = None,
@@ -124,6 +128,7 @@ def plan(
         _plan_offline(
             printer,
             loaded,
+            old_release("--from", source),
             target,
             controllers or (),
             configs or (),
@@ -132,8 +137,8 @@ def plan(
             choices,
         )
         return
-    if lost or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
-        raise WrongUsage("--lost-broker and the options for the controller configurations need --to.")
+    if source or lost or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
+        raise WrongUsage("--from, --lost-broker and the options for the controller configurations need --to.")
     if configs and not controller_configs:
         raise WrongUsage("The files of --server-properties need --to, or --controller-config.")
     files = _LiveFiles.read(controller_configs or (), configs or ())
@@ -198,6 +203,7 @@ def _plan_live(
 def _plan_offline(
     printer: Printer,
     loaded: LoadedTree,
+    source: Release | None,
     target: Target,
     controllers: Sequence[int],
     configs: Sequence[pathlib.Path],
@@ -211,7 +217,7 @@ def _plan_offline(
         *(secret for config in configs for secret in secrets_of(config, printer.warn)),
     )
     with printer.progress("Planning"):
-        surveyed = survey(loaded.tree, target, secrets, controllers)
+        surveyed = survey(loaded.tree, target, secrets, controllers, source=source)
     reading = surveyed.reading
     predicted = _predict_issues(surveyed, files, target, len(controllers), lost, controllers_of, choices)
     issues = in_order(

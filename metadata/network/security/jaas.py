@@ -82,8 +82,8 @@ class LoginEntry:
         }
 
 
-def parse_login_entry(text: str, modules: Sequence[str] = MODULES) -> LoginEntry:
-    """Parses exactly one entry. Errors never quote the text, which contains passwords.
+def parse_login_entry(text: str, modules: Sequence[str] | None = MODULES) -> LoginEntry:
+    """Parses exactly one entry, of any module if `modules` is None. Errors never quote the text, which has passwords.
 
     Raises:
         ValueError: with the reason.
@@ -99,7 +99,7 @@ def parse_login_entry(text: str, modules: Sequence[str] = MODULES) -> LoginEntry
         raise ValueError("The value has more than one login entry; exactly one is allowed")
     if flag.lower() not in _FLAGS:
         raise ValueError("The word after the module must be required, requisite, sufficient or optional")
-    if module not in modules:
+    if modules is not None and module not in modules:
         raise ValueError(f"The login module {module} is not supported; use {' or '.join(modules)}")
     return LoginEntry(module, _options(rest))
 

@@ -186,3 +186,53 @@ def test_the_safer_number_wins_and_a_protection_that_is_given_up_is_named():
     assert warned(converted({key: "3"}, choices=ControllerChoices(settings={key: ""}))) == {
         "accepted-difference"
     }
+
+
+def with_plain(entry):
+    return ACLS | {
+        "security.inter.broker.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config": entry,
+    }
+
+
+@pytest.mark.parametrize(
+    ("options", "user"),
+    [
+        ("username='node'", "node"),
+        ('/* username="former" */ username=node', "node"),
+        ('user_a="username=other" username="a node"', "a node"),
+        (r'username="corp\\node"', r"corp\node"),
+        ("username=${file:/run/secrets:user}", "${file:/run/secrets:user}"),
+    ],
+)
+def test_the_super_user_is_the_user_of_the_jaas_entry(options, user):
+    done = converted(with_plain(f'{PLAIN} {options} password="pw";'))
+
+    assert done.of_controllers["super.users"] == f"User:admin;User:{user}"
+
+
+@pytest.mark.parametrize(
+    ("entry", "code"),
+    [
+        ("${env:JAAS}", "controller-principal"),
+        (f'{PLAIN} username="a;User:b" password="hunter2";', "controller-principal"),
+        (f'{PLAIN} username="a" username="b" password="hunter2";', "controller-login"),
+    ],
+)
+def test_an_unusable_jaas_user_is_reported_and_becomes_no_super_user(entry, code):
+    done = converted(with_plain(entry))
+
+    assert code in warned(done)
+    assert done.of_controllers["super.users"] == "User:admin"
+    assert "hunter2" not in repr(done.issues)
+
+
+@pytest.mark.parametrize(("source", "secret"), [((2, 7, 2), "old"), ((2, 8, 0), "new")])
+def test_the_controllers_get_the_token_secret_that_the_release_used(source, secret):
+    file = {"broker.id": "1", "delegation.token.master.key": "old", "delegation.token.secret.key": "new"}
+    first = broker(1, config=without_secrets(file), token_secret=secret_hash("new"))
+
+    done = converting(None, first, broker(2), files=[file], source=source)
+
+    assert done.of_controllers["delegation.token.secret.key"] == secret

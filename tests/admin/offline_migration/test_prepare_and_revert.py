@@ -391,7 +391,7 @@ def test_prepare_undoes_a_revert_after_the_start_until_the_old_broker_has_writte
 )
 def test_revert_refuses_a_release_that_does_not_fit_the_old_file(tmp_path, line, fits, does_not):
     host = populated(tmp_path, settings=line)
-    host.prepare()
+    host.prepare(host.manifest(source_release=".".join(map(str, fits))))
 
     assert host.blocked(host.revert, does_not).code == "old-config"
     assert host.revert(fits).journals

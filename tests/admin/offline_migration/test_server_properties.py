@@ -175,6 +175,8 @@ def test_no_key_that_kafka_4_removed_is_left(convert):
         ("listeners=CONTROLLER://:1,SSL://:2\ncontrol.plane.listener.name=controller", "listeners", "SSL://:2"),
         ("log.message.timestamp.difference.max.ms=5", "log.message.timestamp.after.max.ms", "5"),
         ("metric.reporters=a.B", "metric.reporters", "a.B,org.apache.kafka.common.metrics.JmxReporter"),
+        ("log.dirs=/a, /b,", "log.dirs", "/a,/b"),
+        ("listeners=SSL://:2,,", "listeners", "SSL://:2"),
         ("log.segment.bytes=${env:SIZE}", "log.segment.bytes", "${env:SIZE}"),
     ],
 )  # fmt: skip
@@ -217,6 +219,12 @@ def test_a_setting_that_would_do_harm_blocks(convert, old, code, settled_by):
     if settled_by is not None:
         assert f"--set {next(iter(settled_by))}=" in convert(old)[1].blockers[0].remedy
         assert not convert(old, Choices(settings=settled_by))[1].blockers
+
+
+def test_a_key_that_set_cannot_change_is_corrected_in_the_file(convert):
+    (blocker,) = convert("log.dirs=/a\nlog.dir=")[1].blockers
+
+    assert blocker.remedy.startswith("in that file, remove it")
 
 
 def test_kafka_3_9_keeps_what_only_4_rejects(convert):

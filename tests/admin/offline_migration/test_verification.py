@@ -39,6 +39,7 @@ MANIFEST = attrs.evolve(
         tree(),
         broker(1, directories=(FIRST,), settings={"authorizer.class.name": STANDARD}, config=FILE),
         broker(2, config=FILE),
+        source=(2, 8, 2),
     ).manifest,
     broker_configs={"1": {"log.cleaner.min.cleanable.ratio": ".50"}},
     acls=(ACL,),

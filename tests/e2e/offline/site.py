@@ -52,6 +52,8 @@ class Site:
         self.admin_config = self.directory / "admin.properties"
         self.zookeeper_login: dict[str, str] = {}
         """The settings that Quorate's commands need besides the brokers'."""
+        self.leftovers: dict[str, str] = {}
+        """Broker settings that the old release ignores."""
         self._client_ports = dict(zip(cluster.brokers, ports, strict=True))
         self._clients = clients
 
@@ -192,7 +194,7 @@ class Site:
         self.admin_config.write_text(properties_text(admin))
         (self.directory / "user.properties").write_text(properties_text(user))
         for broker in cluster.brokers:
-            cluster.configure_broker(broker, self._broker_settings(broker))
+            cluster.configure_broker(broker, self._broker_settings(broker) | self.leftovers)
 
     def _broker_settings(self, broker: ServerFiles) -> dict[str, str]:
         authorizer = "auth.SimpleAclAuthorizer" if self.old.is_before(2, 4) else "authorizer.AclAuthorizer"

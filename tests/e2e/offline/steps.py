@@ -19,7 +19,9 @@ _EAGER: Final = "--set log.initial.task.delay.ms=0 --set log.retention.check.int
 """Retention has run many times when the clients look."""
 
 
-async def convert_and_prepare(site: Site, version: str, controllers_of: str = "quorate") -> str:
+async def convert_and_prepare(
+    site: Site, version: str, controllers_of: str = "quorate", options: str = ""
+) -> str:
     """Returns the initial controllers."""
     cluster = site.cluster
     for broker in cluster.brokers:
@@ -28,7 +30,7 @@ async def convert_and_prepare(site: Site, version: str, controllers_of: str = "q
         f"migrate offline convert --zookeeper {cluster.zookeeper.address} --zookeeper-config",
         site.zookeeper_config(),
         f"--to {version[:3]} --controllers {cluster.voters} --controllers-of {controllers_of} --out move",
-        f"--metadata-dir {cluster.metadata_dir.name} {PATIENT}",
+        f"--metadata-dir {cluster.metadata_dir.name} {PATIENT} {options}",
         _inventories(site),
     )
     for broker in cluster.brokers:
@@ -87,14 +89,15 @@ async def save_backup(site: Site, name: str) -> None:
     await site.quorate(f"snapshot save {name} --bootstrap {controllers} --timeout 120")
 
 
-async def revert(site: Site, options: str = "") -> None:
+async def revert(site: Site, options: str = "", *, to: str = "") -> None:
+    stated = to and f"--release {to}"
     zookeeper = site.cluster.zookeeper.address
     await site.quorate(
-        f"migrate offline revert --zookeeper {zookeeper} --manifest {MANIFEST} {options} --zookeeper-config",
+        f"migrate offline revert --zookeeper {zookeeper} --manifest {MANIFEST} {options} {stated} --zookeeper-config",
         site.zookeeper_config(),
     )
     for broker in site.cluster.brokers:
-        await site.quorate("migrate offline revert", broker.config)
+        await site.quorate("migrate offline revert", broker.config, stated)
 
 
 def announced(site: Site) -> str:

@@ -9,6 +9,7 @@ import trio
 from kazoo.exceptions import NoAuthError
 
 from quorate.admin.errors import Refused
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.conftest import needs
 from tests.e2e.offline import steps
 from tests.e2e.offline.site import PASSWORD, Site, new_site
@@ -162,6 +163,37 @@ async def test_revert_before_the_first_start_restores_every_byte(tmp_path: pathl
 async def test_revert_after_a_start_on_3_9_keeps_new_messages_and_offsets(tmp_path: pathlib.Path) -> None:
     async with new_site(tmp_path, "2.8.2", random.Random()) as site:
         await there_and_back(site, *await stopped(site))
+
+
+@_FULL
+async def test_keys_that_3_9_ignored_affect_neither_the_migration_nor_its_rollback(
+    tmp_path: pathlib.Path,
+) -> None:
+    with HeldPorts() as ports:
+        dead = str(ports.reserve(random.Random()))
+        async with new_site(tmp_path, "3.9.2", random.Random()) as site:
+            site.leftovers = {"advertised.host.name": LOOPBACK, "port": dead, "quota.producer.default": "1"}
+            cluster = site.cluster
+            before, read = await stopped(site)
+            plan = f"migrate plan --to 4.4 --zookeeper {cluster.zookeeper.address} --server-properties"
+            with pytest.raises(Refused) as refused:
+                await site.quorate(plan, cluster.brokers[0].config)
+            assert "release-unknown" in refused.value.text()
+            assert "keys-ignored" in await site.quorate(plan, cluster.brokers[0].config, "--from 3.9.2")
+
+            voters = await steps.convert_and_prepare(site, "4.4.0", options="--from 3.9.2")
+            checks = await steps.start(site, "4.4.0", voters)
+            assert checks["listeners"]["outcome"] == "passed"
+            await check_view(site, before)
+            await site.ask("write", "orders", 500)
+
+            await cluster.stop(cluster.brokers)
+            await steps.save_backup(site, "last.backup")
+            await cluster.stop(cluster.controllers)
+            await steps.revert(site, "--backup last.backup", to="3.9.2")
+            await cluster.start_kafka(site.old, cluster.brokers)
+            assert count(await site.view(), "read_uncommitted orders") == _ORDERS + 500
+            await check_clients_go_on(site, read, orders=_ORDERS + 500)
 
 
 @_FULL

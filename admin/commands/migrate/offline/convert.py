@@ -27,8 +27,10 @@ from quorate.admin.commands.migrate.offline_options import (
     ControllersOfOption,
     DryRunOption,
     LostBrokerOption,
+    SourceOption,
     controller_choices,
     is_java_store,
+    old_release,
 )
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.errors import WrongUsage, option_value
@@ -58,6 +60,9 @@ from quorate.admin.offline_migration.issue_text import issue_lines, issues_docum
 from quorate.admin.offline_migration.survey import derived_id
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
+from quorate.metadata.configs.java_values import (
+    split_list,
+)
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.server.config.settings import InvalidSettings
@@ -107,6 +112,7 @@ def convert(
     target: Annotated[Target, typer.Option("--to", help="The Kafka release to migrate to.")],
     controllers: _ControllersOption,
     out: _OutOption,
+    source: SourceOption = None,
     controllers_of: ControllersOfOption = ControllersOf.QUORATE,
     metadata_dir: _MetadataDirOption = controller_config.DIRECTORY,
     controller_security: ControllerSecurityOption = None,
@@ -131,6 +137,7 @@ def convert(
     files = _read_broker_configs(configs or (), zookeeper_config, broker_inventories)
     order = ConversionRequest(
         target=target,
+        source=old_release("--from", source),
         controllers_of=controllers_of,
         controllers=voters,
         inventories=broker_inventories,
@@ -215,7 +222,7 @@ def _read_broker_configs(
 def _controllers(text: str) -> tuple[Controller, ...]:
     controllers = []
     with option_value("--controllers", remedy="give ID@HOST:PORT of each controller, comma-separated"):
-        for part in text.split(","):
+        for part in split_list(text) or [text]:
             id, at, address = part.strip().partition("@")
             if not (at and id.isdecimal() and int(id) < 2**31):
                 raise ValueError(f"{part!r} does not begin with a node's id and @")

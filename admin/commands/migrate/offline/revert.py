@@ -19,10 +19,13 @@ from quorate.admin.commands.migrate.offline.revert_disks import (
     revert_disks,
 )
 from quorate.admin.commands.migrate.offline.revert_zookeeper import revert_zookeeper
-from quorate.admin.commands.migrate.offline_options import DryRunOption, LostBrokerOption
-from quorate.admin.errors import WrongUsage, option_value
+from quorate.admin.commands.migrate.offline_options import (
+    DryRunOption,
+    LostBrokerOption,
+    old_release,
+)
+from quorate.admin.errors import WrongUsage
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
-from quorate.admin.offline_migration.disk_revert import parse_release
 
 _InventoriesOption = Annotated[
     list[pathlib.Path] | None,
@@ -87,8 +90,7 @@ def revert(
     refuses if messages, group offsets or metadata would be lost. The claim on /controller blocks the old cluster
     until the brokers on all hosts are compared. Repeat the command to resume an interrupted run.
     """
-    with option_value("--release"):
-        parsed = None if release is None else parse_release(release)
+    parsed = old_release("--release", release)
     if server_properties is not None and not any(
         (manifest, backup, inventories, configs, lost, controller_config)
     ):

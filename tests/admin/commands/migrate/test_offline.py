@@ -125,6 +125,18 @@ def test_plan_says_beforehand_what_will_block(run, tmp_path):
     assert run("migrate plan --dump dump --to 4.4 --lenient topics").code == 2
 
 
+def test_plan_needs_the_release_if_it_decides_the_address(run, tmp_path):
+    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree()))))
+    (tmp_path / "old").write_text("broker.id=1\nlog.dirs=/data\nport=6667\n")
+    plan = "migrate plan --dump dump --to 4.4 --server-properties old"
+
+    unknown, stated = run(plan), run(f"{plan} --from 3.9")
+
+    assert (unknown.code, stated.code, run(f"{plan} --from 4.0").code) == (10, 0, 2)
+    assert "--from RELEASE" in unknown.out
+    assert "ignores port" in stated.out
+
+
 def test_plan_names_what_prepare_will_refuse_in_a_brokers_file(run, tmp_path):
     (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree()))))
     plain = "broker.id=-1\nlog.dirs=/of/another/host\nzookeeper.connect=zk\n"
