@@ -20,6 +20,7 @@ from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.table import Table
+from quorate.library.reporting import Warn
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ConfigType, ResourceType
 from quorate.metadata.configs.keys import (
     BROKER_KEYS,
@@ -43,7 +44,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
     ListConfigResourcesRequest,
 )
-from quorate.metadata.server.config.files import read
+from quorate.metadata.server.config.files import credential_warnings, read
 
 app = command_group("Describe and alter dynamic configs.")
 
@@ -320,7 +321,7 @@ async def alter_configs(
     if any(entity.name == _ALL for entity in entities):
         raise WrongUsage("No entity given.", remedy="add --entity-name, or for brokers --entity-default")
     changes = (
-        *_from_file(add_config_file, entities[0].type),
+        *_from_file(add_config_file, entities[0].type, session.printer.warn),
         *_changes(AlterOperation.SET, "--add-config", add_config),
         *_changes(AlterOperation.APPEND, "--append-config", append_config),
         *_changes(AlterOperation.SUBTRACT, "--subtract-config", subtract_config),
@@ -460,11 +461,12 @@ def _changes(
     ]
 
 
-def _from_file(path: pathlib.Path | None, type: ResourceType) -> list[IncrementalAlterableConfig]:
+def _from_file(path: pathlib.Path | None, type: ResourceType, warn: Warn) -> list[IncrementalAlterableConfig]:
     if path is None:
         return []
     raw = read(path).cleaned(lambda key: not is_sensitive(type, key))
     raw.check()
+    warn(map(str, credential_warnings(raw.texts)))
     return [
         IncrementalAlterableConfig(name=name, config_operation=AlterOperation.SET, value=text.value)
         for name, text in raw.texts.items()

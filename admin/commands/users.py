@@ -15,12 +15,12 @@ from quorate.admin.client import impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.scram_files import FileFormat, read_credentials
 from quorate.admin.text.scram_text import (
     ScramText,
     mechanism_number,
     password_warnings,
     salt_and_hash,
-    user_credential,
     user_credentials,
 )
 from quorate.admin.text.table import Table
@@ -36,7 +36,6 @@ from quorate.metadata.protocol.credentials import (
     UserName,
 )
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
-from quorate.metadata.server.config.files import read_text
 
 app = command_group("Manage SCRAM credentials.")
 
@@ -115,6 +114,13 @@ AddConfigFile = Annotated[
         help="Read the credentials from a file, one per line. Command lines are visible to other users of the machine.",
     ),
 ]
+FileFormatOption = Annotated[
+    FileFormat | None,
+    typer.Option(
+        help="How to read --add-config-file. Default: literal. "
+        "java decodes escapes and Latin-1, as kafka-configs does."
+    ),
+]
 PasswordOption = Annotated[
     str | None, typer.Option("--password", metavar="TEXT", help="Set this password for every mechanism.")
 ]
@@ -128,13 +134,15 @@ async def create_users(
     password: PasswordOption = None,
     add_config: AddConfig = None,
     add_config_file: AddConfigFile = None,
+    file_format: FileFormatOption = None,
 ) -> None:
     """Creates users. Prompts for the password if none is given.
 
     Only a salted hash of the password is sent.
     """
     names = _required(user)
-    added = _added(password, add_config, add_config_file) or _every_mechanism(_prompt_for_password())
+    from_file = read_credentials(add_config_file, file_format, session.printer.warn)
+    added = _added(password, add_config, from_file) or _every_mechanism(_prompt_for_password())
     response = await session.read(DescribeUserScramCredentialsRequest(users=None))
     check_response("No user was created.", response.error_code, response.error_message)
     present = [result.user for result in response.results if result.user in names]
@@ -155,6 +163,7 @@ async def alter_users(
     password: PasswordOption = None,
     add_config: AddConfig = None,
     add_config_file: AddConfigFile = None,
+    file_format: FileFormatOption = None,
     delete_config: Annotated[
         list[str] | None, typer.Option(metavar="MECHANISM,…", help="Remove the password for this mechanism.")
     ] = None,
@@ -165,7 +174,8 @@ async def alter_users(
     Only salted hashes of the passwords are sent.
     """
     names = _required(user)
-    added = _added(password, add_config, add_config_file)
+    from_file = read_credentials(add_config_file, file_format, session.printer.warn)
+    added = _added(password, add_config, from_file)
     removed = [mechanism_number("--delete-config", name) for name in parsing.names(delete_config or ())]
     if not added and not removed:
         raise WrongUsage(
@@ -256,13 +266,13 @@ def _upsertions(names: Sequence[str], texts: Sequence[ScramText]) -> list[AlterU
     ]
 
 
-def _added(password: str | None, texts: list[str] | None, path: pathlib.Path | None) -> list[ScramText]:
+def _added(password: str | None, texts: list[str] | None, from_file: list[ScramText]) -> list[ScramText]:
     if password == "":
         raise WrongUsage("Invalid --password.", why="it is empty")
     return [
         *(_every_mechanism(password) if password else ()),
         *(credential for text in texts or () for credential in user_credentials("--add-config", text)),
-        *(user_credential("--add-config-file", line, in_file=True) for line in _lines(path)),
+        *from_file,
     ]
 
 
@@ -306,8 +316,3 @@ def _names(names: list[str] | None) -> list[str]:
     if names and "" in names:
         raise WrongUsage("Invalid --user.", why="the name is empty")
     return list(dict.fromkeys(names or ()))
-
-
-def _lines(path: pathlib.Path | None) -> list[str]:
-    lines = (line.lstrip() for line in ([] if path is None else read_text(path).splitlines()))
-    return [line for line in lines if line and not line.startswith("#")]

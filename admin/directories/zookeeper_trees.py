@@ -14,6 +14,7 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
 from quorate.library.reporting import Reporter, Warn
+from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.findings import Category
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
@@ -115,10 +116,16 @@ def changed_tree_notes(loaded: LoadedTree) -> list[str]:
     ]
 
 
-def encoder_secrets(path: pathlib.Path | None, warn: Warn) -> tuple[str, ...]:
-    """The secrets in a configuration file that decrypt the brokers' passwords, the current one first."""
+def encoder_secrets(path: pathlib.Path | None, warn: Warn, *, as_kafka: bool = False) -> tuple[str, ...]:
+    """The secrets in a configuration file that decrypt the brokers' passwords, the current one first.
+
+    Kafka brokers read a secret outside ASCII differently, so their reading follows. With `as_kafka`, it comes first.
+    """
     if path is None:
         return ()
     raw = config_providers.resolved(read(path), os.environ)
-    warn(str(problem) for problem in config_providers.unresolved(raw) if problem.key in _SECRETS)
-    return tuple(raw.texts[key].value.strip() for key in _SECRETS if key in raw.texts)
+    texts = {key: raw.texts[key] for key in _SECRETS if key in raw.texts}
+    warn(str(problem) for problem in config_providers.value_warnings(raw) if problem.key in texts)
+    in_quorate = [text.value.strip() for text in texts.values()]
+    in_kafka = [(text.in_java or text.value).strip(BLANKS) for text in texts.values()]
+    return tuple(dict.fromkeys(in_kafka + in_quorate if as_kafka else in_quorate + in_kafka))

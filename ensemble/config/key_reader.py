@@ -77,6 +77,7 @@ class KeyReader:
                 )
             else:
                 self.warnings.append(attrs.evolve(repeated, why="it is given twice; the last value is used"))
+        self.warnings.extend(files.credential_warnings(properties.texts))
         return properties.texts
 
     def add(self, texts: Mapping[str, Text]) -> None:

@@ -104,7 +104,11 @@ def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> Client
     reader.check()
     warn(str(warning) for warning in reader.warnings if warning.key not in _KNOWN_KEYS - REFUSED.keys())
     warn(f"{raw.texts[key].origin}: {key}: {why}" for key, why in dropped.items())
-    warn(str(warning) for warning in config_providers.unresolved(raw) if warning.key in _USED | SECURITY_KEYS)
+    warn(
+        str(warning)
+        for warning in config_providers.value_warnings(raw)
+        if warning.key in _USED | SECURITY_KEYS
+    )
     if (why := security.password_warning()) is not None:
         warn([f"{raw.file}: sasl.jaas.config: {why}"])
     read_passwords = config_providers.store_password_reader(unresolved_settings, raw, os.environ)

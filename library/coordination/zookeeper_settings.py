@@ -55,7 +55,7 @@ def zookeeper_settings(
         InvalidSettings: lists all errors.
     """
     raw = config_providers.resolved(unresolved_settings, os.environ).cleaned(lambda key: key in KEYS - SECRET)
-    warn(str(problem) for problem in config_providers.unresolved(raw) if problem.key in KEYS)
+    warn(str(problem) for problem in config_providers.value_warnings(raw) if problem.key in KEYS)
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     reader = Reader(raw)
     problems: list[SettingProblem] = []

@@ -14,8 +14,12 @@ import tomllib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+import attrs
+
+from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.server.config.settings import (
     INVISIBLE,
+    OWN_PREFIX,
     InvalidSettings,
     RawSettings,
     SettingProblem,
@@ -31,6 +35,17 @@ _BYTE_ORDER_MARKS: Final = {
 }
 _INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _LINE_END = re.compile(r"\r\n|\r|\n")
+_CREDENTIAL_KEY = re.compile(
+    r"(password|secret|secret\.key|jaas\.config|super\.?users?|superDigest|\.rules)$", re.IGNORECASE
+)
+_READS_LATIN_1: Final = (
+    "it has characters outside ASCII, which Quorate reads as UTF-8 and Java as Latin-1, so the same line gives Kafka "
+    "or ZooKeeper another value. In a shared file, write the value that is in use with \\uXXXX escapes"
+)
+_KEEPS_LINE_BREAK: Final = (
+    "a file of DirectoryConfigProvider ends with a line break, which Quorate drops and Kafka keeps in the value. "
+    "Remove the line break"
+)
 _SUBSTITUTES: Final[dict[pathlib.Path, RawSettings]] = {}
 
 
@@ -65,8 +80,31 @@ def read_java_properties(path: pathlib.Path) -> RawSettings:
 
 def read_as_kafka(path: pathlib.Path) -> Mapping[str, Text]:
     """Reads a `.properties` file as Kafka does, decoding it as Latin-1."""
-    content = _content(path).encode("utf-8", "surrogateescape").decode("latin-1")
-    return parse_properties(content, str(path)).texts
+    return parse_as_kafka(_content(path), str(path))
+
+
+def parse_as_kafka(content: str, file: str) -> Mapping[str, Text]:
+    """Parses the content of a UTF-8 file as Kafka does, which decodes its bytes as Latin-1."""
+    texts = parse_properties(content.encode("utf-8", "surrogateescape").decode("latin-1"), file).texts
+    return {key: attrs.evolve(text, in_java=None) for key, text in texts.items()}
+
+
+def java_value(written: str) -> str | None:
+    """Returns what Java reads for a value, as written in a UTF-8 `.properties` file, or None if it reads the same."""
+    return None if written.isascii() else unescaped(written.encode(errors="replace").decode("latin-1"))
+
+
+def credential_warnings(texts: Mapping[str, Text]) -> Iterator[SettingProblem]:
+    """Yields a warning for each password or principal that Java reads differently. It never shows the value."""
+    for key, text in texts.items():
+        is_credential = _CREDENTIAL_KEY.search(key) and not key.startswith(OWN_PREFIX)
+        if (
+            is_credential
+            and text.in_java is not None
+            and text.in_java.strip(BLANKS) != text.value.strip(BLANKS)
+        ):
+            why = _KEEPS_LINE_BREAK if text.in_java.count("\n") > text.value.count("\n") else _READS_LATIN_1
+            yield SettingProblem(origin=text.origin, key=key, why=why, is_warning=True)
 
 
 def read_statements(path: pathlib.Path) -> list[tuple[str | None, str]]:
@@ -102,6 +140,9 @@ def unreadable(file: str, why: str) -> InvalidSettings:
 
 _RETYPE: Final = "Retype the line: text that is copied from a web page often has such characters"
 _NOT_UTF8: Final = "It contains a byte that is not valid UTF-8. Save the file as UTF-8."
+_KEEP_PASSWORD: Final = (
+    " If Java reads it too, write the character as a \\uXXXX escape, or its value changes there."
+)
 
 
 def _content(path: pathlib.Path) -> str:
@@ -130,7 +171,11 @@ def _content(path: pathlib.Path) -> str:
 
 def _check_encoding(texts: Mapping[str, Text]) -> None:
     problems = [
-        SettingProblem(origin=text.origin, key=_INVALID_BYTE.sub("?", key), why=_NOT_UTF8)
+        SettingProblem(
+            origin=text.origin,
+            key=_INVALID_BYTE.sub("?", key),
+            why=_NOT_UTF8 + _KEEP_PASSWORD if _CREDENTIAL_KEY.search(key) else _NOT_UTF8,
+        )
         for key, text in texts.items()
         if _INVALID_BYTE.search(key + text.value)
     ]
@@ -260,7 +305,12 @@ def parse_properties(content: str, file: str) -> RawSettings:
         try:
             key, value = (unescaped(part.replace("\n", "")) for part in pair.groups())
             bare = bare_value(pair[2])
-            text = Text(value, origin, None if bare is None else unescaped(bare))
+            text = Text(
+                value,
+                origin,
+                None if bare is None else unescaped(bare),
+                in_java=java_value(pair[2].replace("\n", "")),
+            )
             if INVISIBLE.search(pair[1]):
                 raise ValueError(f"The key contains an invisible character. {_RETYPE}")
         except ValueError as error:

@@ -16,8 +16,9 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.placeholders import has_placeholder
-from quorate.metadata.server.config.files import read_properties, read_text
+from quorate.metadata.server.config.files import credential_warnings, read_properties, read_text
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, SettingProblem, Text
 
 PREFIX: Final = "config.providers."
@@ -31,32 +32,33 @@ _NOT_REPLACED: Final = (
     "and not within a provider's value"
 )
 
-_Lookup = Callable[[str, str], tuple[str, pathlib.Path | None]]
-"""Maps a path and a key to the value and its file. Raises ValueError with the reason if there is no value."""
+_Lookup = Callable[[str, str], Text]
+"""Maps a path and a key to the value. Raises ValueError with the reason if there is no value."""
 
 
 def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
-    """Replaces the placeholders in all values, and adds a warning for each value that still has one.
+    """Replaces the placeholders in all values, and adds the `value_warnings`.
 
     Raises:
         InvalidSettings: a provider is unknown, or does not have the value.
     """
     names = raw.texts.get(_PROVIDERS_KEY)
     expanded = raw if names is None else attrs.evolve(raw, texts=_resolve_all(raw, names, environ))
-    warnings = unresolved(expanded)
+    warnings = value_warnings(expanded)
     return attrs.evolve(expanded, warnings=(*expanded.warnings, *warnings)) if warnings else expanded
 
 
-def unresolved(raw: RawSettings) -> list[SettingProblem]:
-    """A warning for each key of resolved settings whose value still has a placeholder."""
+def value_warnings(raw: RawSettings) -> list[SettingProblem]:
+    """A warning for each key of resolved settings that still has a placeholder, or that Java reads differently."""
     why = "its ${…} is taken as plain text: " + (
         _NOT_REPLACED if _PROVIDERS_KEY in raw.texts else _NO_PROVIDERS
     )
-    return [
+    unresolved = [
         SettingProblem(origin=text.origin, key=key, why=why, is_warning=True)
         for key, text in raw.texts.items()
         if has_placeholder(key, text.value)
     ]
+    return [*unresolved, *credential_warnings(raw.texts)]
 
 
 def store_password_reader(
@@ -93,7 +95,7 @@ def _can_reread(text: Text) -> bool:
 def _resolve_all(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:
     problems: list[SettingProblem] = []
     providers: dict[str, _Lookup] = {}
-    for name in filter(None, (part.strip() for part in names.cleaned.split(","))):
+    for name in split_list(names.cleaned):
         try:
             providers[name] = _provider(name, raw, environ)
         except ValueError as error:
@@ -111,26 +113,35 @@ def _resolve_value(
     key: str, text: Text, providers: Mapping[str, _Lookup], problems: list[SettingProblem]
 ) -> Text:
     files: dict[pathlib.Path, None] = {}
+    java_values: dict[str, str] = {}
 
     def look_up(match: re.Match[str]) -> str:
         provider = providers.get(match[1])
         if provider is None:
             return match[0]
         try:
-            value, file = provider(match[2] or "", match[3])
+            provided = provider(match[2] or "", match[3])
         except ValueError as error:
             # The text around the placeholder may be a secret.
             shown = match[0] if match[0] == text.value else f"…{match[0]}…"
             problems.append(SettingProblem(origin=text.origin, key=key, value=shown, why=f"{error}."))
             return match[0]
-        if file is not None:
-            files[file] = None
-        return value
+        files.update(dict.fromkeys(provided.files))
+        java_values[match[0]] = provided.in_java or provided.value
+        return provided.value
 
     bare = None if text.bare is None else _PLACEHOLDER.sub(look_up, text.bare)
     value = _PLACEHOLDER.sub(look_up, text.value)
     written = None if value == text.value else text.value
-    return attrs.evolve(text, value=value, bare=bare, written=written, files=tuple(files))
+    in_java = _PLACEHOLDER.sub(lambda match: java_values.get(match[0], match[0]), text.in_java or text.value)
+    return attrs.evolve(
+        text,
+        value=value,
+        bare=bare,
+        written=written,
+        files=tuple(files),
+        in_java=None if in_java == value else in_java,
+    )
 
 
 def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Lookup:
@@ -159,29 +170,30 @@ def _environment(environ: Mapping[str, str], pattern: str | None) -> _Lookup:
     except (re.error, OverflowError, RecursionError) as error:
         raise ValueError(f"Its allowlist.pattern is not a regular expression: {error}") from None
 
-    def look_up(path: str, key: str) -> tuple[str, None]:
+    def look_up(path: str, key: str) -> Text:
         if path:
             raise ValueError(f"An environment variable has no path; write only its name, {key}")
         if allowed is not None and allowed.fullmatch(key) is None:
             raise ValueError(f"The variable {key} does not match allowlist.pattern")
         if key not in environ:
             raise ValueError(f"There is no variable {key} in the environment")
-        return environ[key], None
+        return Text(environ[key], key)
 
     return look_up
 
 
-def _from_file(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
+def _from_file(path: pathlib.Path, key: str) -> Text:
+    """The value of `key` in a `.properties` file. Kafka reads the files of this provider as UTF-8 too."""
     try:
         texts = read_properties(path)
     except InvalidSettings as error:
         raise ValueError(_read_error_message(path, error)) from None
     if key not in texts:
         raise ValueError(f"{path} has no key {key}")
-    return texts[key].value, path
+    return Text(texts[key].value, str(path), files=(path,))
 
 
-def _from_directory(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
+def _from_directory(path: pathlib.Path, key: str) -> Text:
     """The content of the file `key`, without the final line break that editors and `echo` add."""
     if pathlib.Path(key).name != key:
         raise ValueError(f"{key} is not the name of a file in {path}")
@@ -189,7 +201,7 @@ def _from_directory(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
         text = read_text(path / key)
     except InvalidSettings as error:
         raise ValueError(_read_error_message(path / key, error)) from None
-    return re.sub(r"\r?\n\Z", "", text), path / key
+    return Text(re.sub(r"\r?\n\Z", "", text), str(path / key), files=(path / key,), in_java=text)
 
 
 def _read_error_message(path: pathlib.Path, error: InvalidSettings) -> str:
@@ -199,7 +211,7 @@ def _read_error_message(path: pathlib.Path, error: InvalidSettings) -> str:
 def _allowed_paths(text: Text | None) -> tuple[pathlib.Path, ...] | None:
     if text is None or not text.cleaned.strip():
         return None
-    return tuple(pathlib.Path(part.strip()).resolve() for part in text.cleaned.split(",") if part.strip())
+    return tuple(pathlib.Path(part).resolve() for part in split_list(text.cleaned))
 
 
 def _checked_path(path: str, allowed: tuple[pathlib.Path, ...] | None) -> pathlib.Path:

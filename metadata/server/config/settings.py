@@ -92,6 +92,8 @@ class Text:
     """The value with its placeholders; None: no config provider replaced any."""
     files: tuple[pathlib.Path, ...] = ()
     """The files that config providers read for it."""
+    in_java: str | None = attrs.field(default=None, repr=False, eq=False)
+    """The value that Java reads from the same source, if it is another one."""
 
     @property
     def cleaned(self) -> str:

@@ -70,7 +70,7 @@ def revert_zookeeper(
         backup=None if backup is None else read_backup(backup),
         release=release,
         secrets=(
-            *encoder_secrets(zookeeper_config, warn),
+            *encoder_secrets(zookeeper_config, warn, as_kafka=True),
             *(secret for _, secrets in broker_secrets for secret in secrets),
         ),
         own_secrets={id: secrets[0] for id, secrets in broker_secrets if id is not None and secrets},
