@@ -13,6 +13,7 @@ from quorate.metadata.network.addresses import SecurityProtocol
 from quorate.metadata.records.features import METADATA_VERSIONS, parse_metadata_version
 from quorate.metadata.server.config.node_checks import check_listeners, process_roles
 from quorate.metadata.server.config.settings import RawSettings, Reader, plugin_setting
+from quorate.metadata.zookeeper.connect_string import ConnectString
 
 CONNECT: Final = "zookeeper.connect"
 MIGRATION: Final = "zookeeper.metadata.migration.enable"
@@ -73,17 +74,16 @@ def split_connect(text: str) -> tuple[str, str]:
     Raises:
         ValueError: no host, or an invalid chroot.
     """
-    hosts, slash, path = text.strip().partition("/")
-    if not hosts.strip(" ,"):
+    servers, chroot = ConnectString.parse(text.strip())
+    if not servers:
         raise ValueError(
             "List host:port of the ZooKeeper servers, such as localhost:2181 or a:2181,b:2181/kafka"
         )
-    chroot = (slash + path).rstrip("/")
     if "//" in chroot or "," in chroot:
         raise ValueError(
-            f"{slash + path} is not a valid path; give one chroot, after the last host: a:2181,b:2181/kafka"
+            f"{chroot} is not a valid path; give one chroot, after the last host: a:2181,b:2181/kafka"
         )
-    return hosts, chroot
+    return ",".join(servers), chroot
 
 
 def check_zookeeper_mode_settings(reader: Reader, host_name: str | None) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.protocol.configs import IncrementalAlterableConfig
 
@@ -110,7 +111,7 @@ def _policy_effect(before: set[str], after: set[str], values: Values) -> str:
 
 
 def _items(text: str) -> set[str]:
-    return {item.strip() for item in text.split(",")} - {""}
+    return set(split_list(text))
 
 
 def _number(text: str) -> int | None:

@@ -28,7 +28,10 @@ from quorate.admin.kafka_disks.journal import REVERTED, Journal, read_journal
 from quorate.admin.kafka_disks.meta_properties import META, Meta, parse_exact_meta
 from quorate.admin.kafka_disks.segments import EPOCHS_FILE, Unreadable, read_small
 from quorate.metadata import system
-from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.configs.java_values import (
+    BLANKS,
+    split_list,
+)
 from quorate.metadata.findings import Finding
 from quorate.metadata.ids import METADATA_TOPIC
 from quorate.metadata.server.config import files as config_files
@@ -117,7 +120,7 @@ def configured_id(settings: Mapping[str, str]) -> int | None:
 def configured_paths(config: pathlib.Path, settings: Mapping[str, str]) -> list[str]:
     """Returns the paths of the log directories. Raises `Blocked` if they are missing, not absolute or repeated."""
     key = "log.dirs" if "log.dirs" in settings else "log.dir"
-    paths = [os.path.normpath(path.strip()) for path in settings.get(key, "").split(",") if path.strip()]
+    paths = [os.path.normpath(path) for path in split_list(settings.get(key))]
     why = None
     if not paths:
         why = "it sets neither log.dirs nor log.dir"

@@ -21,6 +21,7 @@ from quorate.controller.mixed.compared_settings import (
     ComparedSettings,
     Texts,
 )
+from quorate.metadata.configs.java_values import listener_name, split_list, split_listener
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import Address, is_wildcard, parse_server, servers_of_voters
@@ -72,7 +73,7 @@ class KafkaFile:
                 why="it has a ${…} that no config provider replaces here",
                 remedy="run the command with the files and the environment of that controller, or write the value out",
             )
-        return [member.strip() for member in text.split(",") if member.strip()]
+        return split_list(text)
 
     @property
     def log_directories(self) -> list[str]:
@@ -276,7 +277,7 @@ def _check_location(kafka: KafkaFile, location: ControllerLocation, names: Seque
 
 def _listener_entries(kafka: KafkaFile, key: str, names: Sequence[str]) -> list[str]:
     """Returns the entries of a list setting that belong to these listeners."""
-    return [member for member in kafka.listed(key) if member.partition(":")[0].strip().upper() in names]
+    return [member for member in kafka.listed(key) if listener_name(member) in names]
 
 
 def _advertised(kafka: KafkaFile, location: ControllerLocation) -> list[str]:
@@ -305,14 +306,14 @@ def _advertised(kafka: KafkaFile, location: ControllerLocation) -> list[str]:
 
 
 def _lacks_host(listener: str) -> bool:
-    host, _, port = listener.partition("://")[2].rpartition(":")
-    return port.isdecimal() and is_wildcard(host.strip("[]"))
+    _, host, port = split_listener(listener) or ("", "", "")
+    return port.isdecimal() and is_wildcard(host)
 
 
 def _static_endpoints(kafka: KafkaFile, listener: str) -> list[Endpoint]:
     """Returns the node's own entry in controller.quorum.voters, if it has one."""
-    for voter in (kafka.texts.get(_VOTERS) or "").split(","):
-        voter_id, _, text = voter.strip().partition("@")
+    for voter in split_list(kafka.texts.get(_VOTERS)):
+        voter_id, _, text = voter.partition("@")
         if voter_id == str(kafka.node_id):
             with contextlib.suppress(ValueError):
                 address = parse_server(text)

@@ -23,6 +23,7 @@ from quorate.admin.errors import Refused
 from quorate.controller.mixed.compared_settings import AUTO_JOIN, settings_request
 from quorate.controller.wording import listed
 from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Endpoint, ReplicaKey
@@ -77,8 +78,8 @@ class _Node:
     def addresses(self, key: str, own_host: str = "") -> list[Address]:
         """Returns the addresses in a list of servers, voters or listeners."""
         addresses = []
-        for member in self.values.get(key, "").split(","):
-            text = member.strip().rpartition("@")[2].rpartition("://")[2]
+        for member in split_list(self.values.get(key)):
+            text = member.rpartition("@")[2].rpartition("://")[2]
             host, _, port = text.rpartition(":")
             with contextlib.suppress(ValueError):
                 is_open = is_wildcard(host.strip("[]"))

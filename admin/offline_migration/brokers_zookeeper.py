@@ -59,7 +59,7 @@ class BrokersZooKeeper:
     async def _in_session(self, work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T:
         hosts = self.hosts
         if not hosts and self.config is not None:
-            hosts = log_dirs.read_settings(self.config).get("zookeeper.connect", "").replace(" ", "")
+            hosts = log_dirs.read_settings(self.config).get("zookeeper.connect", "")
         if not hosts:
             raise Refused("Neither --zookeeper nor zookeeper.connect is given.")
         check_hosts(hosts)
@@ -83,5 +83,5 @@ def secrets_of(config: pathlib.Path, warn: Warn) -> tuple[str, ...]:
     if not any("${" in secret for secret in secrets):
         return secrets
     with contextlib.suppress(InvalidSettings):  # a config provider that only Kafka has
-        return encoder_secrets(config, warn)
+        return encoder_secrets(config, warn, as_kafka=True)
     return ()

@@ -67,6 +67,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.features import format_records
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
+from quorate.metadata.zookeeper.connect_string import ConnectString
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector, in_order
 from quorate.metadata.zookeeper.kafka_znodes.layout import BLOCK_SIZE
@@ -200,7 +201,7 @@ def _check_tree(
         message = f"It knows none of the brokers' replicas ({strays:,}): all would be set aside"
     elif strays and request.zookeeper and chroots - {_chroot(request.zookeeper)}:
         used = min(chroots - {_chroot(request.zookeeper)})
-        message = f"It lacks replicas ({strays:,}), and the brokers used the chroot /{used}"
+        message = f"It lacks replicas ({strays:,}), and the brokers used the chroot {used}"
     else:
         return
     remedy = "Give --zookeeper the brokers' zookeeper.connect, with its chroot"
@@ -208,7 +209,7 @@ def _check_tree(
 
 
 def _chroot(connect: str) -> str:
-    return connect.partition("/")[2].strip().strip("/")
+    return ConnectString.parse(connect).chroot or "/"
 
 
 class _Converter:

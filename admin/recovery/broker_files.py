@@ -8,6 +8,7 @@ from typing import Final
 from quorate.admin.kafka_disks.effective import Configs
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery.remarks import Kind, RecoveryRisk
+from quorate.metadata.configs.java_values import listener_name, split_list
 
 _VOTERS: Final = "controller.quorum.voters"
 _SERVERS: Final = "controller.quorum.bootstrap.servers"
@@ -16,7 +17,9 @@ QUORUM_KEYS: Final = (_SERVERS, _VOTERS)
 
 def configured_addresses(configs: Configs) -> list[str]:
     """Returns the addresses at which a broker looks for the active controller."""
-    return _items(configs, _SERVERS) or [voter.partition("@")[2] for voter in _items(configs, _VOTERS)]
+    return split_list(configs.get(_SERVERS)) or [
+        voter.partition("@")[2] for voter in split_list(configs.get(_VOTERS))
+    ]
 
 
 def unknown_addresses(addresses: Iterable[str], known: Iterable[str]) -> list[str]:
@@ -40,7 +43,7 @@ def config_file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]
 
 
 def _is_combined(file: Configs) -> bool:
-    return "controller" in _items(file, "process.roles")
+    return "controller" in split_list(file.get("process.roles"))
 
 
 def _role_changes(file: Configs) -> Iterator[str]:
@@ -48,26 +51,20 @@ def _role_changes(file: Configs) -> Iterator[str]:
     if not _is_combined(file):
         return
     yield "set process.roles=broker, or the combined nodes bootstrap an EMPTY cluster"
-    controller_listeners = {name.upper() for name in _items(file, "controller.listener.names")}
+    controller_listeners = {name.upper() for name in split_list(file.get("controller.listener.names"))}
     for key in ("listeners", "advertised.listeners"):
-        listeners = _items(file, key)
+        listeners = split_list(file.get(key))
         broker_listeners = [
-            listener
-            for listener in listeners
-            if listener.partition(":")[0].upper() not in controller_listeners
+            listener for listener in listeners if listener_name(listener) not in controller_listeners
         ]
         if broker_listeners != listeners:
             yield f"set {key}={','.join(broker_listeners)}" if broker_listeners else f"remove {key}"
 
 
 def _quorum_changes(file: Configs, servers: Sequence[str]) -> Iterator[str]:
-    is_static = bool(_items(file, _VOTERS))
+    is_static = bool(split_list(file.get(_VOTERS)))
     if is_static:
         yield f"remove {_VOTERS}"
-    configured = _items(file, _SERVERS)
+    configured = split_list(file.get(_SERVERS))
     if (configured or is_static) and unknown_addresses(servers, configured):
         yield f"set {_SERVERS}={','.join(servers)}"
-
-
-def _items(file: Configs, key: str) -> list[str]:
-    return [entry.strip() for entry in (file.get(key) or "").split(",") if entry.strip()]

@@ -27,6 +27,7 @@ from quorate.admin.kafka_disks.inventory import (
 )
 from quorate.admin.kafka_disks.log_dirs import Broker, LogDir, Progress
 from quorate.admin.kafka_disks.segments import Unreadable
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.findings import Finding
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.server.config.settings import InvalidSettings
@@ -76,8 +77,7 @@ def _read_broker(config: pathlib.Path) -> Broker:
     """
     settings = log_dirs.read_settings(config)
     for key in settings.keys() & {"log.dirs", "log.dir", "metadata.log.dir"}:
-        paths = [path.strip() for path in settings[key].split(",") if path.strip()]
-        settings[key] = ",".join(map(os.path.abspath, paths))
+        settings[key] = ",".join(map(os.path.abspath, split_list(settings[key])))
     return log_dirs.read_broker(config, settings, in_kraft=True)
 
 

@@ -19,7 +19,9 @@ from quorate.controller.wording import listed, one_line
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.configs.effective import effective_topic_value
-from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.configs.java_values import (
+    split_list,
+)
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.configs.lists import append_to_list, subtract_from_list
 from quorate.metadata.configs.validation import (
@@ -411,7 +413,7 @@ def _check_cordoned(context: Context, value: str, current: str | None) -> None:
 
 
 def _directories(text: str | None) -> set[str]:
-    return {part.strip(BLANKS) for part in (text or "").split(",")} - {""}
+    return set(split_list(text))
 
 
 def _validate_topic(

@@ -18,6 +18,7 @@ from quorate.controller.mixed.findings import Incompatibility
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue, base_name
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import SecurityProtocol, parse_protocol_map
@@ -36,6 +37,7 @@ from quorate.metadata.protocol.configs import (
 )
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.unused_keys import BUILT_IN_CLASSES
+from quorate.metadata.zookeeper.connect_string import ConnectString
 
 Texts = Mapping[str, str | None]
 """The values of the keys that are set. None: the key is set, but its value cannot be seen."""
@@ -149,7 +151,7 @@ class ComparedSettings:
         )
         visible = {key: text for key, text in texts.items() if text is not None}
         inherited = topic_defaults(NodeConfigs(static=visible))
-        names = [name.strip().upper() for name in visible.get("controller.listener.names", "").split(",")]
+        names = [name.upper() for name in split_list(visible.get("controller.listener.names"))]
         return cls(
             node_id=node_id,
             values={key: _first(texts, key, "") for key in keys},
@@ -157,9 +159,7 @@ class ComparedSettings:
                 key: _parsed_text(TOPIC_KEYS.by_name, key, text) for key, text in inherited.items()
             },
             listeners={
-                name: _listener(name, texts, is_kafka=is_kafka, connects=name == names[0])
-                for name in names
-                if name
+                name: _listener(name, texts, is_kafka=is_kafka, connects=name == names[0]) for name in names
             },
             is_kafka=is_kafka,
             dynamic=dynamic,
@@ -300,7 +300,7 @@ def in_effect(texts: Texts, *, is_kafka: bool) -> Texts:
 
 
 def members(text: str, separator: str) -> frozenset[str]:
-    return frozenset(part.strip() for part in text.split(separator)) - {""}
+    return frozenset(split_list(text, separator))
 
 
 def _dynamic(texts: Texts) -> Texts:
@@ -407,7 +407,7 @@ def _canonical(key: str, text: str | None) -> str | None:
     if key in PLUGINS:
         return "" if text in BUILT_IN_CLASSES else text
     if key == CHROOT and text:
-        return "/" + text.partition("/")[2]
+        return ConnectString.parse(text).chroot or "/"
     if key == PLAIN_USERS:
         return _users(text)
     if key == MAPPING_RULES:

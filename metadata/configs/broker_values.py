@@ -5,11 +5,17 @@ must stay valid.
 """
 
 import re
-from collections.abc import Iterator
 from typing import Final
 
 from quorate.metadata.configs.codes import ConfigType
-from quorate.metadata.configs.java_values import BLANKS, CLASS_NAME, is_address, whole_number
+from quorate.metadata.configs.java_values import (
+    BLANKS,
+    CLASS_NAME,
+    is_address,
+    split_listener,
+    split_pairs,
+    whole_number,
+)
 from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
 from quorate.metadata.configs.releases import (
     KAFKA_3_9,
@@ -44,12 +50,12 @@ def error_for(name: str, text: str, value: ConfigValue, release: KafkaRelease) -
         return _error_for_listeners(value)
     if name == "metric.reporters" and isinstance(value, tuple) and not all(map(CLASS_NAME.fullmatch, value)):
         return "Each entry must be the name of a class"
-    if name == _PROTOCOL_MAP and not any(_pairs(text)):
+    if name == _PROTOCOL_MAP and not any(split_pairs(text)):
         return "Value must name the protocol of every listener"
-    if name == _PROTOCOL_MAP and not all(protocol.upper() in _PROTOCOLS for _, protocol in _pairs(text)):
+    if name == _PROTOCOL_MAP and not all(protocol.upper() in _PROTOCOLS for _, protocol in split_pairs(text)):
         return f"Each entry must be a listener's name, a colon and one of {', '.join(_PROTOCOLS)}"
     if name == "max.connections.per.ip.overrides" and not all(
-        _HOST.fullmatch(host) and whole_number(count) is not None for host, count in _pairs(text)
+        _HOST.fullmatch(host) and whole_number(count) is not None for host, count in split_pairs(text)
     ):
         return "Each entry must be host:count, with an IPv6 address not in brackets"
     return None
@@ -82,22 +88,13 @@ def unchecked_part(key: ConfigKey, value: ConfigValue) -> str | None:
     return None
 
 
-def _pairs(text: str) -> Iterator[tuple[str, str]]:
-    """Splits text such as `a:1,b:2` into pairs. Like Java's split(), it drops trailing empty entries."""
-    entries = text.strip(BLANKS).rstrip(", \t\n\r\f\v")
-    for entry in entries.split(",") if entries else ():
-        key, colon, value = entry.rpartition(":")
-        yield key.strip(BLANKS), value.strip(BLANKS) if colon else ""
-
-
 def _error_for_listeners(listeners: tuple[str, ...]) -> str | None:
     names: set[str] = set()
     hosts_by_port: dict[int, list[str]] = {}
     for listener in listeners:
-        name, slashes, address = listener.rpartition("://")
-        host, colon, digits = address.rpartition(":")
-        host, port = host.removeprefix("[").removesuffix("]"), whole_number(digits)
-        if not (slashes and colon and _HOST.fullmatch(host)) or "+" in digits or port is None:
+        name, host, digits = split_listener(listener) or ("", "", "")
+        port = whole_number(digits)
+        if not _HOST.fullmatch(host) or "+" in digits or port is None:
             return "Each listener must be NAME://host:port"
         if _LINE_END.search(name):
             return "Listeners must be separated by commas, and have no line break"

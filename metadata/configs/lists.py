@@ -1,7 +1,7 @@
 """Applies the APPEND and SUBTRACT operations of IncrementalAlterConfigs to comma-separated list values (KIP-339)."""
 
 from quorate.metadata.configs.codes import ConfigType
-from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.errors import ErrorCode, RequestRejected
 
@@ -15,7 +15,7 @@ def append_to_list(resource_type: int, name: str, current: str | None, additions
     members = _members(resource_type, name, current, "APPEND")
     present = set(members)
     return ",".join(
-        [*members, *(member for member in dict.fromkeys(_split_list(additions)) if member not in present)]
+        [*members, *(member for member in dict.fromkeys(split_list(additions)) if member not in present)]
     )
 
 
@@ -26,7 +26,7 @@ def subtract_from_list(resource_type: int, name: str, current: str | None, remov
         RequestRejected: INVALID_CONFIG; the key is not a list.
     """
     members = _members(resource_type, name, current, "SUBTRACT")
-    removed = set(_split_list(removals))
+    removed = set(split_list(removals))
     return ",".join(member for member in members if member not in removed)
 
 
@@ -38,8 +38,4 @@ def _members(resource_type: int, name: str, current: str | None, operation: str)
             f"Can't {operation} to key {name} because its type is not LIST. Use SET with the whole value.",
         )
     text = key.default if current is None else current
-    return _split_list(text or "")
-
-
-def _split_list(text: str) -> list[str]:
-    return [member for part in text.split(",") if (member := part.strip(BLANKS))]
+    return split_list(text or "")

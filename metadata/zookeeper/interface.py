@@ -11,6 +11,7 @@ from typing import Final, Protocol
 import attrs
 
 from quorate.metadata.zookeeper.acls import Acl
+from quorate.metadata.zookeeper.connect_string import normalized
 from quorate.metadata.zookeeper.znodes import ANY_VERSION, Op, Result, SessionState, Stat, WatchEvent, Znode
 
 READS_PER_REQUEST: Final = 500
@@ -27,7 +28,7 @@ AclRule = Callable[[str, tuple[Acl, ...]], tuple[Acl, ...]]
 class ConnectSettings:
     """The settings of a connection to an ensemble: addresses, timeouts, credentials and TLS."""
 
-    hosts: str
+    hosts: str = attrs.field(converter=normalized)
     """The connect string, in the form `HOST:PORT,HOST:PORT/chroot`."""
     session_timeout_ms: int = 18_000
     """The requested timeout; Kafka's zookeeper.session.timeout.ms."""

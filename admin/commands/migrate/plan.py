@@ -4,6 +4,7 @@ offline ZooKeeper-to-KRaft migration would copy, and what blocks it. It changes 
 
 import os
 import pathlib
+import shlex
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -53,6 +54,7 @@ from quorate.controller.mixed.compared_settings import ComparedSettings, Texts
 from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers
+from quorate.metadata.zookeeper.connect_string import normalized
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector, in_order
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -258,10 +260,11 @@ def _with_brokers_zookeeper(issue: Finding, files: Mapping[str, Mapping[str, str
     """If the issue is that the tree has no cluster, suggests a broker's zookeeper.connect as its remedy."""
     if (issue.code, issue.path) == ("no-znode", paths.CLUSTER_ID):
         for path, settings in files.items():
-            connect = settings.get("zookeeper.connect", "").replace(" ", "")
+            connect = normalized(settings.get("zookeeper.connect", ""))
             if connect not in ("", source):
                 return attrs.evolve(
-                    issue, remedy=f"Use --zookeeper {connect}, which is the zookeeper.connect of {path}"
+                    issue,
+                    remedy=f"Use --zookeeper {shlex.quote(connect)}, which is the zookeeper.connect of {path}",
                 )
     return issue
 

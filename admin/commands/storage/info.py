@@ -12,6 +12,7 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.directories.backup_file import is_backup
 from quorate.admin.directories.offline_log import describe_any_directory, is_kafka_log
 from quorate.admin.text.wording import plural
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.server.config.files import read
@@ -36,7 +37,7 @@ def _kafka_directory(config: pathlib.Path) -> pathlib.Path | None:
     """Returns the configured metadata directory if Kafka wrote it. Quorate does not validate a Kafka configuration."""
     values = {key: text.cleaned.strip() for key, text in read(config).texts.items()}
     log_dirs = values.get("log.dirs") or values.get("log.dir", "")
-    named = values.get("metadata.log.dir") or log_dirs.partition(",")[0].strip()
+    named = values.get("metadata.log.dir") or next(iter(split_list(log_dirs)), "")
     return pathlib.Path(named) if os.path.isdir(named) and is_kafka_log(pathlib.Path(named)) else None
 
 

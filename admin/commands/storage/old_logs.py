@@ -22,6 +22,7 @@ from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.kafka_disks.log_dirs import read_settings
 from quorate.admin.recovery.joining import find_recovered_quorum, join
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.directory import describe_directory
@@ -158,9 +159,9 @@ def _read_node(config: pathlib.Path) -> _Node:
         member, _ = read_zoo_cfg(config)
         return _Node(_Kind.MEMBER, member.directory, member.data_dir)
     log_dirs = settings.get("log.dirs") or settings.get("log.dir", "")
-    named = settings.get("metadata.log.dir") or log_dirs.partition(",")[0].strip()
+    named = settings.get("metadata.log.dir") or next(iter(split_list(log_dirs)), "")
     directory = pathlib.Path(named).absolute()
-    roles = {role.strip() for role in settings.get("process.roles", "").split(",")}
+    roles = set(split_list(settings.get("process.roles")))
     if named and roles == {"controller"}:
         identities = (directory, directory / SETTING_ASIDE, *set_aside_folders(directory)[-1:])
         if next(

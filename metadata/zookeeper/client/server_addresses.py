@@ -11,6 +11,7 @@ import trio
 
 from quorate.metadata.network.addresses import Address, parse_server
 from quorate.metadata.network.lookups import BlockingLookups
+from quorate.metadata.zookeeper.connect_string import ConnectString
 from quorate.metadata.zookeeper.paths import why_invalid
 
 _DEFAULT_PORT: Final = 2181
@@ -47,15 +48,18 @@ class ServerAddresses:
 
 def why_invalid_hosts(hosts: str) -> str | None:
     """Returns why a connect string is invalid, or None if it has the form HOST:PORT,…/CHROOT."""
-    servers, slash, chroot = hosts.partition("/")
-    for text in servers.split(","):
+    servers, chroot = ConnectString.parse(hosts)
+    if not servers:
+        return "it names no server; write HOST:PORT, such as localhost:2181"
+    for text in servers:
+        has_port = ":" in text and not text.endswith("]")
         try:
-            server = parse_server(text if ":" in text else f"{text}:{_DEFAULT_PORT}")
+            server = parse_server(text if has_port else f"{text}:{_DEFAULT_PORT}")
         except ValueError as error:
             return str(error)
         if "[" in text and ":" not in server.host:
             return f"{text} has {server.host} in brackets, which is not an IPv6 address"
-    if slash and (not chroot or chroot.endswith("/") or "//" in chroot):
+    if "//" in hosts or (chroot and hosts.endswith("/")):
         return "the chroot must be a path such as /kafka"
-    why = why_invalid(f"/{chroot}")
+    why = why_invalid(chroot or "/")
     return None if why is None else f"the chroot is invalid: {why}"

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.metadata.configs.java_values import split_listener
 from quorate.metadata.zookeeper.kafka_znodes.formats import (
     INT32_MAX,
     ZnodeFormatError,
@@ -183,18 +184,17 @@ def _endpoints(members: Mapping[str, Any]) -> tuple[BrokerListener, ...]:
 
 
 def _endpoint(endpoint: str, protocols: Mapping[str, Any]) -> BrokerListener:
-    name, scheme, address = endpoint.partition("://")
-    host, colon, port = address.rpartition(":")
-    if not scheme or not colon:
+    parts = split_listener(endpoint)
+    if parts is None:
         raise ZnodeFormatError("wrong-value", f"the endpoint {endpoint!r} is not NAME://HOST:PORT")
+    name, host, port = parts
     protocol = protocols.get(name, name)
     if not isinstance(protocol, str) or protocol not in _SECURITY_PROTOCOLS:
         raise ZnodeFormatError(
             "wrong-value", f"the endpoint {endpoint!r} has no known security protocol: {protocol!r}"
         )
     number = decimal(port, f"the port of {endpoint!r}", INT32_MAX)
-    bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
-    return BrokerListener(name=name, host=bare, port=number, security_protocol=protocol)
+    return BrokerListener(name=name, host=host, port=number, security_protocol=protocol)
 
 
 def _bracketed(host: str) -> str:
