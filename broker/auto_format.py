@@ -27,10 +27,11 @@ from quorate.metadata.raft.log.errors import HalfFormatted, NotFormatted
 from quorate.metadata.raft.log.files import RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.raft.log.layout import QUORUM_STATE, TEMPORARY_SUFFIX, occupants
+from quorate.metadata.server.authorizer_loading import load_custom_authorizer
 from quorate.metadata.server.bootstrap_check import identify
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.service_manager import notify_started
+from quorate.metadata.server.service_manager import check_writable, notify_started
 from quorate.metadata.server.startup import bound_sockets
 
 _RETRY_S: Final = 0.25
@@ -52,6 +53,7 @@ async def format_if_empty(config: BrokerConfig, certificates: NodeCertificates, 
     """
     if not _is_empty(config.metadata_log_dir):
         return True
+    check_writable(config.metadata_log_dir)
     cluster_id = config.cluster_id or await _wait_for_cluster_id(config, certificates, stop)
     if cluster_id is None:
         return False
@@ -97,6 +99,7 @@ async def _wait_for_cluster_id(
             result = error
         scope.cancel()
 
+    load_custom_authorizer(config)  # a wrong class must fail before the start is reported
     async with bound_sockets(config) as (_, metrics), trio.open_nursery() as nursery:
         if metrics is not None:
             await nursery.start(

@@ -10,7 +10,8 @@ from typing import Any, ClassVar, Final
 import attrs
 
 from quorate.metadata.configs.codes import ConfigType
-from quorate.metadata.ids import parse_cluster_id
+from quorate.metadata.ids import cluster_id_warning, parse_cluster_id
+from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, ListedVoter, parse_voters
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
 from quorate.metadata.records.mechanism_names import SCRAM
@@ -201,6 +202,14 @@ class ControllerConfig(NodeConfig):
         sasl = self.controller_security.sasl
         return sasl is not None and sasl.mechanism in SCRAM
 
+    @property
+    def unadvertised_wildcards(self) -> tuple[str, ...]:
+        """The names of the listeners on a wildcard address that advertised.listeners omits."""
+        entries = self.static.get("advertised.listeners", "").upper().split(",")
+        advertised = {entry.partition("://")[0].strip() for entry in entries}
+        wildcards = [listener.name for listener in self.listeners if is_wildcard(listener.host)]
+        return tuple(name for name in wildcards if name not in advertised)
+
     @classmethod
     def check_security(cls, reader: Reader) -> dict[str, Any]:
         fields = super().check_security(reader)
@@ -232,6 +241,8 @@ class ControllerConfig(NodeConfig):
             reader.problem(
                 CLUSTER_ID_KEY, f"It differs from cluster.id, which is {existing_id}. Correct one of them."
             )
+        if new_id and (warning := cluster_id_warning(new_id)):
+            reader.warn(CLUSTER_ID_KEY, warning)
         lifetime, expiry = (
             reader.values.get(f"delegation.token.{part}.ms") for part in ("max.lifetime", "expiry.time")
         )

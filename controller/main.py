@@ -13,6 +13,7 @@ import attrs
 import structlog
 import trio
 
+from quorate.controller.advertised_hosts import warn_of_loopback_voter, with_advertised_hosts
 from quorate.controller.audit.file import AuditLog
 from quorate.controller.bootstrap.startup import bootstrap_directory
 from quorate.controller.config import ControllerConfig
@@ -38,7 +39,7 @@ from quorate.controller.server import ControllerServer
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.succession import Succession, explaining_replacement
 from quorate.metadata.clock import now_ms, wall_ms
-from quorate.metadata.ids import Endpoint, random_uuid
+from quorate.metadata.ids import Endpoint, ReplicaKey, random_uuid
 from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.supervision import supervise
@@ -46,6 +47,7 @@ from quorate.metadata.protocol import brokers, cluster, raft
 from quorate.metadata.protocol.table import prepare_codecs
 from quorate.metadata.raft.bootstrap.reports import running_report
 from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
+from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.directory import OpenDirectory
@@ -123,8 +125,14 @@ async def run_controller(
                 closing(AuditLog(config)) as audit,
                 closing(open_node_directory(config, is_controller=True)) as directory,
             ):
-                services = _build_services(config, policies, certificates, zookeeper, directory, audit, bound)
-                await _serve(config, services, certificates, bound, metrics, stop, report_started)
+                resolved = await with_advertised_hosts(config, _stored_endpoints(directory))
+                warn_of_loopback_voter(resolved)
+                certificates.set_advertised(resolved.advertised_listeners)
+                sockets = [listener.advertising(resolved.advertised_listeners) for listener in bound]
+                services = _build_services(
+                    resolved, policies, certificates, zookeeper, directory, audit, sockets
+                )
+                await _serve(resolved, services, certificates, sockets, metrics, stop, report_started)
 
     prepare_codecs(*[request_type.api_key for request_type in _FAILOVER_REQUESTS])
     with (
@@ -507,6 +515,13 @@ async def _shut_down(config: ControllerConfig, parts: NodeParts, listeners: list
     if grace.cancelled_caught:
         _log.warning("shutdown timed out", node=config.node_id)
     parts.node.stop()
+
+
+def _stored_endpoints(directory: OpenDirectory) -> tuple[Endpoint, ...]:
+    """This controller's endpoints in the voter set of its log; none if it is not a voter."""
+    voters = VoterHistory.of(directory.log.summary().control).last
+    replica = ReplicaKey(directory.meta.node_id, directory.meta.directory_id)
+    return voters.voters[replica.id].endpoints if voters.contains(replica) else ()
 
 
 def _voter_endpoints(config: ControllerConfig, bound: list[BoundListener]) -> tuple[Endpoint, ...]:

@@ -70,7 +70,7 @@ from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.raft.node import RaftNode, Transport
 from quorate.metadata.server.old_objects import ChangingState, freeze_as_state_changes
-from quorate.metadata.server.service_manager import notify_started
+from quorate.metadata.server.service_manager import check_writable, notify_started
 from quorate.metadata.server.startup import (
     BoundMetrics,
     CannotListen,
@@ -136,6 +136,7 @@ async def run_member(config: MemberConfig, on_ready: Callable[[Running], None], 
         await running.wait_until_serving()
         on_ready(running)
 
+    check_writable(config.directory, if_exists=True)
     is_running = False
     async with background_tasks() as tasks:
         with trio.CancelScope() as starting:

@@ -157,6 +157,13 @@ def parse_cluster_id(text: str) -> str:
     return text
 
 
+def cluster_id_warning(text: str) -> str | None:
+    """Returns a warning for a new cluster id that is not a UUID, and so may be a placeholder from a guide."""
+    if is_uuid_text(text):
+        return None
+    return f"the cluster id {text!r} does not have the form of a UUID; every node needs exactly this text"
+
+
 def quorum_name(cluster_id: str, recovery_id: uuid.UUID | None) -> str:
     """The name that replicas send each other instead of Kafka's cluster id.
 

@@ -47,7 +47,7 @@ from quorate.zookeeper_mode.broker_server import (
 )
 from quorate.zookeeper_mode.controller import ControllerFactory
 from quorate.zookeeper_mode.controller_finder import ControllerFinder
-from quorate.zookeeper_mode.directory import claim_directory
+from quorate.zookeeper_mode.directory import check_directory, claim_directory
 from quorate.zookeeper_mode.migrating_broker import HybridMembership, QuorumFollower
 from quorate.zookeeper_mode.registration import CannotRegister, Registration, ensure_paths, find_cluster_id
 from quorate.zookeeper_mode.users import UserFollower, needs_users
@@ -87,6 +87,7 @@ async def run_zookeeper_broker(
     Raises:
         CannotListen, CannotRegister, StorageRefused, CannotConnect: it cannot start or continue.
     """
+    check_directory(config)
     certificates = certificates or load_certificates(config)
     async with bound_sockets(config) as (bound, metrics), background_tasks() as nursery:
         monitoring = _Monitoring(metrics, certificates)

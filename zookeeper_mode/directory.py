@@ -5,6 +5,7 @@ As in Kafka, the broker writes `meta.properties` itself, because the cluster id 
 stays the same when the broker moves to the quorum.
 """
 
+import contextlib
 import random
 import uuid
 from pathlib import Path
@@ -14,7 +15,18 @@ from quorate.metadata.raft.log.errors import HalfFormatted, NotFormatted
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import MetaProperties, check_identity, read_meta
 from quorate.metadata.raft.log.layout import QUORUM_STATE
+from quorate.metadata.server.service_manager import check_writable
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
+
+
+def check_directory(config: ZooKeeperBrokerConfig) -> None:
+    """Raises the errors of `claim_directory` that are known before ZooKeeper responds."""
+    directory = config.metadata_log_dir
+    if directory is None:
+        return
+    check_writable(directory)
+    with contextlib.suppress(NotFormatted, HalfFormatted):
+        check_identity(read_meta(RealFiles(), directory), directory, node_id=config.node_id, cluster_id=None)
 
 
 def claim_directory(config: ZooKeeperBrokerConfig, cluster_id: str, rng: random.Random) -> uuid.UUID | None:

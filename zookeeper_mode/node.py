@@ -18,7 +18,7 @@ from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config import settings
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, SettingProblem
-from quorate.metadata.zookeeper.client.session import connected
+from quorate.metadata.zookeeper.client.session import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import load_certificates, run_zookeeper_broker
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
@@ -108,6 +108,7 @@ async def run_zookeeper_node(
         see `run_zookeeper_broker`.
     """
     certificates = load_certificates(node.broker)
+    await KazooZooKeeper(node.broker.zookeeper, certificates.zookeeper).check_credentials()
     await run_zookeeper_broker(
         node.broker,
         partial(_connect, node.broker, certificates.zookeeper),

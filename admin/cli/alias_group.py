@@ -70,8 +70,8 @@ _MISSING_OPTIONS: Final = {
     (
         "format",
         "--cluster-id",
-    ): "for a new cluster, create an id with `quorate storage random-uuid`, and give it to "
-    "every node;\nfor an existing cluster, `quorate quorum status` shows the id",
+    ): "if the cluster has run before, `quorate quorum status` or a node's meta.properties shows the id;\n"
+    "only for a new cluster, create an id with `quorate storage random-uuid`, and give it to every node",
 }
 """The remedy for a command's required option, where the user may not know how to get a value."""
 _CONFIG_OPTIONS: Final = ("--config", "-c")

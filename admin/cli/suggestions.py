@@ -38,7 +38,8 @@ _TASKS: Final = {
     "member promote": "use `quorate quorum add-controller NODE_ID`",
     "move-leader, transfer-leader": "restart the active controller: it hands over leadership on SIGTERM;\n"
     "for partition leaders, use `quorate partitions elect-leaders` or `quorate brokers demote`",
-    "init, bootstrap": "use `quorate storage format CONFIG`, or `quorate dev` for a local cluster",
+    "init, bootstrap": "if the cluster has run before, see docs/recovery.md; for a new one, "
+    "use `quorate storage format CONFIG`, or `quorate dev` for a local cluster",
     "controller run, broker run, zookeeper run, serve, server": "use `quorate controller start CONFIG`, "
     "`quorate broker start CONFIG` or `quorate zookeeper start ZOO_CFG`",
     "kafka start": "use `quorate kafka up`",

@@ -2,7 +2,9 @@
 
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import ConfigArgument, command_group
+from quorate.admin.cli.output import warn
 from quorate.admin.cli.serving import StopAtEof, serve
+from quorate.admin.container.earlier_data import check_controller_volumes
 from quorate.admin.logs import configure_logs
 from quorate.controller.main import run_controller
 
@@ -21,5 +23,6 @@ def start(config: ConfigArgument, stop_at_eof: StopAtEof = False) -> None:
     Runs until SIGTERM or Ctrl-C. A leader then resigns before the process exits. A second signal stops it at once.
     """
     node = load_controller(config)
+    check_controller_volumes(node, warn)
     configure_logs(node)
     serve(lambda stop: run_controller(node, stop=stop), stop_at_eof=stop_at_eof)

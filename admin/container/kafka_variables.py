@@ -12,6 +12,7 @@ from typing import Final
 from quorate.admin.container.variables import (
     DEFAULT,
     ENVIRONMENT,
+    plain_value,
     property_text,
     rejected,
     without_service_links,
@@ -19,6 +20,8 @@ from quorate.admin.container.variables import (
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.configs.keys import base_name
+from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY
+from quorate.metadata.raft.log.errors import new_cluster_advice
 from quorate.metadata.server.config.node_checks import process_roles
 from quorate.metadata.server.config.settings import (
     InvalidSettings,
@@ -29,14 +32,14 @@ from quorate.metadata.server.config.settings import (
 )
 
 SECRETS: Final = "/etc/kafka/secrets"
-DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
+_DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
 _AUTHORIZER: Final = "authorizer.class.name"
 _INPUTS: Final = (
     "node.id",
     "controller.listener.names",
     "quorate.bootstrap.voters",
     _AUTHORIZER,
-    *DIRECTORY_KEYS,
+    *_DIRECTORY_KEYS,
 )
 """Other settings are derived from these keys, so their QUORATE_* overrides are applied first."""
 _PREFIX: Final = "KAFKA_"
@@ -52,6 +55,7 @@ _PASSWORD_FILES: Final = {
     "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
 }
 _BOOTSTRAP: Final = "BOOTSTRAP_QUORUM"
+_BITNAMI_ID_KEY: Final = "kraft.cluster.id"
 _LOG_LEVEL: Final = "KAFKA_LOG4J_ROOT_LOGLEVEL"
 _LEVELS: Final = {"trace": "debug", "all": "debug", "warn": "warning", "fatal": "error", "off": "error"}
 
@@ -87,32 +91,28 @@ def controller_settings(
     from_files: dict[str, Text] = {}
     for name, value in kafka_variables(environment).items():
         text = property_text(name, value)
+        file_name = plain_value(environment, name)
         if name not in _STORE_FILES | _PASSWORD_FILES:
             texts[key_of(name)] = text
-        elif value and name in _STORE_FILES:
-            from_files[_STORE_FILES[name]] = Text(f"{SECRETS}/{value}", text.origin)
-        elif value:
-            from_files[_PASSWORD_FILES[name]] = Text(_password(name, value, read_secret), text.origin)
+        elif file_name and name in _STORE_FILES:
+            from_files[_STORE_FILES[name]] = Text(f"{SECRETS}/{file_name}", text.origin)
+        elif file_name:
+            from_files[_PASSWORD_FILES[name]] = Text(_password(name, file_name, read_secret), text.origin)
     texts |= from_files
     texts = dict(overlay(RawSettings(file=ENVIRONMENT, texts=texts), environment, _INPUTS).texts)
     if problems := list(_unsupported(environment, texts)):
         raise InvalidSettings(problems)
-    for key in ("advertised.listeners", "controller.quorum.bootstrap.servers", *DIRECTORY_KEYS):
+    for key in ("advertised.listeners", "controller.quorum.bootstrap.servers", *_DIRECTORY_KEYS):
         if not _value(texts, key):  # Compose passes an unset ${VARIABLE} as an empty one
             texts.pop(key, None)
-    if texts.keys().isdisjoint(DIRECTORY_KEYS):
+    if texts.keys().isdisjoint(_DIRECTORY_KEYS):
         texts["log.dir"] = Text(default_directory, DEFAULT)
-    if level := environment.get(_LOG_LEVEL, "").lower():
+    if level := plain_value(environment, _LOG_LEVEL).lower():
         texts.setdefault("quorate.log.level", property_text(_LOG_LEVEL, _LEVELS.get(level, level)))
-    if cluster_id := environment.get("CLUSTER_ID"):
-        texts["cluster.id"] = property_text("CLUSTER_ID", cluster_id)
     voters = texts.pop("controller.quorum.voters", None)
     if voters is not None and voters.value:
         texts = _dynamic_quorum(voters, texts) | texts
-    # With cluster.id alone, an empty controller joins that cluster but never creates it.
-    if _may_bootstrap(environment) and cluster_id and _value(texts, "quorate.bootstrap.voters"):
-        texts.setdefault("quorate.bootstrap.cluster.id", texts["cluster.id"])
-    return RawSettings(file=ENVIRONMENT, texts=texts)
+    return _with_cluster_id(environment, texts)
 
 
 def _password(name: str, file_name: str, read_secret: Callable[[str], str]) -> str:
@@ -123,15 +123,34 @@ def _password(name: str, file_name: str, read_secret: Callable[[str], str]) -> s
         raise InvalidSettings([rejected(name, why)]) from None
 
 
-def _may_bootstrap(environment: Mapping[str, str]) -> bool:
-    value = environment.get(_BOOTSTRAP, "true").lower()
-    if value not in ("true", "false"):
+def _with_cluster_id(environment: Mapping[str, str], texts: dict[str, Text]) -> RawSettings:
+    """Completes the settings with the cluster id, and with the permission to create a quorum that has it."""
+    bootstrap = plain_value(environment, _BOOTSTRAP, "true").lower()
+    if bootstrap not in ("true", "false"):
         raise InvalidSettings([rejected(_BOOTSTRAP, "It must be true or false.")])
-    if value == "false" and not environment.get("CLUSTER_ID"):
-        raise InvalidSettings(
-            [rejected(_BOOTSTRAP, "It is false, so CLUSTER_ID must name the cluster to join.")]
-        )
-    return value == "true"
+    if official_id := environment.get("CLUSTER_ID", "").strip():
+        texts["cluster.id"] = property_text("CLUSTER_ID", official_id)
+    is_bitnami = not _value(texts, "cluster.id")
+    cluster_id = texts.pop(_BITNAMI_ID_KEY, None) if is_bitnami else texts["cluster.id"]
+    warnings = []
+    if cluster_id is None or not cluster_id.value:
+        if bootstrap == "false":
+            why = "It is false, so CLUSTER_ID must name the cluster to join."
+            raise InvalidSettings([rejected(_BOOTSTRAP, why)])
+    elif bootstrap == "false":
+        texts["cluster.id"] = cluster_id
+    elif _value(texts, "quorate.bootstrap.voters") and CLUSTER_ID_KEY not in texts:
+        if official_id or is_bitnami or _BOOTSTRAP in environment:
+            texts[CLUSTER_ID_KEY] = cluster_id
+        else:  # the key cluster.id means an existing cluster, whose brokers would follow an empty quorum
+            advice = new_cluster_advice(
+                f"set {_BOOTSTRAP}=true, or use CLUSTER_ID, which Kafka's image reads too"
+            )
+            why = f"with it, an empty controller only joins an existing quorum; {advice}"
+            warnings.append(
+                SettingProblem(origin=cluster_id.origin, key="cluster.id", why=why, is_warning=True)
+            )
+    return RawSettings(file=ENVIRONMENT, texts=texts, warnings=tuple(warnings))
 
 
 def _dynamic_quorum(voters: Text, texts: Mapping[str, Text]) -> dict[str, Text]:

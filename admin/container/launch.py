@@ -1,5 +1,5 @@
 """Prepares a container's start: chooses between a controller and a ZooKeeper server, configures it from environment
-variables, writes myid, and refuses unsafe setups, such as a volume with Kafka's data (shell).
+variables, writes myid, and refuses unsafe setups (shell).
 
 If a command names one of the two standard configuration files and that file is not mounted, the environment variables
 take its place. No file is generated, so the root file system may be read-only, passwords stay off the disk, and an
@@ -13,13 +13,13 @@ from typing import Final
 
 from quorate.admin.cli.output import warn
 from quorate.admin.container import zookeeper_variables as zookeeper
-from quorate.admin.container.kafka_variables import DIRECTORY_KEYS, controller_settings, kafka_variables
-from quorate.admin.container.variables import rejected
+from quorate.admin.container.earlier_data import CONTROLLER_DIRECTORY, MEMBER_DIRECTORY, enable_search
+from quorate.admin.container.kafka_variables import controller_settings, kafka_variables
+from quorate.admin.container.variables import plain_value, rejected
 from quorate.admin.errors import Refused
 from quorate.metadata.raft.log.files import failing_storage
-from quorate.metadata.raft.log.identity import is_kafka_directory
 from quorate.metadata.server.config import files
-from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, Text
+from quorate.metadata.server.config.settings import InvalidSettings, Text
 from quorate.metadata.system import mount_point
 
 CONTROLLER_FILE: Final = "etc/quorate/controller.toml"
@@ -39,6 +39,7 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
     Raises:
         InvalidSettings, Refused: the variables or the volumes do not allow a safe start.
     """
+    enable_search(root)
     args = list(arguments)
     controller_file, member_file = root / CONTROLLER_FILE, root / MEMBER_FILE
     if "--help" in args or "-h" in args:
@@ -104,36 +105,14 @@ def _configure_controller(root: Path) -> None:
     settings = controller_settings(
         os.environ,
         mounted=files.read_properties(kafka_file) if os.path.lexists(kafka_file) else {},
-        default_directory=str(
-            _data_directory(root / "var/lib/quorate/controller", root / "var/lib/kafka/data")
-        ),
+        default_directory=str(_data_directory(root / CONTROLLER_DIRECTORY, root / "var/lib/kafka/data")),
         read_secret=lambda path: files.read_text(root / path.lstrip("/")),
     )
-    _reject_kafka_data(settings, root)
     files.substitute(root / CONTROLLER_FILE, settings)
 
 
-def _reject_kafka_data(settings: RawSettings, root: Path) -> None:
-    """Refuses to start if any directory that Kafka may have used has its data, so that no empty quorum starts
-    beside it.
-    """
-    texts = settings.texts
-    configured = [
-        Path(path.strip()) for key in DIRECTORY_KEYS if key in texts for path in texts[key].value.split(",")
-    ]
-    defaults = [root / path for path in ("var/lib/kafka/data", "tmp/kafka-logs", "tmp/kraft-combined-logs")]
-    for directory in (*configured, *defaults):
-        if is_kafka_directory(directory):
-            raise Refused(
-                "This container has the data of an Apache Kafka node.",
-                where=str(directory),
-                why="changing the image does not convert it, and a new quorum would not know the cluster's topics",
-                remedy="go back to Kafka's image, and follow docs/mixed-quorum.md with a new volume",
-            )
-
-
 def _mounted_zoo_cfg(root: Path) -> Path | None:
-    official = Path(os.environ.get("ZOO_CONF_DIR") or root / "conf") / "zoo.cfg"
+    official = Path(plain_value(os.environ, "ZOO_CONF_DIR") or root / "conf") / "zoo.cfg"
     return next((path for path in (root / MEMBER_FILE, official) if os.path.lexists(path)), None)
 
 
@@ -141,7 +120,7 @@ def _configure_member(root: Path, *, is_start: bool) -> Path:
     """Returns the path of the zoo.cfg. As in the official image, a mounted one replaces all variables but ZOO_MY_ID."""
     path = _mounted_zoo_cfg(root)
     if path is None:
-        directories = {"dataDir": str(_data_directory(root / "var/lib/quorate/zookeeper", root / "data"))}
+        directories = {"dataDir": str(_data_directory(root / MEMBER_DIRECTORY, root / "data"))}
         if _is_in_use(root / "datalog"):
             directories["dataLogDir"] = str(root / "datalog")
         path, used = root / MEMBER_FILE, zookeeper.TRANSLATED

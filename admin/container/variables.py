@@ -40,6 +40,13 @@ def property_text(name: str, value: str) -> Text:
         raise InvalidSettings([rejected(name, f"{error}.")]) from None
 
 
+def plain_value(environment: Mapping[str, str], name: str, default: str = "") -> str:
+    """Returns a variable that the entry point itself reads, without the blanks and quotation marks of an env file."""
+    value = environment.get(name, default).strip()
+    bare = bare_value(value)
+    return value if bare is None else bare
+
+
 def rejected(name: str, why: str) -> SettingProblem:
     """Describes a variable that stops the start. Its value is left out, because it may be a secret."""
     return SettingProblem(origin=ENVIRONMENT, key=name, why=why)

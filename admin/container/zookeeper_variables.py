@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from quorate.admin.container.variables import DEFAULT, ENVIRONMENT, property_text, rejected
+from quorate.admin.container.variables import DEFAULT, ENVIRONMENT, plain_value, property_text, rejected
 from quorate.ensemble.config.image_variables import unused_image_variables
 from quorate.ensemble.config.values import parse_member_id
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, SettingProblem, Text
@@ -92,7 +92,7 @@ def id_to_store(environment: Mapping[str, str], texts: Mapping[str, Text], store
         InvalidSettings: ZOO_MY_ID is missing or invalid, or the volume belongs to another member.
     """
     server_ids = [key.removeprefix("server.") for key in texts if key.startswith("server.")]
-    id_text = environment.get(MY_ID, "").strip()
+    id_text = plain_value(environment, MY_ID)
     if not id_text and (stored is not None or len(server_ids) <= 1):
         return None
     member_id = _parsed_id(id_text)

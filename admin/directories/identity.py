@@ -4,8 +4,10 @@ import re
 from typing import Final
 
 from quorate.admin.errors import WrongUsage, option_value
+from quorate.controller.advertised_hosts import advertised_endpoints
+from quorate.controller.config import ControllerConfig
 from quorate.library.reporting import Warn
-from quorate.metadata.ids import Endpoint, is_uuid_text, parse_cluster_id
+from quorate.metadata.ids import Endpoint, cluster_id_warning, parse_cluster_id
 from quorate.metadata.server.config.node import NodeConfig
 
 _OPTION: Final = re.compile(r"-[A-Za-z]|--[a-z][a-z-]+(=.*)?")
@@ -13,7 +15,8 @@ _OPTION: Final = re.compile(r"-[A-Za-z]|--[a-z][a-z-]+(=.*)?")
 
 def check_cluster_id(text: str, warn: Warn) -> None:
     """Rejects a cluster id that is invalid or looks like a mistyped option, and warns if it is not a UUID."""
-    if is_uuid_text(text):
+    warning = cluster_id_warning(text)
+    if warning is None:
         return
     if _OPTION.fullmatch(text) or text.startswith("="):
         raise WrongUsage(
@@ -25,10 +28,13 @@ def check_cluster_id(text: str, warn: Warn) -> None:
         "--cluster-id", remedy="generate one with `quorate storage random-uuid`, and use it for every node"
     ):
         parse_cluster_id(text)
-    warn([f"the cluster id {text!r} does not have the form of a UUID; every node needs exactly this text"])
+    warn([warning])
 
 
 def controller_endpoint(node: NodeConfig) -> Endpoint | None:
     """This controller's advertised endpoint on the first controller listener."""
     first = node.controller_listener_names[0]
-    return next((listener for listener in node.advertised_listeners if listener.name == first), None)
+    endpoints = (
+        advertised_endpoints(node) if isinstance(node, ControllerConfig) else node.advertised_listeners
+    )
+    return next((listener for listener in endpoints if listener.name == first), None)

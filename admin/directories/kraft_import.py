@@ -103,7 +103,8 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
             "There is nothing to import.",
             where=str(chosen.path),
             why="the log is empty",
-            remedy="create a new cluster: `quorate storage format`",
+            remedy="if the cluster has run before, name the directory of a node that has its log.\n"
+            "Only if it has never run: create it with `quorate storage format`",
         )
     try:
         image, is_open, time_ms = replay_kraft_directory(chosen)

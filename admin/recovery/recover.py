@@ -192,7 +192,8 @@ def _check_has_metadata(directory: pathlib.Path, image: MetadataImage) -> None:
         raise Refused(
             "This log has no metadata yet.",
             where=str(directory),
-            remedy="name another node's directory, restore a backup, or begin anew with `quorate storage format`",
+            remedy="if the cluster has run before, name another node's directory or restore a backup.\n"
+            "Only if it has never run: create it with `quorate storage format`",
         )
 
 

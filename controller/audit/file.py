@@ -16,9 +16,11 @@ from quorate.controller.audit.lines import dropped_line
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.explained import Kind
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.server.log_sink import LogSink
 from quorate.metadata.server.metrics.families import Sample, counter
+from quorate.metadata.server.service_manager import probe_directory
 
 DROPPED: Final = counter(
     "controller_audit_lines_dropped",
@@ -38,15 +40,8 @@ class AuditFile:
         Raises:
             StorageRefused: it cannot be written.
         """
-        try:
+        with _explaining_failure(path):
             self._descriptor = _open(path)
-        except OSError as error:
-            raise StorageRefused(
-                "The audit log cannot be opened.",
-                where=path,
-                why=error.strerror or str(error),
-                remedy="create its directory and let this user write there, or change quorate.audit.log.file",
-            ) from error
         self._path = path
         self._is_closed = False
         self._descriptor_lock = threading.Lock()
@@ -120,6 +115,36 @@ class AuditLog:
     def close(self) -> None:
         if self._file is not None:
             self._file.close()
+
+
+def check_audit_path(path: pathlib.Path | None) -> None:
+    """Raises StorageRefused if the audit log could not be opened.
+
+    It creates no file, because the path may be in a metadata directory that must stay empty until it is formatted.
+    """
+    if path is None:
+        return
+    with _explaining_failure(path):
+        if not path.exists():
+            probe_directory(pathlib.Path(os.path.realpath(path)).parent)
+        elif not (path.is_fifo() and os.access(path, os.W_OK)):  # closing a pipe would end its reader's input
+            os.close(_open(path))
+
+
+@contextlib.contextmanager
+def _explaining_failure(path: pathlib.Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        refusal = StorageRefused(
+            "The audit log cannot be opened.",
+            where=path,
+            why=error.strerror or str(error),
+            remedy="create its directory and let this user write there, or change quorate.audit.log.file",
+        )
+        if os.path.exists(path) and path.is_socket():  # such as /dev/stdout under systemd
+            refusal.kind = Kind.SETTINGS
+        raise refusal from error
 
 
 def _open(path: pathlib.Path) -> int:

@@ -10,6 +10,8 @@ import attrs
 import structlog
 import trio
 
+from quorate.controller.advertised_hosts import with_advertised_hosts
+from quorate.controller.audit.file import check_audit_path
 from quorate.controller.bootstrap.queries import PeerQueries
 from quorate.controller.bootstrap.service import NOT_BOOTSTRAPPED, WaitingService
 from quorate.controller.config import ControllerConfig
@@ -21,14 +23,14 @@ from quorate.metadata.network.background import background_tasks
 from quorate.metadata.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format
 from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, Report, State
 from quorate.metadata.raft.bootstrap.storage import BootstrapDirectory
-from quorate.metadata.raft.log.errors import FormatRefused
+from quorate.metadata.raft.log.errors import FormatRefused, new_cluster_advice
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties
 from quorate.metadata.raft.log.initial_voters import own_entry
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features, format_records
 from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.service_manager import notify_started
+from quorate.metadata.server.service_manager import check_writable, notify_started
 from quorate.metadata.server.startup import BoundListener, BoundMetrics, make_listeners, stop_listeners
 
 _FIRST_PAUSE_S: Final = 0.05
@@ -68,6 +70,9 @@ async def bootstrap_directory(
         if meta is not None and directory.is_unused(meta):
             _explain_unused_directory(meta)
         return True
+    check_writable(directory.path)
+    check_audit_path(config.audit_log_file)
+    certificates.set_advertised((await with_advertised_hosts(config)).advertised_listeners)
     if veto := _configuration_veto(config, own_report, bound):
         own_report = attrs.evolve(own_report, state=State.VETO, reason=veto)
     bootstrap = Bootstrap(own_report, rng, config.bootstrap_servers)
@@ -96,7 +101,10 @@ def _configuration_veto(config: ControllerConfig, own: Report, bound: list[Bound
         return None
     check_voter_authentication(config)
     if config.migration_enabled and config.bootstrap_cluster_id is None:
-        return f"is set up to migrate a cluster from ZooKeeper, so it needs that cluster's id in {CLUSTER_ID_KEY}"
+        return (
+            "is set up to migrate a cluster from ZooKeeper. If the quorum has run before, start its voters or "
+            f"see docs/recovery.md. To create the quorum, it needs that cluster's id in {CLUSTER_ID_KEY}"
+        )
     for listener in bound:
         if listener.name == config.controller_listener_names[0] and not is_wildcard(listener.advertised.host):
             try:
@@ -185,8 +193,9 @@ def _explain_unused_directory(meta: MetaProperties) -> None:
     _log.info(
         f"its directory is formatted without voters, so it only joins cluster {meta.cluster_id}",
         node=meta.node_id,
-        what_to_do=f"if that cluster has never run, set {CLUSTER_ID_KEY}={meta.cluster_id} on all listed voters, "
-        "and restart them",
+        what_to_do=new_cluster_advice(
+            f"set {CLUSTER_ID_KEY}={meta.cluster_id} on all listed voters, and restart them"
+        ),
     )
 
 

@@ -25,6 +25,8 @@ FORGET_AFTER_MS: Final = 120_000
 MAX_BROKERS: Final = 100
 _MAX_CLUSTERS_SHOWN: Final = 3
 _MAX_ID_CHARACTERS: Final = 64
+_KAFKA_IMAGE_ID: Final = "5L6g3nShT-eMCtK--X86sw"
+"""The cluster id that Apache Kafka's container image uses if CLUSTER_ID is not set."""
 _RUNBOOK: Final = 'follow "If all controllers lose their disks" in docs/bootstrap.md'
 
 
@@ -94,7 +96,18 @@ class BootstrapWarnings:
             yield HealthProblem(
                 ("brokers of another cluster", cluster_id),
                 f"This quorum is new and has the cluster id {self._cluster_id}, so it rejects the fetches of broker "
-                f"{listed(brokers[cluster_id])} of cluster {cluster_id!a}. If that was this cluster's id, all "
-                "controllers lost their disks and bootstrapped again: do not format or restart any broker, and "
-                f"{_RUNBOOK}. Otherwise correct those brokers' cluster id or bootstrap servers.",
+                f"{listed(brokers[cluster_id])} of cluster {cluster_id!a}. {self._advice(cluster_id)}",
             )
+
+    def _advice(self, rejected_id: str) -> str:
+        recovery = f"do not format or restart any broker, and {_RUNBOOK}"
+        if rejected_id == _KAFKA_IMAGE_ID:
+            return (
+                "That is the default id of Kafka's container image, so CLUSTER_ID is probably not set. If those "
+                f"brokers have served before, {recovery}. Only if they have never served: recreate them with "
+                f"CLUSTER_ID={self._cluster_id} and empty volumes."
+            )
+        return (
+            f"If that was this cluster's id, all controllers lost their disks and bootstrapped again: {recovery}. "
+            "Otherwise correct those brokers' cluster id or bootstrap servers."
+        )

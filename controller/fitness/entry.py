@@ -9,12 +9,12 @@ A Kafka broker exits if its leader's entry lacks the listener that it uses. So a
 only when no other voter has it.
 """
 
-import ipaddress
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from quorate.metadata.ids import Endpoint
+from quorate.metadata.network.addresses import is_loopback
 
 FAILURES_OF_DEAD_ADDRESS: Final = 3
 
@@ -64,14 +64,7 @@ class OwnEntry:
         is_tested_by_leader = new == first or (new.host == first.host and new in self._reached)
         if is_tested_by_leader and not is_mixed:
             return True
-        if _is_loopback(new.host) and not _is_loopback(old.host):
+        if is_loopback(new.host) and not is_loopback(old.host):
             return False
         # An additional listener may be on a network that this host cannot reach at all.
         return self.is_dead(old) and (new in self._reached or new != first)
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

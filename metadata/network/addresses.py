@@ -57,6 +57,14 @@ def is_wildcard(host: str) -> bool:
     return host in ("", "0.0.0.0") or (":" in host and int(ipaddress.IPv6Address(host)) == 0)
 
 
+def is_loopback(host: str) -> bool:
+    """Whether a host means "this machine" to whoever connects to it. Names are not resolved."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower().removesuffix(".") == "localhost"
+
+
 def parse_bind_address(text: str) -> Address:
     """Parses a `host:port` to listen on. The host may be empty, and the port 0.
 

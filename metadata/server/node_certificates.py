@@ -16,6 +16,7 @@ import trio
 
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.configs.keys import base_name
+from quorate.metadata.ids import Endpoint
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import SecurityProtocol
@@ -91,6 +92,12 @@ class NodeCertificates:
         self._announced: dict[tuple[str, str], tuple[Certificate, int]] = {}
         self._needs_restart: list[str] = []
         self._ignored: dict[int, dict[str, str]] = {}
+
+    def set_advertised(self, endpoints: Iterable[Endpoint]) -> None:
+        """Sets the hosts for which the listeners' certificates must be valid."""
+        for endpoint in endpoints:
+            if contexts := self.by_listener.get(endpoint.name):
+                contexts.use = attrs.evolve(contexts.use, host=endpoint.host)
 
     def client_security(self, listener: str | None = None) -> ClientAuthenticator:
         """Returns the client security for a listener of other nodes, by default that of the controllers."""

@@ -61,7 +61,7 @@ from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.timeouts import fetch_max_wait_ms
 from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.service_manager import notify_started
+from quorate.metadata.server.service_manager import check_writable, notify_started
 
 DRAIN_MS: Final = 1_000
 """How long a stopping node still sends responses to its clients."""
@@ -85,6 +85,11 @@ class BoundListener:
     name: str
     advertised: Endpoint
     sources: Sequence[trio.abc.Listener[Any]]
+
+    def advertising(self, endpoints: Iterable[Endpoint]) -> "BoundListener":
+        """Returns this listener with the host that `endpoints` has for it."""
+        host = next(endpoint.host for endpoint in endpoints if endpoint.name == self.name)
+        return attrs.evolve(self, advertised=attrs.evolve(self.advertised, host=host))
 
 
 @attrs.frozen(kw_only=True)
@@ -197,6 +202,7 @@ def open_node_directory(config: NodeConfig, *, is_controller: bool) -> OpenDirec
         StorageRefused, StorageFailed: see `log.directory.open_directory`.
     """
     log_config = LogConfig(segment_bytes=config.log_segment_bytes, segment_ms=config.log_segment_ms)
+    check_writable(config.metadata_log_dir, if_exists=True)
     opened = open_directory(
         config.metadata_log_dir,
         node_id=config.node_id,

@@ -6,8 +6,10 @@ from pathlib import Path
 import pytest
 
 from quorate.admin.cli.node_files import load_controller
+from quorate.admin.container import earlier_data
 from quorate.admin.container.kafka_variables import key_of
 from quorate.admin.container.launch import CONTROLLER_FILE, MEMBER_FILE, prepare_command
+from quorate.admin.entry import main
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
@@ -15,6 +17,9 @@ from quorate.metadata.explained import ExplainedError
 from quorate.metadata.server.config import files
 
 CLUSTER_ID = "7n8XvgPdowKSvhuEh8JPiA"
+KAFKA_META = f"version=1\ncluster.id={CLUSTER_ID}\nnode.id=2\n"
+OWN_META = f"{KAFKA_META}quorate.format=1\n"
+MEMBER_META = f"{KAFKA_META}quorate.format=zookeeper-1\n"
 KAFKA = {
     "KAFKA_NODE_ID": "2",
     "KAFKA_PROCESS_ROLES": "controller",
@@ -40,7 +45,18 @@ class Container:
     def command(self, variables: dict[str, str], *args: str) -> list[str]:
         self._monkeypatch.setattr(os, "environ", dict(variables))
         self._monkeypatch.setattr(files, "_SUBSTITUTES", {})
+        self._monkeypatch.setattr(earlier_data._CONTAINER, "root", None)
         return prepare_command(args or self.default_command, self.root)
+
+    def starts(self, variables: dict[str, str], *args: str) -> bool:
+        """Runs the command up to the point at which the node would serve."""
+        for module in ("controller", "zookeeper.start"):
+            self._monkeypatch.setattr(f"quorate.admin.commands.{module}.serve", lambda *_, **__: None)
+        self._monkeypatch.setattr("quorate.admin.commands.controller.configure_logs", lambda _: None)
+        self._monkeypatch.setattr(
+            "quorate.admin.commands.zookeeper.start.configure_process_logs", lambda _: None
+        )
+        return main(self.command(variables, *args)) == 0
 
     def load(self, variables: dict[str, str], *args: str) -> ControllerConfig | MemberConfig:
         role, _, path = self.command(variables, *args)
@@ -149,14 +165,104 @@ def test_an_unusable_variable_stops_the_start_by_name_and_without_secrets(
     assert "hunter2" not in raised.value.text()
 
 
-@pytest.mark.parametrize("directory", ["first", "second", "var/lib/kafka/data"])
-def test_kafka_data_in_any_directory_stops_the_start(container, directory) -> None:
-    variables = KAFKA | {"KAFKA_LOG_DIRS": f"{container.root}/first,{container.root}/second"}
-    assert container.load(variables).metadata_log_dir == container.root / "first"
-    container.mount(f"{directory}/meta.properties", f"version=1\ncluster.id={CLUSTER_ID}\nnode.id=2\n")
+@pytest.mark.parametrize(
+    ("directory", "identity"),
+    [
+        *((path, KAFKA_META) for path in ("mnt/first", "second", "var/lib/kafka/data", "bitnami/kafka/data")),
+        *(
+            (path, OWN_META)
+            for path in ("var/lib/quorate/controller", "var/lib/quorate/meta", "var/lib/kafka/data", "second")
+        ),
+        *((path, OWN_META) for path in ("mnt", "mnt/former", "mnt/first/controller")),
+    ],
+)
+def test_earlier_data_stops_only_a_controller_without_a_log(container, capsys, directory, identity) -> None:
+    variables = KAFKA | {"KAFKA_LOG_DIRS": f"{container.root}/mnt/first,{container.root}/second"}
+    container.mount("mnt/broker/meta.properties", KAFKA_META.replace("node.id=2", "node.id=4"))
+    assert container.starts(variables)
+    container.mount(f"{directory}/meta.properties", identity)
 
-    with pytest.raises(ExplainedError, match="data of an Apache Kafka node"):
-        container.load(variables)
+    assert not container.starts(variables)
+
+    error = capsys.readouterr().err
+    assert f"{container.root / directory}\n" in error
+    assert ("Apache Kafka node" in error) == (identity == KAFKA_META)
+    assert error.index("to keep the cluster") < error.index("To start empty on purpose")
+    container.mount("mnt/first/meta.properties", OWN_META)
+    assert container.starts(variables)
+
+
+@pytest.mark.parametrize(
+    ("option", "is_allowed"), [("--standalone", False), ("--no-initial-controllers", True)]
+)
+def test_format_creates_no_quorum_beside_earlier_data(container, option, is_allowed) -> None:
+    container.mount("bitnami/kafka/data/meta.properties", KAFKA_META)
+    args = ["storage", "format", container.default_command[2], f"--cluster-id={CLUSTER_ID}", option]
+
+    assert container.starts(KAFKA, *args) == is_allowed
+
+
+@pytest.mark.parametrize("source", ["variables", "file", "option"])
+@pytest.mark.parametrize(
+    "file",
+    [
+        "var/lib/zookeeper/data/version-2/snapshot.0",
+        "var/lib/zookeeper/log/version-2/log.1",
+        "bitnami/zookeeper/data/version-2/snapshot.1a.gz",
+        "data/version-2/log.1",
+        "var/lib/quorate/zookeeper/meta.properties",
+    ],
+)
+def test_earlier_data_stops_only_a_member_without_a_log(container, capsys, file, source) -> None:
+    own = container.root / "mnt/new"
+    args = ["zookeeper", "start", f"--directory={own}"] if source == "option" else []
+    if source == "file":
+        container.mount("conf/zoo.cfg", f"dataDir={own}\nclientPort=2181")
+    container.mount("mnt/new/snapshot.ffffffffffffffff")  # left by a start that waited for its peers
+    container.mount(file, MEMBER_META)
+
+    assert not container.starts({"ZOO_DATA_DIR": str(own)}, *args)
+
+    assert "so it would start empty" in capsys.readouterr().err
+    container.mount("mnt/new/meta.properties", MEMBER_META)
+    assert container.starts({"ZOO_DATA_DIR": str(own)}, *args)
+
+
+def test_a_node_whose_log_was_set_aside_may_rejoin_beside_earlier_data(container) -> None:
+    container.mount("bitnami/kafka/data/meta.properties", KAFKA_META)
+    container.mount("var/lib/quorate/controller/.set-aside-1/meta.properties", OWN_META)
+
+    assert container.starts(KAFKA)
+
+
+@pytest.mark.parametrize(
+    ("variables", "may_create"),
+    [
+        ({"CLUSTER_ID": CLUSTER_ID, "BOOTSTRAP_QUORUM": "true "}, True),
+        ({"CLUSTER_ID": CLUSTER_ID, "BOOTSTRAP_QUORUM": '"False"\r'}, False),
+        ({"KAFKA_KRAFT_CLUSTER_ID": CLUSTER_ID}, True),
+        ({"KAFKA_KRAFT_CLUSTER_ID": CLUSTER_ID, "BOOTSTRAP_QUORUM": "false"}, False),
+        ({"KAFKA_CLUSTER_ID": CLUSTER_ID, "BOOTSTRAP_QUORUM": "true"}, True),
+        ({"KAFKA_CLUSTER_ID": CLUSTER_ID}, False),
+    ],
+)
+def test_each_cluster_id_variable_follows_bootstrap_quorum(container, capsys, variables, may_create) -> None:
+    config = container.load(KAFKA | variables)
+
+    assert config.bootstrap_cluster_id == (CLUSTER_ID if may_create else None)
+    assert may_create or config.cluster_id == CLUSTER_ID
+    assert ("BOOTSTRAP_QUORUM=true" in capsys.readouterr().err) == (list(variables) == ["KAFKA_CLUSTER_ID"])
+
+
+def test_a_blank_cluster_id_does_not_turn_bootstrapping_on(container) -> None:
+    with pytest.raises(ExplainedError, match="CLUSTER_ID must name the cluster"):
+        container.load(KAFKA | {"CLUSTER_ID": " ", "BOOTSTRAP_QUORUM": "false"})
+
+
+def test_a_placeholder_as_the_cluster_id_gets_a_warning(container, capsys) -> None:
+    container.load(KAFKA | {"CLUSTER_ID": "<YOUR_ID>"})
+
+    assert "'<YOUR_ID>' does not have the form of a UUID" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("role", "file"), [("controller", CONTROLLER_FILE), ("zookeeper", MEMBER_FILE)])

@@ -1,5 +1,6 @@
 """Nodes keep their side of the systemd unit: the start notification, and the exit code of a bad configuration."""
 
+import errno
 import os
 import random
 import re
@@ -13,7 +14,9 @@ import pytest
 
 from quorate.admin.entry import main
 from quorate.admin.ports import HeldPorts
+from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.errors import DirectoryLocked, NotFormatted
+from quorate.metadata.raft.log.files import failing_storage
 from quorate.metadata.server.service_manager import configuration_exit_code
 from tests.deploy.files import UNIT
 
@@ -24,6 +27,7 @@ CONTROLLER = NODE + "process.roles=controller\nlisteners=C://{own}\n"
 BROKER = NODE + "process.roles=broker\nlisteners=PLAINTEXT://{own}\n"
 MEMBER = "dataDir={data}\nserver.1={own}:1;{client}\nserver.2={peer}:2\n"
 ZOOKEEPER_BROKER = "broker.id=1\nlog.dirs={data}\nlisteners=PLAINTEXT://{own}\nzookeeper.connect={peer}\n"
+BOOTSTRAP = CONTROLLER + "quorate.bootstrap.voters=1@{own},2@{peer}\n"
 FULL = pytest.mark.full
 
 
@@ -51,7 +55,7 @@ def test_a_failure_that_may_pass_is_restarted(error, code, tmp_path, monkeypatch
     ("role", "template"),
     [
         pytest.param("controller", CONTROLLER, id="formatted"),
-        pytest.param("controller", CONTROLLER + "quorate.bootstrap.voters=1@{own},2@{peer}", id="bootstrap"),
+        pytest.param("controller", BOOTSTRAP, id="bootstrap"),
         pytest.param("zookeeper", MEMBER, id="member"),
         pytest.param("broker", BROKER, id="broker", marks=FULL),
         pytest.param("broker", BROKER + "quorate.auto.format=true", id="auto-format", marks=FULL),
@@ -83,3 +87,59 @@ def test_a_node_reports_its_start_while_its_peers_are_down(role: str, template: 
                 assert manager.recv(100) == b"READY=1"
             finally:
                 node.kill()
+
+
+@pytest.mark.parametrize(
+    ("number", "code"),
+    [(errno.EROFS, NO_RESTART), (errno.EACCES, NO_RESTART), (errno.ENOSPC, None), (errno.EIO, None)],
+)
+def test_a_forbidden_path_is_a_bad_configuration_but_a_bad_disk_is_not(
+    number, code, tmp_path, monkeypatch
+) -> None:
+    monkeypatch.setenv(*KEYS["Environment"].split("="))
+    with pytest.raises(StorageFailed) as failure, failing_storage("Writing", tmp_path):
+        raise OSError(number, os.strerror(number))
+
+    assert configuration_exit_code(failure.value) == code
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("role", "template"),
+    [
+        pytest.param("controller", BOOTSTRAP + "quorate.audit.log.file={bad}", id="audit-log"),
+        pytest.param("controller", BOOTSTRAP + "metadata.log.dir={bad}", id="bootstrap", marks=FULL),
+        pytest.param("zookeeper", "dataDir={data}\nclientPort=0\ndataLogDir={bad}", id="member", marks=FULL),
+        pytest.param("broker", BROKER + "quorate.auto.format=true\nmetadata.log.dir={bad}", id="auto-format"),
+        pytest.param("broker", ZOOKEEPER_BROKER + "metadata.log.dir={bad}", id="zookeeper-mode"),
+        pytest.param(
+            "broker",
+            ZOOKEEPER_BROKER + "zookeeper.ssl.client.enable=true\nzookeeper.ssl.truststore.location={bad}",
+            id="zookeeper-truststore",
+        ),
+    ],
+)
+def test_a_bad_path_stops_a_node_before_it_reports_its_start(
+    role: str, template: str, tmp_path: Path
+) -> None:
+    config = tmp_path / "node.cfg"
+    with (
+        HeldPorts() as ports,
+        tempfile.TemporaryDirectory() as short_path,
+        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager,
+    ):
+        addresses = {name: f"127.0.0.1:{ports.reserve(random.Random())}" for name in ("own", "peer")}
+        config.write_text(template.format(data=tmp_path / "data", bad=config / "below-a-file", **addresses))
+        manager.bind(f"{short_path}/notify")
+        manager.setblocking(False)
+        variables = dict([KEYS["Environment"].split("=")], NOTIFY_SOCKET=manager.getsockname())
+        command = [sys.executable, "-m", "quorate", role, "start", config]
+
+        node = subprocess.run(
+            command, env=os.environ | variables, capture_output=True, text=True, timeout=120, check=False
+        )
+
+        assert (node.returncode, "below-a-file" in node.stderr) == (NO_RESTART, True), node.stderr
+        with pytest.raises(BlockingIOError):
+            manager.recv(100)

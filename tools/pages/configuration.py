@@ -48,7 +48,7 @@ names and meanings as in Kafka. Quorate-specific keys begin with `quorate.`.
 | two listeners with one port | each has only the address family that it names |
 | a host name to listen on | those of its addresses that the machine has |
 | no host in `advertised.listeners` | the machine's host name, as `hostname` prints it |
-| a controller's listener that is not advertised | its own address; a wildcard becomes the machine's host name |
+| a controller's listener that is not advertised | its own address; for a wildcard, see [bootstrap](bootstrap.md) |
 | port 0 in `advertised.listeners` | the port that the listener is bound to |
 | `PLAINTEXT://a:9092` as a bootstrap server | `a:9092`; the prefix does not choose the protocol |
 | a wildcard as a bootstrap server | this machine |

@@ -15,6 +15,7 @@ from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer, warn
 from quorate.admin.commands.storage.kafka_broker import show_formatted_broker
+from quorate.admin.container.earlier_data import check_controller_volumes
 from quorate.admin.directories.identity import check_cluster_id, controller_endpoint
 from quorate.admin.directories.kafka_storage import format_kafka_broker
 from quorate.admin.errors import WrongUsage, option_value
@@ -140,6 +141,7 @@ def format_storage(
     )
     if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
         check_voter_authentication(node)
+        check_controller_volumes(node, printer.warn)
     formatted = format_directory(plan, random.SystemRandom())
     if not formatted.already:
         warn_about_voters(plan.initial, node)
@@ -205,8 +207,9 @@ def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool)
         raise WrongUsage(
             "No initial voters given.",
             why="a controller needs one of three options",
-            remedy="--standalone for a single voter; --initial-controllers with the same list on each of the initial\n"
-            "voters; --no-initial-controllers for a controller to be added to an existing quorum",
+            remedy="if the cluster has run before: --no-initial-controllers to join its quorum, or, if that is lost,\n"
+            "see docs/recovery.md. Only if it has never run: --standalone for a single voter, or\n"
+            "--initial-controllers with the same list on each of the initial voters",
         )
     return Quorum.NONE
 

@@ -13,6 +13,7 @@ import typer
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.serving import StopAtEof, serve
+from quorate.admin.container.earlier_data import check_member_volumes
 from quorate.admin.errors import WrongUsage
 from quorate.admin.logs import LogFormat, configure_process_logs
 from quorate.admin.text.wording import plural
@@ -91,6 +92,7 @@ def start(
         )
     else:
         config, warnings = read_zoo_cfg(zoo_cfg, overrides(properties or ()))
+    check_member_volumes(config.directory, config.data_dir, config.member_id, printer.warn)
     configure_process_logs(log_format)
     for warning in warnings:
         _log.warning(str(warning))

@@ -18,6 +18,7 @@ x-controller-environment: &controller-environment
   KAFKA_PROCESS_ROLES: controller
   KAFKA_LISTENERS: CONTROLLER://:9093
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@controller-1:9093,2@controller-2:9093,3@controller-3:9093
+  # If the cluster has run before and its volumes are lost, see docs/recovery.md.
   # Only the first start may create a quorum: BOOTSTRAP_QUORUM=true docker compose up
   BOOTSTRAP_QUORUM: ${BOOTSTRAP_QUORUM:-false}
 

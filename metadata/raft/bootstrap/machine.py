@@ -192,7 +192,8 @@ class Bootstrap:
         if report.state is State.KAFKA:
             return "is an Apache Kafka node (to join its quorum, see docs/mixed-quorum.md)"
         if report.state is State.VETO and report != own:
-            return report.reason or "is not empty"
+            is_shared = own.state is State.VETO and report.reason == own.reason
+            return "waits for the same reason" if is_shared else report.reason or "is not empty"
         if not self._is_expected(address, report):
             return f"is listed as controller {self._listed[address]} in {VOTERS_KEY}"
         if report.state is State.IN_QUORUM:

@@ -39,7 +39,13 @@ from quorate.metadata.raft.log.directory import (
     first_voters,
     format_directory,
 )
-from quorate.metadata.raft.log.errors import ForeignDirectory, HalfFormatted, NotFormatted, QuorumStateRefused
+from quorate.metadata.raft.log.errors import (
+    ForeignDirectory,
+    HalfFormatted,
+    NotFormatted,
+    QuorumStateRefused,
+    new_cluster_advice,
+)
 from quorate.metadata.raft.log.files import Files, failing_storage, read_whole, replace_file
 from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties, check_identity, read_meta
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
@@ -156,8 +162,8 @@ class BootstrapDirectory:
             )
         if self.existing_cluster_id and not self.new_cluster_id:
             return (
-                f"has cluster.id={self.existing_cluster_id}, so it only joins that cluster "
-                f"(to create it, set {CLUSTER_ID_KEY})"
+                f"has cluster.id={self.existing_cluster_id}, so it only joins that cluster: "
+                + new_cluster_advice(f"set {CLUSTER_ID_KEY} (in a container, BOOTSTRAP_QUORUM=true)")
             )
         return ""
 

@@ -53,6 +53,10 @@ from quorate.metadata.raft.log.layout import (
 FORMAT: Final = "1"
 ENSEMBLE_FORMAT: Final = "zookeeper-1"
 """The format of a ZooKeeper member's directory, whose log has other records."""
+_FORMAT_ADVICE: Final = (
+    "if this node has run before, check the path and its mount; if the data is lost, see docs/recovery.md.\n"
+    "Only for a new node: run `quorate storage format` with its configuration, once, before its first start"
+)
 _FORMAT_KEY: Final = "quorate.format"
 _RECOVERY_KEY: Final = "quorate.recovery.id"
 _LOCK_ATTEMPTS: Final = 5
@@ -144,7 +148,7 @@ def _no_directory(directory: Path, why: str) -> NotFormatted:
         "There is no metadata directory yet",
         where=directory,
         why=why,
-        remedy="run `quorate storage format` with this node's configuration, once, before its first start",
+        remedy=_FORMAT_ADVICE,
     )
 
 
@@ -177,7 +181,7 @@ def _without_meta(directory: Path, names: list[str]) -> NotFormatted | HalfForma
         "The metadata directory is not formatted",
         where=directory,
         why=f"it has no files of a node; it holds {others[0]}" if others else "it is empty",
-        remedy="run `quorate storage format` with this node's configuration, once, before its first start",
+        remedy=_FORMAT_ADVICE,
     )
 
 

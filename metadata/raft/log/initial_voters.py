@@ -15,7 +15,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.ids import FIRST_FREE_UUID, Endpoint, NodeId, uuid_from_text, uuid_to_text
-from quorate.metadata.network.addresses import Address, parse_server
+from quorate.metadata.network.addresses import Address, is_loopback, parse_server
 from quorate.metadata.raft.log.errors import FormatRefused
 
 _SAME_LIST: Final = (
@@ -118,7 +118,7 @@ def initial_voter_warnings(
             f"the initial controllers name this node, {node_id}, at {entry.address}, and the configuration "
             f"advertises {Address(own.host, own.port)}: both must lead to this node"
         )
-    local = [voter for voter in voters if _is_loopback(voter.host)]
+    local = [voter for voter in voters if is_loopback(voter.host)]
     if local and len(local) < len(voters):
         lines.append(
             f"initial controller {', '.join(str(voter.id) for voter in local)} has a loopback address, "
@@ -150,8 +150,3 @@ def _is_ip_address(host: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-def _is_loopback(host: str) -> bool:
-    canonical, _ = normalized(Address(host, 0))
-    return _is_ip_address(canonical) and ipaddress.ip_address(canonical).is_loopback

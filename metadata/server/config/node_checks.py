@@ -132,7 +132,8 @@ def check_quorum(reader: Reader) -> None:
         reader.problem(
             "controller.quorum.voters",
             "Static voters (kraft.version 0) are not supported: the voters are kept in the metadata log. "
-            "Remove this key, name the first voters once with `quorate storage format`, and set "
+            "If the cluster has run before, join its quorum (docs/mixed-quorum.md); only for a new one, name the "
+            "first voters once with `quorate storage format`. Remove this key, and set "
             f"controller.quorum.bootstrap.servers{example}",
         )
         if not reader.given("controller.quorum.bootstrap.servers"):

@@ -24,7 +24,6 @@ from kazoo.retry import KazooRetry
 from kazoo.security import ACL, Id
 
 from quorate.metadata.explained import ExplainedError, Kind
-from quorate.metadata.network.security.kerberos.library import ClientKey
 from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.acls import OPEN, Acl
@@ -197,8 +196,23 @@ class KazooZooKeeper:
 
     async def _begin_connecting(self) -> None:
         """Checks the settings and starts kazoo's thread. Raises CannotConnect if they are unusable."""
+        await self.check_credentials()
+        ended = trio.Event()
+        self._client.start_thread(partial(self._run_in_loop, partial(self._on_thread_end, ended)))
+        self._thread_ended = ended
+
+    async def check_credentials(self) -> None:
+        """Reads the keytab and the TLS stores, without connecting. Raises CannotConnect if they are unusable."""
         if self._client.kerberos_key is not None:
-            await self._check_kerberos(self._client.kerberos_key)
+            try:
+                await trio.to_thread.run_sync(self._client.kerberos_key.check, abandon_on_cancel=True)
+            except KerberosError as error:
+                raise CannotConnect(
+                    f"No ZooKeeper session at {self._settings.hosts}.",
+                    why=str(error),
+                    remedy="correct that, or use a mechanism other than GSSAPI",
+                    kind=Kind.SETTINGS,
+                ) from None
         elif self._settings.sasl is not None and not PURESASL_AVAILABLE:
             await trio.lowlevel.checkpoint()
             raise CannotConnect(
@@ -208,21 +222,17 @@ class KazooZooKeeper:
                 kind=Kind.SETTINGS,
             )
         if self._settings.tls:
-            await self._check_stores()
-        ended = trio.Event()
-        self._client.start_thread(partial(self._run_in_loop, partial(self._on_thread_end, ended)))
-        self._thread_ended = ended
+            from quorate.metadata.network.security.tls import TlsConfigError
 
-    async def _check_kerberos(self, key: ClientKey) -> None:
-        try:
-            await trio.to_thread.run_sync(key.check, abandon_on_cancel=True)
-        except KerberosError as error:
-            raise CannotConnect(
-                f"No ZooKeeper session at {self._settings.hosts}.",
-                why=str(error),
-                remedy="correct that, or use a mechanism other than GSSAPI",
-                kind=Kind.SETTINGS,
-            ) from None
+            try:
+                await trio.to_thread.run_sync(self._handler.tls_context, abandon_on_cancel=True)
+            except TlsConfigError as error:
+                raise CannotConnect(
+                    f"No ZooKeeper session at {self._settings.hosts}. {error.what}.",
+                    why=error.why,
+                    remedy=error.remedy,
+                    kind=Kind.SETTINGS,
+                ) from None
 
     def _failed_auth(self) -> CannotConnect:
         problem = self._client.kerberos_problem
@@ -260,19 +270,6 @@ class KazooZooKeeper:
                 why="the server requires authentication that this client has not provided",
                 remedy="set quorate.zookeeper.sasl.username and .password, or authenticate as the server requires",
                 kind=Kind.REFUSED,
-            ) from None
-
-    async def _check_stores(self) -> None:
-        from quorate.metadata.network.security.tls import TlsConfigError
-
-        try:
-            await trio.to_thread.run_sync(self._handler.tls_context, abandon_on_cancel=True)
-        except TlsConfigError as error:
-            raise CannotConnect(
-                f"No ZooKeeper session at {self._settings.hosts}. {error.what}.",
-                why=error.why,
-                remedy=error.remedy,
-                kind=Kind.SETTINGS,
             ) from None
 
     async def _wait_until_authenticated(self, *, confirm: bool = False) -> None:

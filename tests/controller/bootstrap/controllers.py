@@ -14,6 +14,7 @@ from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import read_meta
+from quorate.metadata.server.config.settings import RawSettings
 from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.rigs.ports import free_port
@@ -47,7 +48,9 @@ class Controllers:
             "controller.quorum.fetch.timeout.ms": "20000",
             "quorate.free.space.floor.bytes": "0",
         }
-        return ControllerConfig.of(defaults | self._settings | (settings or {}))
+        return ControllerConfig.from_raw(
+            RawSettings.of(defaults | self._settings | (settings or {})), "machine"
+        )[0]
 
     def start(self, *node_ids, settings=None):
         async def run(config, stop, stopped):

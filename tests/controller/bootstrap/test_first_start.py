@@ -204,3 +204,12 @@ async def test_a_controller_does_not_create_a_quorum_that_contradicts_its_config
         cluster.start(1)
         await cluster.logged(1, reason)
         assert not cluster.is_formatted(1)
+
+
+async def test_a_controller_that_only_joins_advises_a_recovery_before_a_new_quorum(tmp_path):
+    async with controllers(tmp_path, voters=(1,), settings={"cluster.id": "old"}) as cluster:
+        cluster.start(1)
+
+        await cluster.logged(
+            1, "(docs/recovery.md). Only if the cluster has never run: set quorate.bootstrap"
+        )

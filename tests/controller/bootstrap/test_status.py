@@ -90,3 +90,15 @@ def test_a_list_is_outdated_if_a_bootstrap_would_ask_no_majority(options, size, 
     )
 
     assert any(tracker(**options).outdated_voter_list_findings(voters)) == warns
+
+
+def test_the_default_id_of_kafkas_image_is_recognized():
+    warnings = tracker()
+    warnings.on_rejected_fetch(4, "5L6g3nShT-eMCtK--X86sw", 0)
+
+    (text,) = texts(warnings)
+    assert (
+        text.index("CLUSTER_ID is probably not set")
+        < text.index("served before")
+        < text.index("CLUSTER_ID=new")
+    )

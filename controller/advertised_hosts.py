@@ -1,0 +1,114 @@
+"""Chooses the host that a controller advertises for a wildcard listener that `advertised.listeners` omits (shell).
+
+The configuration's default is the machine's host name, which other nodes often cannot resolve. So the controller
+prefers its host in the voter set, and then the one in quorate.bootstrap.voters. The host name replaces these only if
+it resolves, and they are loopback addresses or belong to a machine from which the controller has moved.
+"""
+
+import contextlib
+import socket
+from collections.abc import Sequence
+
+import attrs
+import structlog
+import trio
+
+from quorate.controller.config import ControllerConfig
+from quorate.metadata.ids import Endpoint
+from quorate.metadata.network.addresses import is_loopback
+from quorate.metadata.raft.bootstrap.reports import VOTERS_KEY
+
+_log = structlog.get_logger("controller")
+
+
+async def with_advertised_hosts(
+    config: ControllerConfig, stored: Sequence[Endpoint] = ()
+) -> ControllerConfig:
+    """Returns the configuration with the result of `advertised_endpoints`."""
+    if not config.unadvertised_wildcards:
+        return config
+    endpoints = await trio.to_thread.run_sync(advertised_endpoints, config, stored, abandon_on_cancel=True)
+    return attrs.evolve(config, advertised_listeners=endpoints)
+
+
+def advertised_endpoints(config: ControllerConfig, stored: Sequence[Endpoint] = ()) -> tuple[Endpoint, ...]:
+    """Returns the endpoints to advertise. `stored` is the controller's entry in the voter set. It may wait for DNS."""
+    endpoints = {endpoint.name: endpoint for endpoint in config.advertised_listeners}
+    stored_hosts = {endpoint.name: endpoint.host for endpoint in stored}
+    wildcards = config.unadvertised_wildcards
+    listed_host = _listed_host(config) if config.controller_listener_names[0] in wildcards else None
+    for name in wildcards:
+        known_hosts = [host for host in (stored_hosts.get(name), listed_host) if host]
+        host = _choose_host(config, known_hosts, endpoints[name].host)
+        endpoints[name] = attrs.evolve(endpoints[name], host=host)
+    return tuple(endpoints.values())
+
+
+def warn_of_loopback_voter(config: ControllerConfig) -> None:
+    """Warns if other machines can reach the first listener, but the voter is advertised or listed on loopback."""
+    listener, advertised = _first(config, config.listeners), _first(config, config.advertised_listeners)
+    listed_host = _listed_host(config)
+    if is_loopback(listener.host):
+        return
+    if is_loopback(advertised.host):
+        problem = (
+            f"advertises the loopback address {advertised.host}, so brokers on other machines or in other "
+            "containers will connect to themselves, whatever their own list of voters says"
+        )
+    elif listener.name in config.unadvertised_wildcards and listed_host and is_loopback(listed_host):
+        problem = (
+            f"has the loopback address {listed_host} in {VOTERS_KEY}, so it advertises {advertised.host}, "
+            "which all other nodes must be able to reach"
+        )
+    else:
+        return
+    _log.warning(
+        problem,
+        node=config.node_id,
+        what_to_do="set advertised.listeners to an address at which all nodes reach this controller",
+    )
+
+
+def _choose_host(config: ControllerConfig, known_hosts: Sequence[str], host_name: str) -> str:
+    for host in known_hosts:
+        if not is_loopback(host) and (host == host_name or _is_current(config, host)):
+            return host
+    return known_hosts[0] if known_hosts and not _resolve(host_name) else host_name
+
+
+def _is_current(config: ControllerConfig, host: str) -> bool:
+    """Tells whether a host still leads to this controller. Behind NAT, only the configuration can say so.
+
+    After a move, the bootstrap servers name the new machine, while the list of initial voters may be outdated.
+    """
+    servers = [server.host for server in config.bootstrap_servers if not is_loopback(server.host)]
+    if host in servers or _is_this_machine(host):
+        return True
+    return host == _listed_host(config) and not any(map(_is_this_machine, servers))
+
+
+def _listed_host(config: ControllerConfig) -> str | None:
+    port = _first(config, config.listeners).port
+    own = [voter.address for voter in config.bootstrap_voters if voter.id == config.node_id]
+    return own[0].host if own and own[0].port == port else None
+
+
+def _first(config: ControllerConfig, endpoints: Sequence[Endpoint]) -> Endpoint:
+    return next(endpoint for endpoint in endpoints if endpoint.name == config.controller_listener_names[0])
+
+
+def _is_this_machine(host: str) -> bool:
+    for family, address in _resolve(host):
+        with contextlib.suppress(OSError), socket.socket(family) as probe:
+            probe.bind(address)
+            return True
+    return False
+
+
+def _resolve(host: str) -> list[tuple[int, tuple[object, ...]]]:
+    try:
+        return [
+            (family, address) for family, *_, address in socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+        ]
+    except (OSError, UnicodeError):
+        return []
