@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from quorate.metadata.server.config.files import unescaped
+from quorate.metadata.server.config.files import java_value, unescaped
 from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem, Text, bare_value
 
 ENVIRONMENT: Final = "the environment"
@@ -34,7 +34,10 @@ def property_text(name: str, value: str) -> Text:
     bare = bare_value(value)
     try:
         return Text(
-            unescaped(value), f"environment variable {name}", None if bare is None else unescaped(bare)
+            unescaped(value),
+            f"environment variable {name}",
+            None if bare is None else unescaped(bare),
+            in_java=java_value(value),
         )
     except ValueError as error:
         raise InvalidSettings([rejected(name, f"{error}.")]) from None

@@ -447,7 +447,7 @@ def _configure_sasl(settings: dict[str, str | None], prefix: str, mechanism: str
 
 
 def _check_login_entries(settings: Configs, issues: FindingCollector) -> None:
-    """Blocks a JAAS entry with which Quorate controllers do not start."""
+    """Warns about a JAAS entry with which Quorate controllers do not start."""
     key = f"{_listener(settings)[0]}plain.sasl.jaas.config"
     text = settings.get(key)
     if not text or _PLACEHOLDER.search(text) or settings.get(_MECHANISM) != "PLAIN":
@@ -455,9 +455,11 @@ def _check_login_entries(settings: Configs, issues: FindingCollector) -> None:
     try:
         parse_login_entry(text)
     except ValueError:  # The reason may quote a part of a password.
-        message = f"{key} is not one entry of Kafka's PlainLoginModule with distinct options"
+        message = (
+            f"The controllers will not start: {key} is not one PlainLoginModule entry with distinct options"
+        )
         remedy = f"Give such an entry with --controller-set {key}=ENTRY, or use --controllers-of kafka"
-        issues.block(Category.CLUSTER, _WHERE, "controller-login", message, remedy)
+        issues.warn(Category.CLUSTER, _WHERE, "controller-jaas", message, remedy)
 
 
 def _node_principal(settings: Configs, issues: FindingCollector) -> str | None:

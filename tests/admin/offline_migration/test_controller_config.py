@@ -217,7 +217,7 @@ def test_the_super_user_is_the_user_of_the_jaas_entry(options, user):
     [
         ("${env:JAAS}", "controller-principal"),
         (f'{PLAIN} username="a;User:b" password="hunter2";', "controller-principal"),
-        (f'{PLAIN} username="a" username="b" password="hunter2";', "controller-login"),
+        (f'{PLAIN} username="a" username="b" password="hunter2";', "controller-jaas"),
     ],
 )
 def test_an_unusable_jaas_user_is_reported_and_becomes_no_super_user(entry, code):

@@ -60,9 +60,6 @@ from quorate.admin.offline_migration.issue_text import issue_lines, issues_docum
 from quorate.admin.offline_migration.survey import derived_id
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
-from quorate.metadata.configs.java_values import (
-    split_list,
-)
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.server.config.settings import InvalidSettings
@@ -222,7 +219,7 @@ def _read_broker_configs(
 def _controllers(text: str) -> tuple[Controller, ...]:
     controllers = []
     with option_value("--controllers", remedy="give ID@HOST:PORT of each controller, comma-separated"):
-        for part in split_list(text) or [text]:
+        for part in text.split(","):
             id, at, address = part.strip().partition("@")
             if not (at and id.isdecimal() and int(id) < 2**31):
                 raise ValueError(f"{part!r} does not begin with a node's id and @")

@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorate.admin.container.variables import property_text
 from quorate.admin.directories.zookeeper_trees import encoder_secrets
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.library.cluster.client_settings import load_client_settings
@@ -57,6 +58,12 @@ def test_a_client_warns_once(write):
     load_client_settings(path, warnings.extend)
 
     assert ["Latin-1" in warning for warning in warnings] == [True]
+
+
+def test_a_container_variable_is_compared_like_a_line():
+    text = property_text("KAFKA_SSL_KEY_PASSWORD", "grün")
+
+    assert (text.value, text.in_java) == ("grün", "grÃ¼n")
 
 
 def test_an_ensemble_member_warns(write, tmp_path):
