@@ -52,8 +52,6 @@ class CommandSession(Session):
     printer: Printer
     given_timeout_s: float | None = None
     """The value of --timeout. A command that waits without a limit by default gives up after it."""
-    command_config: pathlib.Path | None = None
-    """The value of --command-config, for the commands that this one suggests."""
 
 
 class NoClusterGiven(WrongUsage):
@@ -99,7 +97,6 @@ async def command_session(
             **attrs.asdict(session, recurse=False),
             printer=printer,
             given_timeout_s=common["timeout"],
-            command_config=common["command_config"],
         )
 
 

@@ -19,10 +19,9 @@ _LAST_VALUE_WINS: Final = frozenset({
 _FREE_TEXT: Final = ("--password", "--identifier")
 """The options whose value may consist of commas."""
 _ACL_NAMES: Final = ("--topic", "--group", "--transactional-id", "--delegation-token", "--user-principal")
-_ACL_HOSTS: Final = ("--allow-host", "--deny-host")
 _STORED_NAMES: Final = {
     "acls list": _ACL_NAMES,
-    "acls remove": (*_ACL_NAMES, *_ACL_HOSTS),
+    "acls remove": (*_ACL_NAMES, "--allow-host", "--deny-host"),
     "quotas alter": ("--user", "--client"),
     "users delete": ("--user",),
 }
@@ -45,16 +44,21 @@ def check_values(ctx: Any, args: Sequence[str]) -> None:
         elif name == "COMMAND":  # the program's own arguments may be empty
             values = values[:1]
         for value in values:
-            is_stored_name = name in stored_names and (value or name in _ACL_HOSTS)
+            is_stored_name = name in stored_names and value != ""
             if isinstance(value, str) and not is_stored_name:
                 reject_empty(name, value)
         if is_option and not param.multiple and len(set(values)) > 1:
             raise _repetition_error(param)
 
 
+def is_empty(value: str) -> bool:
+    """Tells whether a value is empty, blank, or a list without entries."""
+    return not value.replace(",", "").strip()
+
+
 def reject_empty(name: str, value: str) -> None:
-    """Raises `Unparsable` if the value of an option or argument is empty, blank, or a list without entries."""
-    if not (value if name in _FREE_TEXT else value.replace(",", "")).strip():
+    """Raises `Unparsable` if the value of an option or argument is empty."""
+    if is_empty(value) and not (name in _FREE_TEXT and "," in value):
         raise Unparsable(
             f"Invalid {name}.",
             why="the value has only commas" if "," in value else "the value is empty",

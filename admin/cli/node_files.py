@@ -4,14 +4,15 @@ It also builds the command line that is suggested to a user who typed `kafka-ser
 """
 
 import contextlib
+import itertools
 import os
 import pathlib
-import shlex
 import socket
 from collections.abc import Mapping
 from typing import TypeVar
 
 from quorate.admin.cli.output import warn
+from quorate.admin.text.shell import quote, secret_placeholder
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
@@ -54,12 +55,13 @@ def start_remedy(file: str, overrides: Mapping[str, str], role: str | None, *, i
             "`quorate controller start FILE` and `quorate broker start FILE`; `quorate dev` runs a whole cluster"
         )
     definitions = {**BROKER_KEYS, **ControllerConfig.own_keys(), **BrokerConfig.own_keys()}
+    numbers = itertools.count(1)
     variables = [
-        f"{environment_name(key)}={'…' if definitions[key].sensitive else shlex.quote(value)}"
+        f"{environment_name(key)}={secret_placeholder(next(numbers)) if definitions[key].sensitive else quote(value)}"
         for key, value in overrides.items()
         if key in definitions
     ]
-    command = f"quorate {roles[0] if roles else 'controller'} start {shlex.quote(file)}"
+    command = f"quorate {roles[0] if roles else 'controller'} start {quote(file)}"
     line = " ".join([*variables, f"nohup {command} > quorate.log 2>&1 &" if in_background else command])
     others = ", ".join(key for key in overrides if key not in definitions)
     return (

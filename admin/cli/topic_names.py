@@ -10,6 +10,7 @@ from quorate.admin.cli.command_line import corrected
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text import parsing
+from quorate.admin.text.shell import in_quotes
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponseTopic
 
@@ -63,7 +64,7 @@ def glob_hints(texts: Sequence[str]) -> Iterator[str]:
     for text in texts:
         start = text.removesuffix("*")
         if start and start != text and not start.endswith(".") and not _PATTERN.search(start):
-            yield f"write '{start}.*' for all names that begin with '{start}'"
+            yield f"write {in_quotes(start + '.*')} for all names that begin with '{start}'"
 
 
 async def expand_patterns(session: Session, texts: Sequence[str], *, if_exists: bool) -> list[str]:

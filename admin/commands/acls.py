@@ -1,5 +1,6 @@
 """`quorate acls`: list, add and remove ACLs; the options are those of kafka-acls."""
 
+import re
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any, Final
 
@@ -7,6 +8,7 @@ import attrs
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.given_values import is_empty, reject_empty
 from quorate.admin.cli.impact import show_impact
 from quorate.admin.cli.make_command import OptionGroup, check_can_confirm, confirm
 from quorate.admin.cli.options import command_group
@@ -48,6 +50,10 @@ class _Target:
 
     type: Resource
     name: str
+
+    def trimmed(self) -> "_Target":
+        """Trims the name as kafka-acls does, which leaves transactional ids as they are."""
+        return self if self.type is Resource.TRANSACTIONAL_ID else _Target(self.type, parsing.trim(self.name))
 
 
 @attrs.frozen
@@ -161,9 +167,9 @@ async def list_acls(
     """Lists all ACLs, or those that match the options."""
     targets = _targets(resources)
     pattern = _pattern(resources.resource_pattern_type)
-    acls = await _describe_acls(
-        session, _describe_requests(targets, pattern, _principals("--principal", principal))
-    )
+    filters = list(_list_filters(targets, pattern, _principals("--principal", principal)))
+    stored = await _as_stored(session, filters)
+    acls = await _describe_acls(session, dict.fromkeys([*stored, *map(_trimmed_filter, filters)]))
     session.printer.warn(unmatched_host_warnings(acls, at_most=len(acls)))
     session.printer.show(
         {"acls": [_document(acl) for acl in acls]},
@@ -172,11 +178,11 @@ async def list_acls(
     )
 
 
-async def _describe_acls(session: CommandSession, requests: Iterable[DescribeAclsRequest]) -> list[Acl]:
-    """Sends the DescribeAcls requests, and returns the distinct ACLs in sorted order."""
+async def _describe_acls(session: CommandSession, filters: Iterable[DeleteAclsFilter]) -> list[Acl]:
+    """Returns the distinct ACLs that match the filters, in sorted order."""
     acls: dict[Acl, None] = {}
-    for request in requests:
-        response = await session.read(request)
+    for acl_filter in filters:
+        response = await session.read(DescribeAclsRequest(**attrs.asdict(acl_filter)))
         check_response("The ACLs were not listed.", response.error_code, response.error_message)
         for resource in response.resources:
             for entry in resource.acls:
@@ -193,12 +199,12 @@ async def _describe_acls(session: CommandSession, requests: Iterable[DescribeAcl
     return sorted(acls, key=attrs.astuple)
 
 
-def _describe_requests(
+def _list_filters(
     targets: Sequence[_Target], pattern: int, principals: Sequence[str]
-) -> Iterable[DescribeAclsRequest]:
+) -> Iterable[DeleteAclsFilter]:
     for target in targets or (None,):
         for principal in principals or (None,):
-            yield DescribeAclsRequest(
+            yield DeleteAclsFilter(
                 resource_type_filter=ANY if target is None else target.type,
                 resource_name_filter=None if target is None else target.name,
                 pattern_type_filter=ANY if target is None else pattern,
@@ -221,12 +227,19 @@ async def add_acls(session: CommandSession, resources: _Resources, access: _Acce
     pattern = _pattern(resources.resource_pattern_type)
     if pattern not in (Pattern.LITERAL, Pattern.PREFIXED):
         raise WrongUsage("Invalid --resource-pattern-type.", why="a new ACL must be literal or prefixed")
-    grantees = _grantees(access)
+    grantees = list(
+        dict.fromkeys(
+            (permission, parsing.trim(principal), parsing.trim(host))
+            for permission, principal, host in _grantees(access)
+        )
+    )
+    for permission, principal, _ in grantees:
+        parsing.principal(f"--{permission.name.lower()}-principal", principal)
     if not grantees:
         raise WrongUsage(
             "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
         )
-    targets = _required(_targets(resources))
+    targets = _required(list(dict.fromkeys(target.trimmed() for target in _targets(resources))))
     rights = _resource_operations(targets, access)
     acls = _build_acls(rights, pattern, grantees)
     session.printer.warn(_warnings(rights, pattern, grantees))
@@ -278,10 +291,10 @@ async def remove_acls(
         )
     else:
         filters = tuple(_resource_filter(target, pattern) for target in targets)
-    requests = [DescribeAclsRequest(**attrs.asdict(acl_filter)) for acl_filter in filters]
+    filters = await _as_stored(session, filters)
     if dry_run:
-        acls = await _describe_acls(session, requests)
-        session.printer.warn(_impact(acls, targets).warnings)
+        acls = await _describe_acls(session, filters)
+        session.printer.warn(map(printable, _impact(acls, targets).warnings))
         session.printer.show(
             {"acls": [_document(acl) for acl in acls]},
             _table(acls),
@@ -290,13 +303,13 @@ async def remove_acls(
         return
 
     async def read() -> Impact:
-        return _impact(await _describe_acls(session, requests), targets)
+        return _impact(await _describe_acls(session, filters), targets)
 
     if not yes:
         check_can_confirm()
     impact = await show_impact(session, read)
     if not yes:
-        named = ", ".join(f"{target.type.name.lower()} {target.name}" for target in targets)
+        named = ", ".join(f"{target.type.name.lower()} {printable(target.name)}" for target in targets)
         what = "the given ACLs" if grantees else "ALL ACLs"
         heading = f"This removes {what} of: {named} (pattern type {resources.resource_pattern_type})."
         matched = [] if impact is None else impact.targets or ["remove no ACL, since none matches"]
@@ -305,7 +318,7 @@ async def remove_acls(
 
 
 def _impact(acls: Sequence[Acl], targets: Sequence[_Target]) -> Impact:
-    named = {(int(target.type), target.name) for target in targets}
+    named = {(int(target.type), name) for target in targets for name in (target.name, target.trimmed().name)}
     warnings = []
     if wider := [_entry(acl) for acl in acls if (acl.resource_type, acl.resource_name) not in named]:
         warnings.append(f"this also removes ACLs of resources that you did not name: {first_names(wider)}")
@@ -341,6 +354,48 @@ async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]
     check_items("removed", errors, len(filters))
 
 
+# --- untrimmed names
+
+
+async def _as_stored(
+    session: CommandSession, filters: Sequence[DeleteAclsFilter]
+) -> tuple[DeleteAclsFilter, ...]:
+    """Trims the names in each filter as `add` does, unless an ACL has them exactly as they were given.
+
+    Such an ACL comes from an earlier release or another client. Its removal must spare the ACL that replaces it.
+    """
+    chosen = []
+    for exact in filters:
+        trimmed, name = _trimmed_filter(exact), exact.resource_name_filter
+        is_blank = name is not None and is_empty(name)
+        is_unusual = trimmed != exact or is_blank or is_empty(exact.host_filter or WILDCARD)
+        matches = await _describe_acls(session, [exact]) if is_unusual else []
+        if is_blank or name != trimmed.resource_name_filter:  # the pattern type `match` also finds wildcards
+            matches = [acl for acl in matches if acl.resource_name == name]
+        if not matches:
+            _reject_blank_names(trimmed)
+        chosen.append(exact if matches else trimmed)
+    return tuple(dict.fromkeys(chosen))
+
+
+def _trimmed_filter(exact: DeleteAclsFilter) -> DeleteAclsFilter:
+    name, principal, host = exact.resource_name_filter, exact.principal_filter, exact.host_filter
+    return attrs.evolve(
+        exact,
+        resource_name_filter=name and _Target(Resource(exact.resource_type_filter), name).trimmed().name,
+        principal_filter=principal and parsing.trim(principal),
+        host_filter=host and parsing.trim(host),
+    )
+
+
+def _reject_blank_names(acl_filter: DeleteAclsFilter) -> None:
+    if acl_filter.resource_name_filter is not None:
+        option = value_warnings.resource_option(Resource(acl_filter.resource_type_filter))
+        reject_empty(option, acl_filter.resource_name_filter)
+    if acl_filter.host_filter is not None:
+        reject_empty(f"--{Permission(acl_filter.permission_type).name.lower()}-host", acl_filter.host_filter)
+
+
 # --- options
 
 
@@ -354,15 +409,7 @@ def _targets(resources: _Resources) -> list[_Target]:
         (Resource.DELEGATION_TOKEN, resources.delegation_token),
         (Resource.USER, resources.user_principal),
     )
-    targets = [_Target(kind, name) for kind, names in named for name in names or ()]
-    for target in targets:
-        if not target.name:
-            raise WrongUsage(
-                f"Invalid --{target.type.name.lower().replace('_', '-')}.",
-                why="the name is empty",
-                remedy="use * for all names",
-            )
-    return list(dict.fromkeys(targets))
+    return list(dict.fromkeys(_Target(kind, name) for kind, names in named for name in names or ()))
 
 
 def _required(targets: list[_Target]) -> list[_Target]:
@@ -405,7 +452,8 @@ def _camel(operation: Operation) -> str:
 
 def _principals(option: str, texts: list[str] | None) -> list[str]:
     for text in texts or ():
-        parsing.principal(option, text)
+        if not re.fullmatch(r"\w+:\s+", text):  # a stored ACL may have a blank name
+            parsing.principal(option, text)
     return list(dict.fromkeys(texts or ()))
 
 

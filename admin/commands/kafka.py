@@ -27,6 +27,7 @@ from quorate.admin.directories.kafka_broker_files import (
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.process import stop_signals
+from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import plural
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -257,7 +258,10 @@ def missing_groups(versions: ApiVersionsResponse, bootstrap: str) -> list[str]:
     kinds = ", ".join(f"{_GROUPS[name]} ({name} is 0)" for name in missing)
     options = " ".join(f"--feature {name}={level}" for name, level in missing.items())
     return [
-        f"clients cannot use {kinds}; to enable, run: quorate features upgrade --bootstrap {bootstrap} {options}"
+        (
+            f"clients cannot use {kinds}; to enable, run "
+            f"`quorate features upgrade --bootstrap {quote(bootstrap)} {options}`"
+        )
     ]
 
 

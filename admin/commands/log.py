@@ -36,6 +36,7 @@ from quorate.admin.text.record_text import (
     type_name,
     type_names,
 )
+from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import plural
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.records import AnyRecord, NoOpRecord
@@ -369,7 +370,8 @@ def _divergence_lines(
         yield f"{path}: {tail.text()}"
         yield from (record_line(offset, record, reveal=reveal) for offset, _, record in tail.shown)
         if tail.shown and tail.count > len(tail.shown):
-            yield f"  … and {tail.count - len(tail.shown)} more (`quorate log dump --from {tail.shown[-1][0] + 1}`)"
+            command = f"`quorate log dump {quote(path)} --from {tail.shown[-1][0] + 1}`"
+            yield f"  … and {tail.count - len(tail.shown)} more ({command})"
 
 
 @app.command("export")

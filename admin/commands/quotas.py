@@ -218,9 +218,9 @@ def _entities(named: _EntityOptions) -> list[_Parts]:
 
     Names are taken literally, because they may contain commas.
     """
-    named_users = _named("--user", named.user, named.user_defaults)
-    named_clients = _named("--client", named.client, named.client_defaults)
-    named_ips = _named("--ip", named.ip, named.ip_defaults)
+    named_users = _named(named.user, named.user_defaults)
+    named_clients = _named(named.client, named.client_defaults)
+    named_ips = _named(named.ip, named.ip_defaults)
     if named_ips and (named_users or named_clients):
         raise WrongUsage(
             "Invalid --ip.", why="a quota applies to an IP address, or to a user, a client id, or both"
@@ -234,13 +234,7 @@ def _entities(named: _EntityOptions) -> list[_Parts]:
     return list(dict.fromkeys(product(*filled))) if filled else []
 
 
-def _named(option: str, names: list[str] | None, default: bool) -> list[str | None]:
-    if names and "" in names:
-        raise WrongUsage(
-            f"Invalid {option}.",
-            why="the name is empty",
-            remedy=f"for the default quota, use {option}-defaults",
-        )
+def _named(names: list[str] | None, default: bool) -> list[str | None]:
     return [*(names or ()), *([None] if default else ())]
 
 

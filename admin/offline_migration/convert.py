@@ -88,7 +88,7 @@ def converted(
             where=paths.CONTROLLER,
             why="it had other options, inventories or znodes, or its `revert` is unfinished",
             remedy="to repeat it, give the same inventories, and the --out that has its manifest and backup. Or "
-            "undo it with `quorate migrate offline revert --zookeeper CONNECT --manifest FILE`; the manifest "
+            "undo it with `quorate migrate offline revert --manifest FILE`; the manifest "
             f"of an interrupted run is {MANIFEST_FILE}{_PENDING}",
         )
     if (path := directory / MANIFEST_FILE).exists() and read_manifest(path) != manifest:

@@ -15,6 +15,7 @@ from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery.attempts import is_later
 from quorate.admin.recovery.inventories import INSPECT
 from quorate.admin.recovery.sources import Source
+from quorate.admin.text.shell import quote
 from quorate.controller.handlers import recovery
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
@@ -48,7 +49,8 @@ def check_inventories(inventories: Sequence[Inventory], sources: Iterable[Source
                     why=why,
                     remedy=f"stop all brokers, and inspect each one again: {INSPECT}\n"
                     "If this inventory is new, that broker has lost the end of its metadata log. Then first run\n"
-                    f"`quorate storage set-aside {inventory.server_properties} --epoch {source.end.epoch}` there",
+                    f"`quorate storage set-aside {quote(inventory.server_properties)} "
+                    f"--epoch {source.end.epoch}` there",
                 )
 
 

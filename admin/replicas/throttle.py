@@ -30,6 +30,7 @@ from quorate.admin.replicas.requests import read_reassignments
 from quorate.admin.replicas.shared_rates import alter_command, claim_of, claims, needed_by_peers, sharing
 from quorate.admin.replicas.state import MoveState, OwnRate, OwnReplicas, StateFile
 from quorate.admin.replicas.view import Move
+from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
@@ -310,7 +311,7 @@ class Throttle:
 
     def _suggest_command(self, broker: int, values: Mapping[str, str | None], situation: str) -> None:
         if values:
-            address = f" --bootstrap {self.addresses[broker]}" if broker in self.addresses else ""
+            address = f" --bootstrap {quote(self.addresses[broker])}" if broker in self.addresses else ""
             self._session.reporter.warn(
                 [
                     f"the throttle rate of broker {broker} {situation}, run `{alter_command(broker, values)}{address}`"

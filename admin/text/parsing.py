@@ -2,7 +2,7 @@
 
 Commas separate. A comma inside brackets belongs to the text (`k=[a,b]`), and so does one inside quotation marks
 that enclose a whole value or name (`k="a,b"`); these marks are removed. All other characters are kept as typed. An
-ambiguous text is a usage error, which says what to type.
+ambiguous text is a usage error, which says what to type. Empty entries of a list are skipped.
 """
 
 import re
@@ -11,10 +11,17 @@ from itertools import accumulate
 from typing import Final
 
 from quorate.admin.errors import WrongUsage
+from quorate.admin.text.shell import has_secret_config, in_quotes
 from quorate.metadata.configs.spelling import closest
 
 _QUOTED: Final = re.compile(r'"([^"]*,[^"]*)"(?=\s*(?:,|$))')
 """Matches quoted text that has a comma and extends to the end of a value."""
+_JAVA_WHITESPACE: Final = "".join(map(chr, range(ord(" ") + 1)))
+
+
+def trim(text: str) -> str:
+    """Removes spaces and control characters from both ends of a name, as Java's `String.trim` does."""
+    return text.strip(_JAVA_WHITESPACE)
 
 
 def one_pair_each(option: str, texts: Iterable[str]) -> dict[str, str]:
@@ -40,10 +47,17 @@ def many_pairs(option: str, texts: Iterable[str]) -> dict[str, str]:
         if "," in text and not _is_balanced(text):
             raise WrongUsage(
                 f"Invalid {option}.",
-                why=f"the brackets in {text!r} do not match, so the end of a value is ambiguous",
+                why=f"the brackets in {_shown(text)} do not match, so the end of a value is ambiguous",
                 remedy=f"repeat {option} for each key, or use --add-config-file, which takes values literally",
             )
-        parts = list(_split(text, brackets=True))
+        parts = [part for part in _split(text, brackets=True) if part]
+        if (
+            text.rstrip().endswith(",")
+            and parts
+            and has_secret_config(parts[-1])
+            and parts[-1][-1] not in ']"'
+        ):
+            parts.append("")  # the comma may be the last character of a password
         for index, part in enumerate(parts):
             if index and "=" not in part:
                 raise _stray_text_error(option, parts, index)
@@ -101,11 +115,12 @@ def broker_ids(option: str, texts: Iterable[str]) -> list[int]:
 
 
 def principal(option: str, text: str) -> tuple[str, str]:
-    """Splits `User:alice` into type and name. The name is literal, because certificate names have commas.
+    """Splits `User:alice` into type and name. The name is not split, because certificate names have commas.
 
     Raises:
         WrongUsage: there is no type, or no name.
     """
+    text = trim(text)
     kind, colon, name = text.partition(":")
     if not (kind and colon and name):
         raise WrongUsage(
@@ -113,7 +128,7 @@ def principal(option: str, text: str) -> tuple[str, str]:
             why=f"{text!r} is not a principal: the type is missing"
             if text and not colon
             else f"{text!r} is not a principal",
-            remedy=f"write {option} 'User:{text}'"
+            remedy=f"write {option} {in_quotes(f'User:{text}')}"
             if text and not colon
             else "use the form TYPE:NAME, such as User:alice",
         )
@@ -145,12 +160,19 @@ def _stray_text_error(option: str, parts: list[str], index: int) -> WrongUsage:
     """Returns the error for a comma that probably belongs to a value, as in `cleanup.policy=compact,delete`."""
     key, _, value = parts[index - 1].partition("=")
     rest = next((at for at in range(index, len(parts)) if "=" in parts[at]), len(parts))
-    whole = ",".join((value.strip(), *parts[index:rest]))
+    is_secret = has_secret_config(parts[index - 1])
+    whole = "VALUE" if is_secret else ",".join((value.strip(), *parts[index:rest]))
+    stray = "the text after a comma" if is_secret else repr(parts[index])
     return WrongUsage(
         f"Invalid {option}.",
-        why=f"{parts[index]!r} is not of the form key=value",
-        remedy=f"if it belongs to {key.strip()}, write '{key.strip()}=[{whole}]'",
+        why=f"{stray} is not of the form key=value",
+        remedy=f"if it belongs to {key.strip()}, write {in_quotes(f'{key.strip()}=[{whole}]')}"
+        + ("" if parts[index] else "; otherwise remove the last comma"),
     )
+
+
+def _shown(pairs: str) -> str:
+    return "the value" if has_secret_config(pairs) else repr(pairs)
 
 
 def _split(text: str, *, brackets: bool) -> Iterator[str]:

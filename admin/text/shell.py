@@ -18,6 +18,11 @@ def quote(arg: object) -> str:
     return f"$'{''.join(escaped)}'"
 
 
+def in_quotes(text: str) -> str:
+    """Quotes an argument even if the shell does not need it, to show where it ends in a sentence."""
+    return f"'{text}'" if quote(text) == text else quote(text)
+
+
 def secret_placeholder(number: int) -> str:
     """Returns what stands for a secret. A shell refuses the command until the variable is set."""
     return f'"${{SECRET_{number}:?}}"'

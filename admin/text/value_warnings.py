@@ -9,6 +9,8 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from quorate.admin.text.shell import in_quotes, quote
+from quorate.admin.text.wording import printable
 from quorate.metadata.acls.hosts import can_match_a_client
 from quorate.metadata.acls.permissions import (
     SUPPORTED_OPERATIONS,
@@ -23,25 +25,43 @@ from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.topic_names import ILLEGAL_CHARACTER
 
 _USER: Final = "User:"
-_PRINCIPAL_SEPARATOR: Final = re.compile(r",\s*(?=User:)", re.IGNORECASE)
-_SPACED: Final = re.compile(r"(?<!\\),\s+(?=\w+=)")
+_PRINCIPAL_SEPARATOR: Final = re.compile(r"(?<![,;|:\s])[,;|\s]+(?=User:)", re.IGNORECASE)
+_SPACED: Final = re.compile(r"(?<!\\),\s+(?=[\w.]+=)")
 """Spaces after the commas of a distinguished name; a certificate's name has none."""
+_FOREIGN_SUBJECT: Final = re.compile(
+    r"^(?:(?i:subject)\s*[=:]|/\w+=)"  # OpenSSL's label, and its old format
+    r"|(?:^|(?<!\\)[,+])\s*(?:[\w.]+(?:\s+=|=\s)|(?:cn|ou|o|c|l|st|dc|E|S|(?i:emailAddress|serialNumber))=)"
+    r"|(?<!\\)(?:;|\s,)\s*\w+="
+)
+"""The spellings of a certificate's subject that other tools print, and Java does not."""
 
 
 def for_principal(option: str, text: str) -> Iterable[str]:
-    """Warns about principals such as `User:x,User:y`, `user:x`, `User: x`, `User:x*` and `User:CN=a, OU=b`."""
+    """Warns about principals such as `User:x;User:y`, `user:x`, `User: x`, `User:x*` and `User:CN = a, OU = b`."""
     kind, _, name = text.partition(":")
     several = _PRINCIPAL_SEPARATOR.split(text)
+    if len(several) == 1 and "=" not in name:
+        several = [f"{kind}:{part.strip()}" for part in re.split("[,;]", name) if part.strip()]
+    plain_name = _plain(name).removeprefix(_USER).strip(",;")
+    shown, fix = printable(text), f"Use {option} {in_quotes(_USER + plain_name)}"
     if len(several) > 1:
-        yield f"{text} is read as one principal. For several, use {_repeated(option, several)}"
+        yield f"{shown} is read as one principal. For several, use {_repeated(option, several)}"
     elif kind != _USER.removesuffix(":"):
-        yield f"{text} matches no client: principals have the type User. Use {option} '{_USER}{name.strip()}'"
-    elif name != name.strip():
-        yield f"'{text}' has a space at the start or end of its name. Use {option} '{_USER}{name.strip()}'"
-    elif name.endswith("*") and text != WILDCARD_PRINCIPAL:
-        yield f"{text} is the literal name of one user: users have no patterns, only {WILDCARD_PRINCIPAL} for all users"
+        yield f"{shown} matches no client: principals have the type User. {fix}"
+    elif name != plain_name:
+        yield f"'{shown}' matches only the name {name!a}, with all these characters. {fix}"
+    elif _FOREIGN_SUBJECT.search(name):
+        yield (
+            f"{shown} matches no certificate, unless a mapping rule produces it. A subject has the form "
+            "User:CN=alice,O=Example,C=DE (RFC 2253), which reverses OpenSSL's default order; see docs/security.md"
+        )
     elif _SPACED.search(name):
-        yield f"{text} has spaces after commas; a certificate's name has none. Use {option} '{_SPACED.sub(',', text)}'"
+        unspaced = in_quotes(_SPACED.sub(",", text))
+        yield f"{shown} has spaces after commas; a certificate's name has none. Use {option} {unspaced}"
+    elif (
+        "*" in name.replace("CN=*.", "") and text != WILDCARD_PRINCIPAL
+    ):  # a wildcard certificate has CN=*.domain
+        yield f"{shown} is the literal name of one user; the only pattern is {WILDCARD_PRINCIPAL} for all users"
 
 
 def for_host(option: str, text: str) -> Iterable[str]:
@@ -57,18 +77,23 @@ def for_host(option: str, text: str) -> Iterable[str]:
         yield f"{text} matches no client: host names are not resolved. Use {option} ADDRESS"
 
 
+def resource_option(resource: Resource) -> str:
+    """Returns the option of `quorate acls` that names a resource of this type."""
+    return "--user-principal" if resource is Resource.USER else f"--{resource.name.lower().replace('_', '-')}"
+
+
 def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
     """Warns about `pa*` as a literal name, `*` as a prefix, and two topics given as one."""
     kind = resource.name.lower().replace("_", "-")
-    option, start = f"--{kind}", name.rstrip("*")
+    option, start = resource_option(resource), name.rstrip("*")
     all_names = f"{option} '*', without --resource-pattern-type"
     if pattern == Pattern.PREFIXED and name.endswith("*"):
-        fix = f"{option} '{start}' --resource-pattern-type prefixed" if start else all_names
+        fix = f"{option} {in_quotes(start)} --resource-pattern-type prefixed" if start else all_names
         yield f"'{name}' as a prefix matches names that begin with these characters, including the *. Use {fix}"
     elif pattern == Pattern.LITERAL and name.endswith("*") and start and "*" not in start:
         yield (
-            f"'{name}' is the literal name of one {kind}. For all names with that prefix, use {option} '{start}' "
-            "--resource-pattern-type prefixed"
+            f"'{name}' is the literal name of one {kind}. For all names with that prefix, use {option} "
+            f"{in_quotes(start)} --resource-pattern-type prefixed"
         )
     elif resource is Resource.TOPIC and name != WILDCARD and ILLEGAL_CHARACTER.search(name):
         several = name.replace(",", " ").split()
@@ -78,6 +103,8 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
             else f"Use a name, a prefix (--resource-pattern-type prefixed), or {all_names}"
         )
         yield f"'{name}' is not a valid topic name. {fix}"
+    else:
+        yield from _for_stray_characters(option, name)
 
 
 def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
@@ -93,13 +120,16 @@ def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
 def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
     """Warns about `User:bob` instead of `bob`, and `*` or `<default>` instead of the option for the default entity."""
     if name.lower().startswith(_USER.lower()):
-        yield f"'{name}' is taken as the user's name, including the type. Use {option} '{name[len(_USER) :].strip()}'"
+        user = in_quotes(name[len(_USER) :].strip())
+        yield f"'{name}' is taken as the user's name, including the type. Use {option} {user}"
     elif defaults and name in ("*", "<default>"):
         yield f"'{name}' is a literal name. For the default quota, use {option}-defaults"
     elif name.endswith("*"):
         yield f"'{name}' is a literal name: patterns are not supported here"
     elif option == "--user" and "," in name and "=" not in name:
         yield f"'{name}' is read as one name. For several, use {_repeated(option, name.split(','))}"
+    else:
+        yield from _for_stray_characters(option, name)
 
 
 def for_value(key: str, value: str) -> Iterable[str]:
@@ -125,5 +155,18 @@ def for_broker_config(key: str) -> Iterable[str]:
         )
 
 
+def _for_stray_characters(option: str, name: str) -> Iterable[str]:
+    if _plain(name) != name:
+        fix = f". Use {option} {in_quotes(_plain(name))}" if _plain(name) else ""
+        yield f"{name!a} is the exact name, with all these characters{fix}"
+
+
+def _plain(name: str) -> str:
+    """Removes what a file or a script may leave in a name: invisible characters, and enclosing spaces or quotes."""
+    name = "".join(filter(str.isprintable, name)).strip()
+    is_quoted = len(name) > 1 and name[0] == name[-1] and name[0] in "\"'"
+    return name[1:-1] if is_quoted else name
+
+
 def _repeated(option: str, texts: Iterable[str]) -> str:
-    return " ".join(f"{option} {text.strip()}" for text in texts)
+    return " ".join(f"{option} {quote(text.strip())}" for text in texts if text.strip())

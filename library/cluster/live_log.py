@@ -39,7 +39,8 @@ class LeaderUnreachable(NoResponse):
         summary = f"Only the leader's controller listener serves the metadata log, and {outcome}"
         super().__init__(summary, last.reasons, last.kind)
         self.remedy = (
-            "check that the leader is running, and use that listener's client settings (--command-config);\n"
+            "check that the leader is running and reachable at the address in its advertised.listeners,\n"
+            "and use that listener's client settings (--command-config);\n"
             "or read a node's files (--directory)"
         )
 

@@ -37,7 +37,7 @@ class NotAuthorized(LogRefused):
             where=where,
             why="its principal needs DESCRIBE and CLUSTER_ACTION on the cluster, as a broker does",
             remedy="read a node's files with --directory, or have an administrator run\n"
-            "quorate acls add --allow-principal User:NAME --cluster --operation Describe --operation ClusterAction",
+            "`quorate acls add --allow-principal User:NAME --cluster --operation Describe --operation ClusterAction`",
         )
 
 

@@ -48,7 +48,7 @@ def feed_error(failure: ExplainedError) -> Error:
             return Rejected(what, why=failure.why)
         case NoResponse() if not isinstance(failure, LeaderUnreachable):  # the caller knows no request's name
             what = "No leader of the cluster has responded in time"
-            return public_error(NoResponse(what, failure.reasons, failure.kind))
+            return public_error(NoResponse(what, failure.reasons, failure.kind, failure.discovered))
         case _:
             return public_error(failure)
 

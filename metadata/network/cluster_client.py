@@ -93,18 +93,30 @@ class ClusterView:
 class NoResponse(ExplainedError):
     """No node responded before the deadline. `reasons` has the last failure of each address.
 
-    Its kind is REFUSED if all of these are authentication failures.
+    Its kind is REFUSED if all of these are authentication failures. `discovered` has the unreachable addresses that
+    came from the cluster, and not from the user.
     """
 
     library_remedy = (
         "check that these are the addresses of running brokers or controllers, and not of ZooKeeper"
     )
 
-    def __init__(self, summary: str, reasons: dict[Address, str], kind: Kind = Kind.NO_ANSWER) -> None:
+    def __init__(
+        self,
+        summary: str,
+        reasons: dict[Address, str],
+        kind: Kind = Kind.NO_ANSWER,
+        discovered: Sequence[Address] = (),
+    ) -> None:
         remedy = "check that these nodes are running, or name others with --bootstrap"
         if kind is Kind.REFUSED:
             remedy = "use client settings that fit these nodes too (--command-config)"
             self.library_remedy = "pass client settings that fit these nodes too as `config`"
+        elif discovered:
+            self.library_remedy = remedy = (
+                f"check that these nodes are running. The cluster advertises {', '.join(map(str, discovered))}: "
+                "a node's\nadvertised.listeners must be reachable from here, even through a tunnel or a forwarded port"
+            )
         super().__init__(
             f"{summary}.",
             where=", ".join(map(str, reasons)) or None,
@@ -115,6 +127,7 @@ class NoResponse(ExplainedError):
         )
         self.summary = summary
         self.reasons = reasons
+        self.discovered = discovered
 
 
 class OutcomeUnknown(NoResponse):
@@ -193,7 +206,7 @@ class ClusterClient:
             RequestRejected: the controller does not support this request.
             CallFailed: authentication failed, on either side.
         """
-        attempts = _Attempts(request, timeout_ms, self._rng)
+        attempts = _Attempts(request, timeout_ms, self._rng, self._bootstrap)
         rejections: dict[Address, RequestRejected] = {}
         while True:
             node = self._controller or await self._look_for_controller(attempts, rejections)
@@ -226,7 +239,7 @@ class ClusterClient:
             RequestRejected: the node does not support this request.
             CallFailed: authentication failed, on either side.
         """
-        attempts = _Attempts(request, timeout_ms, self._rng)
+        attempts = _Attempts(request, timeout_ms, self._rng, self._bootstrap)
         rejection: NeedsBroker | None = None
         while True:
             for address in self._candidates():
@@ -254,7 +267,7 @@ class ClusterClient:
             RequestRejected: the node does not support this request.
             CallFailed: authentication failed, on either side.
         """
-        attempts = _Attempts(request, timeout_ms, self._rng)
+        attempts = _Attempts(request, timeout_ms, self._rng, self._bootstrap)
         response = await self._try(address, request, attempts)
         if response is None:
             raise attempts.no_response()
@@ -268,7 +281,7 @@ class ClusterClient:
         Raises:
             NoResponse: no node responded in time.
         """
-        attempts = _Attempts(DescribeClusterRequest(), timeout_ms, self._rng)
+        attempts = _Attempts(DescribeClusterRequest(), timeout_ms, self._rng, self._bootstrap)
         while True:
             for address in self._candidates():
                 view = await self._describe_at(address, attempts)
@@ -288,7 +301,10 @@ class ClusterClient:
         response, address = await self.call_any(request, timeout_ms), self._preferred
         if address == self._leader_checked_address:
             return response, None
-        attempts, leaderless = _Attempts(DescribeClusterRequest(), min(timeout_ms, READ_MS), self._rng), None
+        attempts, leaderless = (
+            _Attempts(DescribeClusterRequest(), min(timeout_ms, READ_MS), self._rng, self._bootstrap),
+            None,
+        )
         with suppress(NoResponse, CallFailed, RequestRejected):
             view = response
             is_undecided = getattr(response, "error_code", None) is ErrorCode.request_timed_out
@@ -314,7 +330,9 @@ class ClusterClient:
         cluster_id, addresses = self._own_cluster.previous_cluster
         for address in addresses:
             with suppress(CallFailed, RequestRejected):
-                view = await self._view_at(address, _Attempts(DescribeClusterRequest(), READ_MS, self._rng))
+                view = await self._view_at(
+                    address, _Attempts(DescribeClusterRequest(), READ_MS, self._rng, self._bootstrap)
+                )
                 if view is not None and view.cluster_id == cluster_id and view.controller is not None:
                     self.pin_to_cluster(cluster_id)
                     return True
@@ -445,6 +463,7 @@ class ClusterClient:
                         if address not in self._slow_attempts:
                             self._slow_attempts.add(address)
                             self._nursery.start_soon(self._connect_slowly, address, attempts.slow_refusals)
+                    attempts.unreachable.add(address)
                     is_refusal = error.failure.kind is FailureKind.AUTHENTICATION_FAILED
                     attempts.note(address, error.failure.text, is_refusal=is_refusal)
                     # A discovered node may need other credentials than the bootstrap servers.
@@ -457,6 +476,7 @@ class ClusterClient:
                         raise AuthenticationFailed(address, error) from None
                     return None
                 return self._connections[address]
+        attempts.unreachable.add(address)
         attempts.note(address, "did not accept a connection in time")
         return None
 
@@ -514,7 +534,10 @@ class ClusterClient:
 class _Attempts:
     """The deadline of one call, the backoff between its attempts, and their failures."""
 
-    def __init__(self, request: Any, timeout_ms: int, rng: random.Random) -> None:
+    def __init__(
+        self, request: Any, timeout_ms: int, rng: random.Random, bootstrap: Collection[Address]
+    ) -> None:
+        self._bootstrap = bootstrap
         self._api = APIS[request.api_key]
         self._timeout_ms = timeout_ms
         self.deadline = trio.current_time() + timeout_ms / 1000
@@ -523,6 +546,7 @@ class _Attempts:
         self.read_ms = READ_MS
         self.slow_refusals: dict[Address, ConnectFailed] = {}
         """The authentication failures of this call's background attempts. They are reported instead of timeouts."""
+        self.unreachable: set[Address] = set()
         self._pause_ms = FIRST_PAUSE_MS
         self._reasons: dict[Address, str] = {}
         self._kinds: dict[Address, Kind] = {}
@@ -573,8 +597,11 @@ class _Attempts:
     def no_response(self) -> NoResponse:
         summary = f"{self._api.name}: no response within {self._timeout_ms} ms"
         kind = Kind.REFUSED if set(self._kinds.values()) == {Kind.REFUSED} else Kind.NO_ANSWER
+        discovered = [
+            address for address in self._reasons if address in self.unreachable - {*self._bootstrap}
+        ]
         return NoResponse(
-            summary if self._api.reads else summary + "; nothing was changed", self._reasons, kind
+            summary if self._api.reads else summary + "; nothing was changed", self._reasons, kind, discovered
         )
 
     def outcome_unknown(self, address: Address, failure: Failure) -> OutcomeUnknown:

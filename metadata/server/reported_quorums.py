@@ -31,7 +31,8 @@ DESCRIBE_QUORUM: Final = DescribeQuorumRequest(
 )
 SEVERAL_QUORUMS_REMEDY: Final = (
     "keep one of them. On every controller of the others: stop it, run `quorate storage set-aside`, format it with "
-    "--no-initial-controllers, start it, and add it as a voter with `quorate quorum add-controller`. Changes that were "
+    "--no-initial-controllers, start it, and add it as a voter with "
+    "`quorate quorum add-controller NODE_ID --bootstrap KEPT_QUORUM`. Changes that were "
     "written to the other quorums are lost"
 )
 

@@ -33,10 +33,10 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
     ("words", "code", "packages", "ours"),
     [
         (("--version",), 0, set(), 4),
-        (("--help",), 0, _PARSER, 14),
-        (("storage", "random-uuid"), 0, _PARSER, 22),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 70),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 88),
+        (("--help",), 0, _PARSER, 18),
+        (("storage", "random-uuid"), 0, _PARSER, 26),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 74),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 92),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

@@ -14,6 +14,7 @@ import trio
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.command_line import with_target
 from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.options import AcceptOption, YesOption
 from quorate.admin.client.results import check_response
@@ -326,11 +327,11 @@ def _as_text(report: Status) -> list[str | Table]:
     if report.get("problem"):  # the time is that of the state, not of the problem
         headline = f"{report['state']} (for {report['for_seconds']} s): {report['problem']}"
     parts: list[str | Table] = [headline]
-    parts += [f"  waits for: {line}" for line in report["waiting_for"]]
-    parts.append(f"Next step: {report['what_to_do']}")
+    parts += [f"  waits for: {with_target(line)}" for line in report["waiting_for"]]
+    parts.append(f"Next step: {with_target(report['what_to_do'])}")
     if report["blockers"]:
         rows = [
-            (blocker["category"], blocker["path"], blocker["words"], blocker["remedy"] or None)
+            (blocker["category"], blocker["path"], blocker["words"], with_target(blocker["remedy"]) or None)
             for blocker in report["blockers"]
         ]
         parts.append(Table(("BLOCKED BY", "ZNODE", "WHAT", "REMEDY"), rows))

@@ -17,6 +17,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.command_line import corrected
 from quorate.admin.cli.impact import DryRunOption, show_dry_run, show_impact
 from quorate.admin.cli.options import command_group
 from quorate.admin.client import elections, impact
@@ -421,7 +422,7 @@ def _throttle_warnings(remaining: Sequence[LeftoverThrottle]) -> list[str]:
     if owners:
         warnings.append(
             f"a throttle remains on {_shortened(owners)}. Once no partition is moving, "
-            "`quorate partitions reassign verify --remove-throttles` removes it"
+            f"`{corrected('--remove-throttles', without=['--remove-throttles'])}` removes it"
         )
     return warnings
 

@@ -14,6 +14,7 @@ import trio
 import typer
 
 from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
+from quorate.admin.cli.command_line import with_target
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import AcceptOption, ConfigArgument
 from quorate.admin.cli.output import Printer
@@ -246,7 +247,7 @@ def _written_lines(config: pathlib.Path, written: WrittenFile) -> Iterator[str]:
 def _finding_lines(verdict: Verdict) -> Iterator[str]:
     for finding in verdict.findings:
         what = printable(f"{_LABELS[finding.severity]}: {finding.what}")
-        yield error_text(what, why=printable(finding.why), remedy=printable(finding.remedy))
+        yield error_text(what, why=printable(finding.why), remedy=with_target(printable(finding.remedy)))
         yield ""
 
 

@@ -5,7 +5,6 @@ recover` or `storage restore` has rebuilt a quorum, or waits until they are.
 import functools
 import math
 import pathlib
-import shlex
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Final
 
@@ -14,6 +13,7 @@ import trio
 import typer
 
 from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, credentials_from
+from quorate.admin.cli.command_line import related, with_target
 from quorate.admin.cli.output import announce
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import quorum_view
@@ -97,11 +97,12 @@ async def check_recovery(
         )
 
     view, verdict = await last_result(check, session.given_timeout_s, waits=wait)
-    lines = [headline(view), *(f"Accepted: {loss}" for loss in verdict.accepted)]
+    lines = [headline(view), *(f"Accepted: {with_target(loss)}" for loss in verdict.accepted)]
     if not verdict.problems:
         compared = " No partition ends earlier than in the inventories." if inventory else ""
         lines.append(f"The recovery is finished.{compared}")
-    commands = [_election_command(session, broker_config)] if verdict.needs_election else []
+    servers = ",".join(map(str, session.servers))
+    commands = [related("partitions", "recover", "--bootstrap", servers)] if verdict.needs_election else []
     document = {
         "finished": not verdict.problems,
         "problems": verdict.problems,
@@ -114,15 +115,6 @@ async def check_recovery(
     if verdict.problems:
         remedy = f"compare the logs, and confirm the leaders:\n{commands[0]}" if commands else view.remedy
         raise Unhealthy("The recovery is not finished.", why="\n".join(verdict.problems), remedy=remedy)
-
-
-def _election_command(session: CommandSession, broker_config: pathlib.Path | None) -> str:
-    args = ["quorate", "partitions", "recover", "--bootstrap", ",".join(map(str, session.servers))]
-    if session.command_config is not None:
-        args += ["--command-config", str(session.command_config)]
-    if broker_config is not None:
-        args += ["--broker-command-config", str(broker_config)]
-    return shlex.join(args)
 
 
 def _with_timeouts(session: CommandSession, *, waits: bool) -> CommandSession:

@@ -8,6 +8,7 @@ import trio
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.command_line import with_target
 from quorate.admin.cli.explain import translate
 from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, Replica
 from quorate.admin.client.quorum_view import quorum_view
@@ -151,7 +152,7 @@ def _watch_line(session: CommandSession, view: QuorumView) -> ExplainedError | N
     if view.warnings:
         verdict += f" ({plural(len(view.warnings), 'warning')}: see `quorate quorum status`)"
     committed = "?" if view.high_watermark is None else view.high_watermark
-    text = f"{_now()}  leader {leader}  hw {committed}  {lags}  {verdict}"
+    text = f"{_now()}  leader {leader}  hw {committed}  {lags}  {with_target(verdict)}"
     session.printer.line({"time": _now(), **view.document()}, text)
     try:
         _check_healthy(view)

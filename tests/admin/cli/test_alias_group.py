@@ -230,7 +230,7 @@ def test_options_accepted_before_the_command_are_the_common_options():
             "process.roles=broker",
             "f --override ssl.key.password=hush --override listener.name.a.ssl.key.password=hush",
             (
-                "run `QUORATE_SSL_KEY_PASSWORD=… quorate broker start f`\n"
+                'run `QUORATE_SSL_KEY_PASSWORD="${SECRET_1:?}" quorate broker start f`\n'
                 "after you have added these keys to the file: listener.name.a.ssl.key.password"
             ),
         ),

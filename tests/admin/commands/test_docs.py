@@ -43,7 +43,7 @@ def test_an_unknown_section_prints_the_whole_page_with_a_warning(capsys):
 
 @pytest.mark.parametrize(
     ("reference", "advice"),
-    [("recovry", "`quorate docs recovery`"), ("SCRAM", "try `quorate docs "), ("", "lists all pages")],
+    [("recovry", "`quorate docs recovery`"), ("SCRAM", "try `quorate docs "), ("zzzzzz", "lists all pages")],
 )
 def test_an_unknown_page_gets_suggestions(reference, advice, capsys):
     assert main(["docs", reference]) == 2

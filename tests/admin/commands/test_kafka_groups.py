@@ -26,8 +26,8 @@ def test_disabled_group_features_are_reported_with_the_upgrade_command():
     (line,) = missing_groups(response(OF_4_3, {"metadata.version": 21}), "127.0.0.1:9092")
     assert line == (
         "clients cannot use the new consumer protocol (group.version is 0), share groups (share.version is 0), "
-        "streams groups (streams.version is 0); to enable, run: quorate features upgrade --bootstrap 127.0.0.1:9092 "
-        "--feature group.version=1 --feature share.version=1 --feature streams.version=1"
+        "streams groups (streams.version is 0); to enable, run `quorate features upgrade --bootstrap 127.0.0.1:9092 "
+        "--feature group.version=1 --feature share.version=1 --feature streams.version=1`"
     )
 
 

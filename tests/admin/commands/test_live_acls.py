@@ -2,6 +2,8 @@
 
 import pytest
 
+from quorate.admin.text import parsing
+
 pytestmark = pytest.mark.e2e
 
 
@@ -92,3 +94,48 @@ def test_cluster_acls_are_added_and_removed_by_exact_operation(ask):
     assert (
         len(ask("acls remove --cluster --allow-principal User:ops --operation Alter --yes")[1]["acls"]) == 1
     )
+
+
+def test_names_are_trimmed_as_by_kafka_acls(ask, topic):
+    names = [f"--{kind}= {topic}\r" for kind in ("topic", "group", "delegation-token", "user-principal")]
+    access = ("--deny-principal", f" User:{topic}\r", "--deny-host", "10.0.0.1\r")
+    args = (*names, f"--transactional-id={topic}\r", "--cluster", "kafka-cluster", *access)
+
+    code, added = ask("acls add", *args)
+
+    assert code == 0
+    assert [acl["resource_name"] for acl in added["acls"]] == [
+        topic,
+        topic,
+        "kafka-cluster",
+        f"{topic}\r",
+        topic,
+        topic,
+    ]
+    assert {(acl["principal"], acl["host"]) for acl in added["acls"]} == {(f"User:{topic}", "10.0.0.1")}
+    assert _acls(ask("acls remove --yes", *args)[1]) == _acls(added)
+
+
+def test_stored_untrimmed_names_are_listed_and_removed_without_their_replacement(
+    ask, settled, topic, monkeypatch
+):
+    user = f"User:{topic}"
+    stored = [(f"{topic}\r", user), (topic, f"{user} "), (topic, "User:\r"), ("\r", user)]
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(parsing, "trim", str)
+        earlier_release.setattr("quorate.admin.cli.given_values.reject_empty", lambda name, value: None)
+        for group, principal in [*stored, (topic, user)]:
+            assert ask("acls add", "--group", group, "--deny-principal", principal)[0] == 0
+    replacement = (user, "ALL", "GROUP", topic, "DENY")
+    settled("acls list", lambda document: replacement in _acls(document))
+
+    for group, principal in stored:
+        acl = (principal, "ALL", "GROUP", group, "DENY")
+        assert acl in _acls(ask("acls list", "--group", group, "--principal", principal)[1])
+        assert _acls(ask("acls remove --yes", "--group", group, "--deny-principal", principal)[1]) == [acl]
+
+    assert ask("acls list", "--group", " ")[0] == 2
+    assert ask("acls remove --yes", "--group", " ", "--resource-pattern-type", "match")[0] == 2
+    assert ask("acls remove --yes", "--group", topic, "--deny-principal", user, "--deny-host", " ")[0] == 2
+    assert ask("acls add", "--group", topic, "--deny-principal", "User: ")[0] == 2
+    assert _acls(ask("acls remove --yes", "--group", topic)[1]) == [replacement]

@@ -415,7 +415,7 @@ def test_topic_patterns_work_for_list_and_describe_but_not_for_delete(ask, settl
     settled(f"topics describe --topic {topic}.(one|x)", lambda document: _names(document) == [one])
     code, refused = ask(f"topics delete --topic {topic}.*")
     assert code == 2
-    assert f"`quorate topics delete --topic {one},{two}`" in refused["error"]["what_to_do"]
+    assert f"`quorate topics delete --topic {one},{two} --bootstrap " in refused["error"]["what_to_do"]
     code, refused = ask(f"topics describe --topic {topic}*")
     assert (code, refused["error"]["what_to_do"]) == (
         1,
@@ -573,4 +573,4 @@ def test_describing_an_absent_topic_says_how_to_find_the_topics(run, bootstrap):
     ran = run("topics", "describe", "nope", "--bootstrap", bootstrap)
 
     assert ran.code == 1
-    assert "what to do: `quorate topics list` shows the topics that exist" in ran.err
+    assert "what to do: `quorate topics list --bootstrap " in ran.err

@@ -55,12 +55,17 @@ def test_many_pairs_splits_at_commas_outside_brackets_and_quotes(text, expected)
     [
         (["nothing"], "'nothing' is not of the form key=value", None),
         (["=1"], "'=1' is not of the form key=value", None),
-        ([""], "'' is not of the form key=value", None),
         (["a=1", "a=2"], "a is given twice", None),
-        (["p=compact,delete"], "'delete' is not", "write 'p=[compact,delete]'"),
-        (["a=1,p=x,y,z,b=2"], "'y' is not", "write 'p=[x,y,z]'"),
-        (["a=x[y,b=2"], "brackets in 'a=x[y,b=2' do not match", "repeat --add-config for each key"),
-        (["a=x]y[,b=2"], "brackets in 'a=x]y[,b=2' do not match", "repeat --add-config for each key"),
+        (["cleanup.policy=compact,delete,"], "'delete' is not", "write 'cleanup.policy=[compact,delete]'"),
+        (["a=1,listeners=x,y,z,b=2"], "'y' is not", "write 'listeners=[x,y,z]'"),
+        (["ssl.key.password=x,y"], "the text after a comma is not", "write 'ssl.key.password=[VALUE]'"),
+        (["ssl.key.password=x,"], "the text after a comma is not", "otherwise remove the last comma"),
+        (
+            ["listeners=x[y,z"],
+            "brackets in 'listeners=x[y,z' do not match",
+            "repeat --add-config for each key",
+        ),
+        (["a=x]y[,b=2"], "brackets in the value do not match", "repeat --add-config for each key"),
     ],
 )
 def test_ambiguous_or_malformed_pairs_are_usage_errors(texts, why, what_to_type):
@@ -124,3 +129,12 @@ def test_any_valid_replica_assignment_is_parsed_unchanged(partitions):
     text = ",".join(":".join(map(str, brokers)) for brokers in partitions)
 
     assert parsing.replica_assignment("--x", text) == [tuple(brokers) for brokers in partitions]
+
+
+def test_empty_entries_between_pairs_are_skipped():
+    texts = [",retention.ms=1,,cleanup.policy=, ", "producer_byte_rate=2,", "ssl.key.password=[x,],"]
+    assert list(parsing.many_pairs("--add-config", texts).values()) == ["1", "", "2", "x,"]
+
+
+def test_a_principal_is_trimmed_as_java_trims_it():
+    assert parsing.principal("--p", " User: a\xa0\r\n") == ("User", " a\xa0")

@@ -249,6 +249,21 @@ async def test_backoff_grows_between_attempts(cluster: Cluster, autojump_clock: 
     assert 25 <= len(cluster.nodes[1].asked) <= 45
 
 
+@pytest.mark.parametrize(("bootstrap", "is_discovered"), [((2,), True), ((1, 2), False)])
+async def test_an_unreachable_address_from_the_cluster_is_traced_to_advertised_listeners(
+    cluster: Cluster, autojump_clock: MockClock, bootstrap: tuple[int, ...], is_discovered: bool
+) -> None:
+    cluster.nodes[1].is_up = False
+    cluster.nodes[2].believes = 1
+
+    async with client_of(*bootstrap) as client:
+        with pytest.raises(NoResponse) as caught:
+            await client.call_controller(WRITE, 3_000)
+
+    assert ("advertises node1:9092:" in caught.value.text()) == is_discovered
+    assert ("--bootstrap" in caught.value.text()) != is_discovered
+
+
 async def test_one_reachable_bootstrap_address_is_enough(cluster: Cluster, autojump_clock: MockClock) -> None:
     cluster.nodes[1].is_up = False
     cluster.controller_id = cluster.active_id = 2

@@ -308,7 +308,7 @@ def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, quorum, ca
         ran = quorate("run", *options)
         assert ran.code == 1
         assert "Broker 4 is Apache Kafka in ZooKeeper mode" in ran.err
-    assert "`quorate brokers unregister --id 4`" in ran.err
+    assert "`quorate brokers unregister --id 4 --bootstrap " in ran.err
     assert _status_in(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
 
     assert main(("brokers", "unregister", "--id", "4")) == 0, capsys.readouterr()
@@ -341,7 +341,7 @@ def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, qu
     dump = tmp_path / "tree.jsonl"
     tree = {node.path: node for node in all_znodes(quorum.server.state.tree)}
     dump.write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree))))
-    command = f"`quorate migrate run --replace {uuid_to_text(ClaimZnodes.of(tree).name)}`"
+    command = f"`quorate migrate run --replace {uuid_to_text(ClaimZnodes.of(tree).name)} --bootstrap "
 
     given = ("--dump", str(dump), "--zookeeper-config", config)
     told = {
