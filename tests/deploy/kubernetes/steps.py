@@ -137,7 +137,9 @@ def rollback(release: Release) -> None:
 def reinstall(release: Release) -> None:
     """Uninstalls. Other ids, another name and the other kind must be refused, and the earlier values work."""
     name, identities = release.name, [release.identity(node_id) for node_id in release.ids]
-    uninstall = f"helm uninstall {name} --cascade=foreground --wait"
+    uninstall = (
+        f"helm uninstall {name}; kubectl wait pod -l quorate/node-of --for=delete --timeout={WITHIN_S}s"
+    )
     install_again = f"helm install {name} configs/deploy/chart --set dnsCacheSeconds=0"
     release.disconnect()
     release.run(uninstall)
