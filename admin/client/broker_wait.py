@@ -14,6 +14,7 @@ from typing import Final
 import attrs
 import trio
 
+from quorate.admin.client.adding_replicas import AddingReplicas, adding_replicas
 from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.impact import hidden_topic_warnings, partition_names
 from quorate.admin.client.results import check_response
@@ -203,7 +204,7 @@ def _min_isr_request(topics: Sequence[str]) -> DescribeConfigsRequest:
     )
 
 
-async def _adding_replicas(session: Session) -> dict[TopicPartition, tuple[int, ...]]:
+async def _adding_replicas(session: Session) -> AddingReplicas:
     """Returns the replicas that reassignments are adding, by partition.
 
     The response also shows that there is an active controller, which the next broker needs for its shutdown.
@@ -211,11 +212,7 @@ async def _adding_replicas(session: Session) -> dict[TopicPartition, tuple[int, 
     response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
     if response.error_code is not ErrorCode.cluster_authorization_failed:
         check_response("Could not list the reassignments.", response.error_code, response.error_message)
-    return {
-        (topic.name, partition.partition_index): partition.adding_replicas
-        for topic in response.topics
-        for partition in topic.partitions
-    }
+    return adding_replicas(response)
 
 
 def _partitions(response: MetadataResponse) -> _Partitions:

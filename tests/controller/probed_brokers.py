@@ -106,6 +106,13 @@ class ProbedBrokers:
         topic = topics.CreatableTopic(name=name, assignments=tuple(assignments))
         assert codes(self.node.call(topics.CreateTopicsRequest(topics=(topic,)))) == [ErrorCode.none]
 
+    def reassign(self, name: str, replicas: tuple[int, ...]) -> None:
+        """Starts to move the topic's first partition."""
+        partition = topics.ReassignablePartition(partition_index=0, replicas=replicas)
+        topic = topics.ReassignableTopic(name=name, partitions=(partition,))
+        response = self.node.call(topics.AlterPartitionReassignmentsRequest(topics=(topic,)))
+        assert response.responses[0].partitions[0].error_code is ErrorCode.none
+
     def set_isr(self, name: str, isr: tuple[int, ...]) -> None:
         """The leader changes the ISR of the topic's first partition."""
         image = self.node.controller.newest_image

@@ -1,5 +1,6 @@
 """Early fencing with real processes and sockets. Sessions last ten minutes, so every fence is an early one."""
 
+import json
 import random
 
 import attrs
@@ -76,6 +77,28 @@ async def test_a_killed_broker_is_fenced_early_and_a_second_one_is_not(tmp_path,
         await cluster.until_logged("broker 102 has disconnected, but is not fenced early")
         assert await cluster.metric("early_fences_total") == 1
         assert await cluster.metric("sessions_expired_total") == 0
+
+
+async def test_a_replica_that_is_being_added_is_not_shown_as_missing(tmp_path):
+    async with ObservedCluster(tmp_path, attrs.evolve(LAYOUT, lightweight_ids=(101, 102, 103))) as cluster:
+        await cluster.start()
+        await cluster.until_brokers("available", 3)
+        await cluster.nodes[103].crash()
+        await cluster.until_logged("fence broker 103 early")
+        await cluster.command("topics create t --replica-assignment 101:102")
+        plan = {"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [101, 103]}]}
+        (tmp_path / "plan.json").write_text(json.dumps(plan))
+        await cluster.command("partitions reassign execute --reassignment-json-file plan.json")
+
+        async def under_replicated():
+            return (await cluster.command("topics describe --under-replicated -o json")).json()["topics"]
+
+        described = (await cluster.command("brokers describe -o json")).json()
+        states = [(broker["early_fencing"], broker["holds"]) for broker in described["brokers"]]
+        assert states == [("available", 1), ("available", 1), ("inactive", 1)]
+        assert await under_replicated() == []
+        await cluster.nodes[102].crash()
+        await cluster.until(under_replicated, "broker 102 leaves the ISR")
 
 
 class SidecarCluster(ObservedCluster):

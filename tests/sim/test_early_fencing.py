@@ -17,14 +17,18 @@ SEARCHED_SEEDS = range(60)
 REMOVED_CHECKS = {
     "port": (Bug(detector._all_refuse, "states.get(port) is PortState.REFUSED", "True", 3), "is alive"),
     "peer": (
-        Bug(evidence.BrokerEvidence.has_fetched, "self.fetch_offset > offset", "True", 2),
+        Bug(evidence.BrokerEvidence.has_fetched, "self.fetch_offset > offset", "True", 6),
         "did not outlive",
     ),
     "rebooted peer": (
         Bug(evidence.BrokerEvidence.has_fetched, "self.owns_fetch_connection", "True", 12),
         "did not outlive",
     ),
-    "ISR": (Bug(isr_check.is_too_small, "isr_size < replica_count", "False", 1), "leaves only"),
+    "ISR": (Bug(isr_check.is_too_small, "len({*isr, *adding}) < replica_count", "False", 1), "leaves only"),
+    "recheck": (
+        Bug(evidence.BrokerEvidence.needs_recheck, "bool(self.accepted_ms)", "False", 5),
+        "state unreachable",
+    ),
 }
 """Each bug, with the words of the simulator's invariant that it violates."""
 MODEL_SEEDS = {"port": 35, "peer": 4, "rebooted peer": 4, "ISR": 6}
@@ -39,6 +43,7 @@ def test_simulated_clusters_keep_the_invariants():
         marks += outcome.marks
     assert marks["a broker is fenced early"] > len(seeds)
     assert marks["a broker host loses power"]
+    assert marks["broker fault: firewall rejects probes"]
 
 
 @pytest.mark.parametrize("is_mixed", [False, True])
@@ -58,7 +63,7 @@ def test_removing_a_check_fails_a_simulation(name):
         assert any(words in (outcome.violation or "") for outcome in outcomes)
 
 
-@pytest.mark.parametrize("name", REMOVED_CHECKS)
+@pytest.mark.parametrize("name", MODEL_SEEDS)
 def test_removing_a_check_fails_a_history_of_the_model(name):
     bug, _ = REMOVED_CHECKS[name]
     with bug.planted(), pytest.raises(AssertionError, match="is fenced early"):

@@ -14,6 +14,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.impact import DryRunOption, show_impact
 from quorate.admin.cli.options import command_group
 from quorate.admin.client import early_fencing, impact
+from quorate.admin.client.adding_replicas import try_read_adding_replicas
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.commands.brokers.demote import demote_brokers
@@ -78,7 +79,9 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
     observed = await _controller_reports(session)
     problems = _problems(observed)
-    fencing = early_fencing.states_by_broker(observed.get(OBSERVED_EARLY_FENCING, {}), partitions)
+    reported = observed.get(OBSERVED_EARLY_FENCING, {})
+    adding = await try_read_adding_replicas(session) if reported else {}
+    fencing = early_fencing.states_by_broker(reported, metadata.topics, adding)
     shown = sorted(registered) if requested is None else requested
     documents: list[dict[str, Any]] = []
     rows, errors = [], []

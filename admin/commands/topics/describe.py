@@ -11,6 +11,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expand_patterns
+from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused, option_value
@@ -81,13 +82,15 @@ async def describe_topics(
 ) -> None:
     """Describes all topics, or the given ones."""
     topic_names = await _names_to_describe(session, topic, topic_id, if_exists=if_exists)
+    adding = await try_read_adding_replicas(session) if under_replicated else {}
     partition_filter = _filters(
+        adding,
         under_replicated=under_replicated,
         unavailable=unavailable,
         under_min_isr=under_min_isr,
         at_min_isr=at_min_isr,
     )
-    candidates = _filters(under_replicated=under_replicated, unavailable=unavailable)
+    candidates = _filters(adding, under_replicated=under_replicated, unavailable=unavailable)
     described = [
         description
         for names in in_parts(topic_names)
@@ -219,7 +222,12 @@ _PartitionFilter = Callable[[_TopicDescription, DescribeTopicPartitionsResponseP
 
 
 def _filters(
-    *, under_replicated: bool, unavailable: bool, under_min_isr: bool = False, at_min_isr: bool = False
+    adding: AddingReplicas,
+    *,
+    under_replicated: bool,
+    unavailable: bool,
+    under_min_isr: bool = False,
+    at_min_isr: bool = False,
 ) -> _PartitionFilter | None:
     """Returns a predicate for the partitions that match all given options, or None if no option was given."""
     if not (under_replicated or unavailable or under_min_isr or at_min_isr):
@@ -227,8 +235,9 @@ def _filters(
 
     def is_match(description: _TopicDescription, part: DescribeTopicPartitionsResponsePartition) -> bool:
         in_sync = len(part.isr_nodes)
+        added = adding.get((description.name, part.partition_index), ())
         return not (
-            (under_replicated and in_sync >= len(part.replica_nodes))
+            (under_replicated and in_sync >= len(part.replica_nodes) - len(added))
             or (unavailable and part.leader_id >= 0)
             or (under_min_isr and in_sync >= description.min_isr)
             or (at_min_isr and in_sync != description.min_isr)

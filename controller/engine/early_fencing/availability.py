@@ -35,7 +35,7 @@ REASONS: Final[Mapping[str, str]] = {
     Availability.INACTIVE: "the broker is already fenced or shutting down; the controller's log says why",
     Availability.NO_PEERS: "no other broker is active",
     Availability.PENDING: "the active controller is waiting for the broker's heartbeats and metadata fetches",
-    Availability.UNREACHABLE: "no advertised port has accepted a probe at the source address of its heartbeats",
+    Availability.UNREACHABLE: "no advertised port accepts probes at the source address of its heartbeats",
     Availability.SHARED_ADDRESS: "another broker has the same source address and port",
     Availability.SMALL_ISR: "an ISR that already lacks a replica would be left with fewer than two",
 }

@@ -3,8 +3,8 @@
 All four conditions must hold. Otherwise the session timeout decides.
 
 1. The connections of its last heartbeat and its last metadata fetch are closed, and nothing has arrived since.
-2. Every port that once accepted a probe now refuses it. Safety rule: closed connections alone are not enough. A live
-   broker that is cut off would go on acknowledging acks=1 writes, and truncate them later.
+2. Every port that recently accepted a probe now refuses it. Safety rule: closed connections alone are not enough. A
+   live broker that is cut off would go on acknowledging acks=1 writes, and truncate them later.
 3. Every ISR peer has fetched the *barrier*, a NoOp record that is written after the refusal. Safety rule: otherwise
    the ISR could shrink to replicas that had lost power, and unflushed messages, before this broker crashed. Requests
    that have waited in the sockets of a stalled controller cannot pass this test.
@@ -14,6 +14,7 @@ All four conditions must hold. Otherwise the session timeout decides.
 The records are those of any other fence. The session goes on protecting the broker's id against a second process.
 """
 
+from collections import OrderedDict
 from collections.abc import Mapping
 from functools import partial
 from typing import Final
@@ -36,10 +37,12 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
 
 MAX_PROBES: Final = 16
-"""The limit of probes in flight. Discovery may use half of it, so that it never delays a failover."""
+"""The limit of probes in flight. Routine probes may use half of it, so that they never delay a failover."""
+MAX_ATTEMPTS: Final = 12
+"""The number of probes of a broker whose connections have closed."""
 REJOIN_WAIT_MS: Final = 300_000
 """After a recovery, followers that have yet to rejoin their ISRs suspend early fencing for this long at most."""
-_RECHECK_MS: Final = 200
+_RECONSIDER_MS: Final = 200
 """The interval at which a blocked fence is reconsidered, because ISRs may have changed."""
 _EXPLAIN_AFTER_MS: Final = 1_000
 
@@ -64,6 +67,7 @@ class CrashDetector:
     def __init__(self, leadership: Leadership, falsely_fenced: set[int], *, is_enabled: bool) -> None:
         """`falsely_fenced` has broker ids. It outlives leaderships and registrations, as a broker's proxy does."""
         self._due_ms: int | None = None
+        self._notes: list[str] = []
         self._warnings: list[str] = []
         self._leadership = leadership
         self._falsely_fenced = falsely_fenced
@@ -73,6 +77,9 @@ class CrashDetector:
         self._evidence: dict[int, BrokerEvidence] = {}
         self._suspects: dict[int, _Suspect] = {}
         self._in_flight: set[Probe] = set()
+        # The ids of the brokers that wait for a routine probe. Their own requests put them in these queues.
+        self._recheck_queue: OrderedDict[int, None] = OrderedDict()
+        self._discovery_queue: OrderedDict[int, None] = OrderedDict()
 
     @property
     def _image(self) -> MetadataImage:
@@ -80,7 +87,9 @@ class CrashDetector:
 
     def next_deadline_ms(self) -> int | None:
         """Returns when `run` has work to do. It must not write between the steps of another operation."""
-        return None if self._leadership.has_unfinished_operation() else self._due_ms
+        if self._leadership.has_unfinished_operation():
+            return None
+        return 0 if self._notes or self._can_start_routine_probe() else self._due_ms
 
     def is_due(self, now_ms: int) -> bool:
         due_ms = self.next_deadline_ms()
@@ -153,21 +162,28 @@ class CrashDetector:
         """Takes the results of a probe, unless the registration, address or suspicion that it was made for is gone."""
         probe = event.probe
         self._in_flight.discard(probe)
-        self._wake_at(now_ms)
+        if self._suspects:
+            self._wake_at(now_ms)
         evidence = self._evidence.get(probe.broker_id)
         if evidence is None:
             return
         suspect = self._suspects.get(probe.broker_id)
         if evidence.discovery.in_flight is probe:
-            evidence.discovery.on_result(now_ms)
-            accepting = {port for port in probe.ports if event.states.get(port) is PortState.ACCEPTED}
-            if accepting:
-                evidence.accepting_ports |= accepting
-                self._note_shared_ports(evidence)
-                self._suspects.pop(probe.broker_id, None)  # these ports have to refuse too
+            series = evidence.discovery
+        elif evidence.rechecks.in_flight is probe:
+            series = evidence.rechecks
         elif suspect is not None and suspect.probes.in_flight is probe:
-            suspect.probes.on_result(now_ms)
+            series = suspect.probes
             suspect.has_refused = _all_refuse(probe, event.states)
+        else:
+            return
+        series.on_result(now_ms)
+        known_ports = evidence.accepting_ports
+        evidence.on_probed(probe, event.states, series.started_ms)
+        if evidence.accepting_ports != known_ports:
+            self._note_shared_ports(evidence)
+            self._suspects.pop(probe.broker_id, None)  # the new ports have to refuse too
+            self._wake_at(now_ms)
 
     def _note_shared_ports(self, probed: BrokerEvidence) -> None:
         """Marks the ports at which another broker may have accepted the probe, as behind a common NAT address."""
@@ -192,13 +208,20 @@ class CrashDetector:
         if self._first_contact_ms is None:
             self._first_contact_ms = now_ms
         self._awaits_rejoins = now_ms < self._first_contact_ms + REJOIN_WAIT_MS
-        if evidence.needs_discovery and broker.is_active and self._has_room_for_discovery():
-            if self._suspension() is None and broker.id not in self._falsely_fenced:
-                self._wake_at(max(now_ms, evidence.discovery.due_ms))
-        elif self._is_suspicious(
-            broker.id, evidence
-        ):  # the request was handled after its connection had closed
-            self._wake_at(now_ms)
+        stale_ports = evidence.forget_stale_ports(now_ms)
+        if not broker.is_active or broker.id in self._falsely_fenced:
+            return
+        if failed_ports := evidence.failed_ports.intersection(stale_ports):
+            self._notes.append(
+                f"broker {broker.id} is running, but {evidence.host} no longer accepts probes on port "
+                f"{listed(sorted(failed_ports))}; early fencing ignores a port until it accepts again"
+            )
+        if evidence.needs_recheck(now_ms) and self._suspension() is None:
+            self._recheck_queue[broker.id] = None
+        if evidence.needs_discovery(now_ms) and self._suspension() is None:
+            self._discovery_queue[broker.id] = None
+        if self._is_suspicious(broker.id, evidence):
+            self._wake_at(now_ms)  # the request was handled after its connection had closed
 
     def _is_suspicious(self, broker_id: int, evidence: BrokerEvidence) -> bool:
         if not evidence.is_disconnected or not evidence.has_own_port or evidence.is_fenced_early:
@@ -218,9 +241,17 @@ class CrashDetector:
 
     def run(self, outcome: Outcome) -> None:
         """Starts probes and writes barriers. It checks one slice of ISRs, or fences one broker, per turn."""
-        now_ms = outcome.now_ms
-        if not self.is_due(now_ms):
+        if not self.is_due(outcome.now_ms):
             return
+        outcome.notes += self._notes
+        self._notes.clear()
+        if self._due_ms is not None and self._due_ms <= outcome.now_ms:
+            self._decide(outcome)
+        self._start_routine_probes(outcome)
+
+    def _decide(self, outcome: Outcome) -> None:
+        """Looks for crashed brokers. It visits every broker, so routine probes do not cause it."""
+        now_ms = outcome.now_ms
         self._due_ms = None
         outcome.warnings += self._warnings
         self._warnings.clear()
@@ -229,10 +260,10 @@ class CrashDetector:
             self._suspects.clear()
             return
         self._update_suspects(now_ms)
-        self._start_probes(outcome)
+        self._probe_suspects(outcome)
         self._write_barrier(outcome)
         for broker_id, suspect in self._suspects.items():
-            self._wake_at(now_ms + _RECHECK_MS)
+            self._wake_at(now_ms + _RECONSIDER_MS)
             if suspect.barrier_offset is not None and self._try_fence(
                 broker_id, suspect.barrier_offset, outcome
             ):
@@ -251,26 +282,37 @@ class CrashDetector:
             if self._is_suspicious(broker_id, evidence)
         }
 
-    def _start_probes(self, outcome: Outcome) -> None:
+    def _probe_suspects(self, outcome: Outcome) -> None:
         """Starts the probes that are due. One that exceeds the limit waits until another has reported its results."""
         for broker_id, suspect in self._suspects.items():
-            if not suspect.has_refused and suspect.probes.may_continue and len(self._in_flight) < MAX_PROBES:
-                self._probe(broker_id, self._evidence[broker_id].accepting_ports, suspect.probes, outcome)
-        for broker_id, evidence in self._evidence.items():
-            if not evidence.needs_discovery or broker_id in self._falsely_fenced:
+            series = suspect.probes
+            if suspect.has_refused or series.in_flight is not None or series.attempts >= MAX_ATTEMPTS:
                 continue
-            if self._has_room_for_discovery() and self._image.cluster.is_active(broker_id):
-                untested = frozenset(evidence.ports) - evidence.accepting_ports
-                self._probe(broker_id, untested, evidence.discovery, outcome)
+            if outcome.now_ms < series.due_ms:
+                self._wake_at(series.due_ms)
+            elif len(self._in_flight) < MAX_PROBES:
+                self._probe(broker_id, self._evidence[broker_id].accepting_ports, series, outcome)
 
-    def _has_room_for_discovery(self) -> bool:
-        return len(self._in_flight) < MAX_PROBES // 2
+    def _can_start_routine_probe(self) -> bool:
+        return bool(self._recheck_queue or self._discovery_queue) and len(self._in_flight) < MAX_PROBES // 2
+
+    def _start_routine_probes(self, outcome: Outcome) -> None:
+        """Probes running brokers. Rechecks go first, because a firewall can make every discovery probe time out."""
+        while self._can_start_routine_probe():
+            is_recheck = bool(self._recheck_queue)
+            broker_id, _ = (self._recheck_queue or self._discovery_queue).popitem(last=False)
+            evidence = self._evidence.get(broker_id)
+            if evidence is None:
+                continue
+            if is_recheck and evidence.needs_recheck(outcome.now_ms):
+                self._probe(broker_id, evidence.accepting_ports, evidence.rechecks, outcome)
+            elif not is_recheck and evidence.needs_discovery(outcome.now_ms):
+                other_ports = frozenset(evidence.ports) - evidence.accepting_ports
+                self._probe(broker_id, other_ports, evidence.discovery, outcome)
 
     def _probe(self, broker_id: int, ports: frozenset[int], series: ProbeSeries, outcome: Outcome) -> None:
-        if outcome.now_ms < series.due_ms:
-            self._wake_at(series.due_ms)
-            return
-        probe = series.in_flight = Probe(broker_id, self._evidence[broker_id].host, tuple(sorted(ports)))
+        probe = Probe(broker_id, self._evidence[broker_id].host, tuple(sorted(ports)))
+        series.on_start(probe, outcome.now_ms)
         self._in_flight.add(probe)
         outcome.probes.append(probe)
 
@@ -353,7 +395,7 @@ class CrashDetector:
             return Availability.NO_PEERS
         if evidence is None or evidence.broker_epoch != broker.epoch or not evidence.owns_fetch_connection:
             return Availability.PENDING
-        if not evidence.accepting_ports:
+        if not evidence.accepting_ports and not evidence.shared_ports:
             return Availability.UNREACHABLE
         return Availability.AVAILABLE if evidence.has_own_port else Availability.SHARED_ADDRESS
 

@@ -3,46 +3,59 @@ connections, its fetch offset, and the results and schedule of probes of its por
 """
 
 import ipaddress
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import attrs
 
-from quorate.controller.engine.events import Probe
+from quorate.controller.engine.events import PortState, Probe
 from quorate.controller.engine.sessions import HEARTBEATS_OF_LIVE_PROCESS
 from quorate.metadata.image.cluster import BrokerRegistration
 
 MAX_PORTS: Final = 8
 """A broker with more listeners is not probed."""
-MAX_ATTEMPTS: Final = 12
-"""The number of probes in one series."""
+PORT_RECHECK_MS: Final = 5_000
+"""The interval between probes of the ports that accept."""
+MAX_DISCOVERY_BACKOFF_MS: Final = 10_000
+"""The longest interval between probes of the other ports."""
+MAX_ACCEPTANCE_AGE_MS: Final = 15_000
+"""An accepted probe counts for this long, so that delayed or suspended rechecks leave no stale evidence."""
 
 
 @attrs.define
 class ProbeSeries:
-    """A bounded number of probes, one at a time, with exponential backoff."""
+    """The schedule of repeated probes: one at a time, with exponential backoff."""
 
     backoff_ms: int
     max_backoff_ms: int
     due_ms: int = 0
+    started_ms: int = 0
     attempts: int = 0
     in_flight: Probe | None = None
 
-    @property
-    def may_continue(self) -> bool:
-        return self.in_flight is None and self.attempts < MAX_ATTEMPTS
+    def is_due(self, now_ms: int) -> bool:
+        return self.in_flight is None and self.due_ms <= now_ms
+
+    def on_start(self, probe: Probe, now_ms: int) -> None:
+        self.in_flight = probe
+        self.started_ms = now_ms
+        self.attempts += 1
 
     def on_result(self, now_ms: int) -> None:
         self.in_flight = None
-        self.due_ms = now_ms + min(self.backoff_ms << self.attempts, self.max_backoff_ms)
-        self.attempts += 1
+        self.due_ms = now_ms + self.backoff_ms
+        self.backoff_ms = min(2 * self.backoff_ms, self.max_backoff_ms)
 
 
 def _discovery() -> ProbeSeries:
-    """Returns the probe series that finds open ports. It lasts for minutes, because a Kafka broker opens its ports
-    some time after it is unfenced.
+    """Returns the probe series that finds open ports. Its first retries are quick, because a Kafka broker opens its
+    ports shortly after it is unfenced.
     """
-    return ProbeSeries(backoff_ms=100, max_backoff_ms=60_000)
+    return ProbeSeries(backoff_ms=100, max_backoff_ms=MAX_DISCOVERY_BACKOFF_MS)
+
+
+def _rechecks(due_ms: int = 0) -> ProbeSeries:
+    return ProbeSeries(backoff_ms=PORT_RECHECK_MS, max_backoff_ms=PORT_RECHECK_MS, due_ms=due_ms)
 
 
 @attrs.define
@@ -54,13 +67,18 @@ class BrokerEvidence:
     """The source address of the last heartbeat."""
     ports: tuple[int, ...] = ()
     """The registered ports that may be probed at `host`."""
-    accepting_ports: frozenset[int] = frozenset()
-    """The ports that have accepted a probe. A refusal by any other port may come from NAT or a firewall."""
+    accepted_ms: dict[int, int] = attrs.Factory(dict)
+    """When the last successful probe of each accepting port started."""
+    failed_ports: set[int] = attrs.Factory(set)
+    """The ports whose last probe failed. That may be the first sign of a crash, so an accepting port still counts
+    until the broker's next request."""
     shared_ports: frozenset[int] = frozenset()
     """The ports that another broker has also used at `host`. They stay here when that broker stops: they may then
     refuse although this one is alive."""
     discovery: ProbeSeries = attrs.Factory(_discovery)
-    """The probes that look for `accepting_ports`."""
+    """The probes of the ports that do not accept."""
+    rechecks: ProbeSeries = attrs.Factory(_rechecks)
+    """The probes of `accepting_ports`. They are separate, so that they need not wait for a port that times out."""
     heartbeat_connection: Callable[[], bool] | None = None
     fetch_connection: Callable[[], bool] | None = None
     fetch_offset: int = -1
@@ -71,8 +89,10 @@ class BrokerEvidence:
         if host != self.host:
             self.host = host
             self.ports = _ports_to_probe(broker, host)
-            self.accepting_ports = self.shared_ports = frozenset()
-            self.discovery = _discovery()
+            self.accepted_ms.clear()
+            self.failed_ports.clear()
+            self.shared_ports = frozenset()
+            self.discovery, self.rechecks = _discovery(), _rechecks()
         if connection != self.heartbeat_connection and not self.owns_fetch_connection:
             self.heartbeats_since_first_fetch = 0  # each connection may have had a heartbeat in flight
         self.heartbeat_connection = connection
@@ -84,6 +104,38 @@ class BrokerEvidence:
             self.fetch_connection = connection
             self.heartbeats_since_first_fetch = 0
         self.fetch_offset = offset
+
+    def on_probed(self, probe: Probe, states: Mapping[int, PortState], started_ms: int) -> None:
+        if not self.accepted_ms:
+            self.rechecks = _rechecks(started_ms + PORT_RECHECK_MS)
+        for port in probe.ports:
+            if states.get(port) is PortState.ACCEPTED:
+                self.accepted_ms[port] = started_ms
+                self.failed_ports.discard(port)
+            else:
+                self.failed_ports.add(port)
+
+    def forget_stale_ports(self, now_ms: int) -> list[int]:
+        """Forgets and returns the ports that no longer accept, although a request has just come from the broker.
+
+        Safety rule: otherwise a firewall rule would make every later connection reset look like a crash.
+        """
+        stale = [
+            port
+            for port, accepted_ms in self.accepted_ms.items()
+            if now_ms - accepted_ms > MAX_ACCEPTANCE_AGE_MS
+            or (port in self.failed_ports and not self.is_disconnected)
+        ]
+        for port in stale:
+            del self.accepted_ms[port]
+        if stale:
+            self.discovery = _discovery()
+        return stale
+
+    @property
+    def accepting_ports(self) -> frozenset[int]:
+        """The ports that have recently accepted a probe. A refusal by any other may come from NAT or a firewall."""
+        return frozenset(self.accepted_ms)
 
     @property
     def owns_fetch_connection(self) -> bool:
@@ -113,10 +165,11 @@ class BrokerEvidence:
         """Whether a probe has reached this broker at a port that no other broker uses."""
         return not self.accepting_ports <= self.shared_ports
 
-    @property
-    def needs_discovery(self) -> bool:
-        has_untested_ports = len(self.accepting_ports) < len(self.ports)
-        return has_untested_ports and self.discovery.may_continue and self.is_connected
+    def needs_recheck(self, now_ms: int) -> bool:
+        return bool(self.accepted_ms) and self.rechecks.is_due(now_ms) and not self.is_disconnected
+
+    def needs_discovery(self, now_ms: int) -> bool:
+        return len(self.accepted_ms) < len(self.ports) and self.discovery.is_due(now_ms) and self.is_connected
 
     def has_fetched(self, offset: int) -> bool:
         """Tells whether the registered process has received the record at this offset, and is still connected."""

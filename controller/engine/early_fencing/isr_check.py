@@ -13,9 +13,14 @@ _WORK_PER_PAGE: Final = 8
 """Searching a page costs as much as checking this many partitions."""
 
 
-def is_too_small(isr_size: int, replica_count: int) -> bool:
-    """Tells whether an ISR already lacks a replica, and would have fewer than two members after losing another."""
-    return isr_size < replica_count and isr_size - 1 < _MIN_REMAINING
+def is_too_small(isr: Collection[int], replica_count: int, adding: Collection[int]) -> bool:
+    """Tells whether an ISR already lacks a replica, and would have fewer than two members after losing another.
+
+    It does not lack the replicas that a reassignment is adding, which `replica_count` includes.
+    """
+    if len(isr) > _MIN_REMAINING:
+        return False
+    return len({*isr, *adding}) < replica_count
 
 
 class _PageSummary(NamedTuple):
@@ -87,6 +92,6 @@ class IsrCheck:
                 )
                 pick_isr = pattern.pickers[0]
                 peers.update(pick_isr(members))
-                small_isrs += is_too_small(len(pattern.isr), pattern.size)
+                small_isrs += is_too_small(pattern.isr, pattern.size, pattern.positions.adding)
         peers.discard(self._broker_id)
         return _PageSummary(page, tuple(peers), small_isrs, len(replicas) + _WORK_PER_PAGE)

@@ -2,20 +2,29 @@
 that each early fence (one before the broker's session expires) is safe.
 
 When a process is killed, its kernel closes the connections and refuses new ones. When a host loses power, the
-controller notices nothing: the connections stay open, and probes time out. The invariants compare each early fence
-with what has really happened to the processes.
+controller notices nothing: the connections stay open, and probes time out. A firewall may reject or drop the probes
+of a live broker. The invariants compare each early fence with what has really happened to the processes.
 """
 
 import math
 import random
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 from uuid import UUID
 
 import attrs
 
 from quorate.controller.engine.active import ActiveController
-from quorate.controller.engine.events import PROBE_TIMEOUT_MS, ConnectionClosed, PortsProbed, PortState, Probe
+from quorate.controller.engine.events import (
+    PROBE_TIMEOUT_MS,
+    BrokerFetched,
+    ConnectionClosed,
+    ControllerEffects,
+    ControllerEvent,
+    PortsProbed,
+    PortState,
+    Probe,
+)
 from quorate.controller.engine.operations import Outcome
 from quorate.lab.sim.brokers import SimBroker
 from quorate.lab.sim.controllers import SimController
@@ -30,6 +39,9 @@ from quorate.metadata.raft.core.messages import FetchRequest
 
 if TYPE_CHECKING:
     from quorate.lab.sim.world import World
+
+_FIREWALL_WINDOW_MS: Final = 15_000
+"""The manual's limit on how long a new firewall rule can make a live broker look crashed."""
 
 
 @attrs.define(eq=False)
@@ -50,17 +62,30 @@ class _Route:
     is_for_fetches: bool
 
 
+@attrs.frozen
+class FirewallRule:
+    """A rule that rejects or drops the controllers' probes of one broker, and no other traffic."""
+
+    rejects: bool
+    since_ms: int
+
+
 class _CheckedEngine(ActiveController):
     """The real engine, which shows each early fence to the invariants."""
 
     hosts: "Hosts"
+
+    def step(self, event: ControllerEvent, now_ms: int) -> ControllerEffects:
+        if isinstance(event, BrokerFetched):
+            self.hosts.on_fetch(self._config.node_id, event.broker_id)
+        return super().step(event, now_ms)
 
     def _detect_crashes(self, outcome: Outcome) -> None:
         before = self.newest_image
         super()._detect_crashes(outcome)
         for broker_id in sorted(before.cluster.brokers):
             if before.cluster.is_active(broker_id) and not self.newest_image.cluster.is_active(broker_id):
-                self.hosts.check_early_fence(before, broker_id)
+                self.hosts.check_early_fence(before, self._config.node_id, broker_id)
 
 
 class ProbingController(SimController):
@@ -73,6 +98,13 @@ class Hosts:
     """Gives the controllers the evidence that their listeners and probes would."""
 
     def __init__(self, world: "World") -> None:
+        self.firewall: dict[int, FirewallRule] = {}
+        """The rules that are in force, by broker id."""
+        self.fenced_behind_firewall: set[int] = set()
+        """The brokers that were fenced within the window of a new rule, and may have been alive."""
+        # The keys of these two are a controller's id and a broker's id.
+        self._last_rejection: dict[tuple[int, int], FirewallRule] = {}
+        self._last_fetch_ms: dict[tuple[int, int], int] = {}
         self._world = world
         self._rng = random.Random(f"hosts {world.seed}")
         self._connections: dict[_Route, _Connection] = {}
@@ -165,7 +197,11 @@ class Hosts:
             is_reachable = network.lets_through(node.id, broker.id) and network.lets_through(
                 broker.id, node.id
             )
-            if is_reachable and (broker.up or self._has_power[broker.id]):
+            rule = self.firewall.get(broker.id)
+            if is_reachable and rule is not None and rule.rejects:
+                self._last_rejection[node.id, broker.id] = rule
+                schedule.at(network.arrival(broker.id, node.id), partial(report, PortState.REFUSED))
+            elif is_reachable and rule is None and (broker.up or self._has_power[broker.id]):
                 state = PortState.ACCEPTED if broker.up else PortState.REFUSED
                 schedule.at(network.arrival(broker.id, node.id), partial(report, state))
             else:
@@ -175,7 +211,16 @@ class Hosts:
 
     # ---- invariants ----------------------------------------------------------------------------------------
 
-    def check_early_fence(self, image: MetadataImage, broker_id: int) -> None:
+    def on_fetch(self, controller_id: int, broker_id: int) -> None:
+        self._last_fetch_ms[controller_id, broker_id] = self._world.schedule.now_ms
+
+    def _is_in_firewall_window(self, controller_id: int, broker_id: int) -> bool:
+        """Tells whether a rule has rejected a probe, and was still new when the broker last reached the controller."""
+        link = controller_id, broker_id
+        rule = self._last_rejection.get(link)
+        return rule is not None and self._last_fetch_ms[link] <= rule.since_ms + _FIREWALL_WINDOW_MS
+
+    def check_early_fence(self, image: MetadataImage, controller_id: int, broker_id: int) -> None:
         """Checks a decision against the image on which it was made."""
         self._world.marks["a broker is fenced early"] += 1
         exited_ms: dict[int, float] = {
@@ -183,14 +228,17 @@ class Hosts:
             for broker in image.cluster.brokers.values()
         }
         fenced = f"broker {broker_id} is fenced early"
-        check(exited_ms[broker_id] < math.inf, f"{fenced}, although its process is alive")
+        is_excused = self._is_in_firewall_window(controller_id, broker_id)
+        if is_excused:
+            self.fenced_behind_firewall.add(broker_id)
+        check(is_excused or exited_ms[broker_id] < math.inf, f"{fenced}, although its process is alive")
         partitions = [partition for topic in image.topics for _, partition in topic.partitions()]
         for partition in partitions:
             if broker_id not in partition.isr:
                 continue
             remaining = [member for member in partition.isr if member != broker_id]
             check(
-                all(exited_ms[member] > exited_ms[broker_id] for member in remaining),
+                is_excused or all(exited_ms[member] > exited_ms[broker_id] for member in remaining),
                 f"{fenced}, although one of {remaining} did not outlive it, and may have lost unflushed messages",
             )
             check(

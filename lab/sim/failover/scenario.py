@@ -1,6 +1,6 @@
 """Runs the simulator's scenario for fencing crashed brokers before their sessions expire. It creates a replicated
-topic, expands its ISRs, and injects overlapping broker kills, power losses and disconnects. Finally it checks that
-a killed broker is fenced within 500 ms.
+topic, expands its ISRs, and injects overlapping broker kills, power losses, disconnects and firewall rules.
+Finally it checks that the controller notices a rule and its removal, and that a killed broker is fenced within 500 ms.
 """
 
 import random
@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Final
 from quorate.controller.engine.early_fencing.availability import Availability
 from quorate.lab.sim.brokers import SimBroker
 from quorate.lab.sim.controllers import SimController
-from quorate.lab.sim.failover.hosts import Hosts
+from quorate.lab.sim.failover.hosts import FirewallRule, Hosts
 from quorate.lab.sim.node import SimNode
+from quorate.metadata.errors import check
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol import brokers, topics
 
@@ -20,7 +21,8 @@ if TYPE_CHECKING:
 
 FENCED_WITHIN_MS: Final = 500
 _READY_WITHIN_MS: Final = 120_000
-"""Allows for the longest backoff between two probes."""
+_RULE_NOTICED_WITHIN_MS: Final = 6_500
+_REMOVAL_NOTICED_WITHIN_MS: Final = 11_500
 _REPLICATE_EVERY_MS: Final = 400
 _TOPIC: Final = "replicated"
 
@@ -42,6 +44,10 @@ class FailoverScenario:
         )
         world.schedule.after(_REPLICATE_EVERY_MS, self._replicate)
         world.schedule.after(rng.randint(3_000, 5_000), self._inject_fault)
+        self._firewall_rng = random.Random(f"firewall {world.seed}")
+        self._has_firewall = self._firewall_rng.random() < 0.5
+        if self._has_firewall:
+            world.schedule.after(self._firewall_rng.randint(2_000, 6_000), self._change_firewall)
 
     # ---- the topic -----------------------------------------------------------------------------------------
 
@@ -101,6 +107,31 @@ class FailoverScenario:
             for broker in others[: rng.choice([1, 1, len(others)])]:
                 self._crash_after(delay_ms, broker, loses_power=True)
 
+    def _change_firewall(self) -> None:
+        """Removes a broker's rule, or adds one and later resets the broker's connections."""
+        world, rng = self._world, self._firewall_rng
+        if not world.nemesis.active:
+            return
+        world.schedule.after(rng.randint(3_000, 20_000), self._change_firewall)
+        broker = rng.choice(world.brokers)
+
+        def disconnect() -> None:
+            if world.nemesis.active:
+                self._disconnect(broker)
+
+        if self.hosts.firewall.pop(broker.id, None) is None:
+            self._add_rule(broker)
+            world.schedule.after(rng.choice([500, 7_000, 16_000]), disconnect)
+        else:
+            world.trace.fault(broker.name, "firewall rule removed")
+
+    def _add_rule(self, broker: SimNode) -> None:
+        world, rejects = self._world, self._firewall_rng.random() < 0.6
+        self.hosts.firewall[broker.id] = FirewallRule(rejects, world.schedule.now_ms)
+        fault = "firewall rejects probes" if rejects else "firewall drops probes"
+        world.marks[f"broker fault: {fault}"] += 1
+        world.trace.fault(broker.name, fault)
+
     def _crash_after(self, delay_ms: int, broker: SimNode, *, loses_power: bool) -> None:
         schedule = self._world.schedule
 
@@ -126,15 +157,46 @@ class FailoverScenario:
     def check_fast_failover(self) -> None:
         """Kills a broker of the healed cluster, which must be fenced long before its session expires."""
         world = self._world
+        self.hosts.firewall.clear()
         # Requests that were lost before the healing still have to time out.
         world.run_until(world.schedule.now_ms + world.options.session_ms)
         world.run_while(lambda: not self._is_ready(), _READY_WITHIN_MS, "early fencing for all brokers")
-        victim = self._rng.choice(world.brokers)
+        available = [broker for broker in world.brokers if self._state_of(broker) is Availability.AVAILABLE]
+        if not available:
+            return  # each broker has had a false fence
+        victim = self._rng.choice(available)
+        if self._has_firewall:
+            self._check_firewall(victim)
         self.hosts.crash(victim, loses_power=False)
         world.run_while(
             lambda: world.images.image.cluster.is_active(victim.id), FENCED_WITHIN_MS, "early fence"
         )
         victim.start_unless_up()
+
+    def _check_firewall(self, broker: SimNode) -> None:
+        """Checks that the broker's state follows a rule, and that a connection reset behind it fences nobody."""
+        world = self._world
+        self._add_rule(broker)
+        self._await_state(broker, Availability.UNREACHABLE, _RULE_NOTICED_WITHIN_MS)
+        fences = world.marks["a broker is fenced early"]
+        self._disconnect(broker)
+        world.run_until(world.schedule.now_ms + world.options.session_ms)
+        check(world.marks["a broker is fenced early"] == fences, "an unreachable broker is fenced early")
+        self.hosts.firewall.clear()
+        self._await_state(broker, Availability.AVAILABLE, _REMOVAL_NOTICED_WITHIN_MS)
+        world.run_while(lambda: not self._is_ready(), _READY_WITHIN_MS, "early fencing for all brokers")
+
+    def _await_state(self, broker: SimNode, state: Availability, within_ms: int) -> None:
+        self._world.run_while(
+            lambda: self._state_of(broker) is not state, within_ms, f"state {state} of {broker.name}"
+        )
+
+    def _state_of(self, broker: SimNode) -> Availability | None:
+        leader = self._world.leader()
+        if leader is None:
+            return None
+        assert isinstance(leader.machine, SimController)
+        return leader.machine.active.early_fencing().get(broker.id)
 
     def _is_ready(self) -> bool:
         world = self._world
@@ -145,7 +207,13 @@ class FailoverScenario:
             return False
         assert isinstance(leader.machine, SimController)
         engine = leader.machine.active
-        return set(engine.early_fencing().values()) == {Availability.AVAILABLE} and not engine.refused_brokers
+        return not engine.refused_brokers and all(map(self._is_settled, world.brokers))
+
+    def _is_settled(self, broker: SimNode) -> bool:
+        state = self._state_of(broker)
+        if state is Availability.FALSE_FENCE:
+            return broker.id in self.hosts.fenced_behind_firewall
+        return state is Availability.AVAILABLE
 
 
 def _isr_expansion(

@@ -3,16 +3,21 @@
 import attrs
 import pytest
 
-from quorate.controller.engine.early_fencing.detector import MAX_PROBES
-from quorate.controller.engine.early_fencing.evidence import MAX_ATTEMPTS, MAX_PORTS
+from quorate.admin.client.adding_replicas import adding_replicas
+from quorate.admin.client.early_fencing import states_by_broker
+from quorate.controller.engine.early_fencing.detector import MAX_ATTEMPTS, MAX_PROBES
+from quorate.controller.engine.early_fencing.evidence import MAX_PORTS
 from quorate.controller.engine.early_fencing.isr_check import IsrCheck
-from quorate.controller.engine.events import ConnectionClosed, PortState, Submitted
+from quorate.controller.engine.events import ConnectionClosed, PortsProbed, PortState, Submitted
 from quorate.controller.engine.limits import DEFAULT_LIMITS
 from quorate.controller.engine.requests import OwnOperation, PendingRequest
 from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.table import PAGE_ROWS, Page
+from quorate.metadata.protocol.cluster import MetadataResponsePartition, MetadataResponseTopic
+from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.metadata.records import MigrationState, RecoveryStateRecord, ZkMigrationStateRecord
+from quorate.metadata.server.queries.reassignments import partition_reassignments_response
 from tests.controller.cluster_state import SESSION_MS, config, directory
 from tests.controller.probed_brokers import Connection, ProbedBrokers, ports_of
 from tests.controller.stepped_controller import SteppedController, create, registration
@@ -198,16 +203,17 @@ def test_a_broker_may_inherit_the_address_of_a_crashed_one():
     assert availability(cluster, 4) == "available"
 
 
-def test_probes_go_to_the_source_address_and_end():
+def test_probes_go_to_the_source_address_at_a_bounded_rate():
     cluster = registered(broker_session_timeout_ms=1_000 * SESSION_MS)
     cluster.start(4, ports=range(100, 101 + MAX_PORTS))
     cluster.ports |= dict.fromkeys(ports_of(1), PortState.UNKNOWN)
     cluster.run()
     cluster.disconnect(2)
-    cluster.run(30, round_ms=60_000)
+    cluster.run(120, round_ms=500)
 
     probed = [probe.broker_id for probe in cluster.probes]
-    assert [probed.count(id) for id in (1, 2, 3, 4)] == [MAX_ATTEMPTS, 1 + MAX_ATTEMPTS, 1, 0]
+    assert [probed.count(id) for id in (2, 4)] == [1 + MAX_ATTEMPTS, 0]
+    assert all(10 <= probed.count(id) <= 13 for id in (1, 3))
     assert {probe.host for probe in cluster.probes} == {"10.0.0.7"}
 
 
@@ -239,6 +245,143 @@ def test_only_the_numeric_source_of_a_direct_and_current_heartbeat_is_probed(hos
     )
     cluster.node.step(Submitted(pending))
     assert [probe.host for probe in cluster.node.turn().probes] == [host] * is_probed
+
+
+# ---- rechecks
+
+FIREWALL_RULES = [pytest.param(PortState.REFUSED, id="reject"), pytest.param(PortState.UNKNOWN, id="drop")]
+
+
+def start_recheck(cluster):
+    """Leaves a recheck of broker 1 in flight."""
+    cluster.node.pass_time(5_000)
+    cluster.heartbeat(1)
+    assert [probe.broker_id for probe in cluster.node.turn().probes] == [1]
+
+
+@pytest.mark.parametrize("rule", FIREWALL_RULES)
+def test_ports_that_stop_accepting_while_heartbeats_continue_no_longer_count(rule):
+    cluster = running()
+    cluster.ports |= dict.fromkeys(ports_of(1), rule)
+    cluster.run(12, round_ms=500)
+    assert cluster.node.controller.early_fencing() == {1: "unreachable", 2: "available", 3: "available"}
+
+    cluster.ports |= dict.fromkeys(ports_of(1), PortState.REFUSED)
+    cluster.disconnect(1)
+    cluster.run()
+    assert cluster.fenced == []
+    assert cluster.log_lines.count("no longer accepts probes on port 9001") == 1
+
+
+@pytest.mark.parametrize("rule", FIREWALL_RULES)
+def test_a_port_counts_again_when_an_old_firewall_rule_is_removed(rule):
+    cluster = running()
+    cluster.ports |= dict.fromkeys(ports_of(1), rule)
+    cluster.run(150, round_ms=2_000)
+    cluster.ports |= dict.fromkeys(ports_of(1), PortState.ACCEPTED)
+    cluster.run(22, round_ms=500)
+    assert availability(cluster) == "available"
+    cluster.run()
+    assert cluster.log_lines.count("no longer accepts") == 1
+
+    cluster.kill(1)
+    cluster.run(3, round_ms=0)
+    assert cluster.fenced == [1]
+
+
+@pytest.mark.parametrize("rule", FIREWALL_RULES)
+@pytest.mark.parametrize(("state", "fenced"), [(PortState.ACCEPTED, []), (PortState.REFUSED, [1])])
+def test_the_remaining_port_decides_when_a_firewall_blocks_the_other(rule, state, fenced):
+    cluster = running()
+    blocked, remaining = ports_of(1)
+    cluster.ports[blocked] = rule
+    cluster.run(12, round_ms=500)
+    assert availability(cluster) == "available"
+
+    cluster.ports[remaining] = state
+    cluster.disconnect(1)
+    cluster.run()
+    assert cluster.fenced == fenced
+
+
+def test_a_recheck_that_notices_a_crash_first_does_not_prevent_the_fence():
+    cluster = running()
+    start_recheck(cluster)
+    cluster.ports |= dict.fromkeys(ports_of(1), PortState.REFUSED)
+    cluster.complete_probes()
+    cluster.kill(1)
+    cluster.heartbeat(1)  # it was in flight
+    cluster.run(3, round_ms=0)
+    assert cluster.fenced == [1]
+
+
+def test_a_broker_that_reconnects_after_a_refusal_survives_the_next_reset():
+    cluster = running()
+    cluster.ports |= dict.fromkeys(ports_of(1), PortState.REFUSED)
+    cluster.disconnect(1)
+    cluster.node.turn()
+    cluster.complete_probes()
+    cluster.connect(1)
+    cluster.fetch(1)
+    cluster.disconnect(1)
+    cluster.run()
+    assert cluster.fenced == []
+
+
+def test_an_accepted_probe_expires_even_if_its_result_is_late():
+    cluster = running(broker_session_timeout_ms=10 * SESSION_MS)
+    start_recheck(cluster)
+    cluster.node.pass_time(15_001)
+    cluster.complete_probes()
+    cluster.ports |= dict.fromkeys(ports_of(1), PortState.REFUSED)
+    cluster.heartbeat(1)
+    cluster.disconnect(1)
+    cluster.run()
+    assert (cluster.fenced, availability(cluster)) == ([], "unreachable")
+
+
+def test_a_broker_that_hangs_before_it_crashes_is_fenced_early():
+    cluster = running(broker_session_timeout_ms=10 * SESSION_MS)
+    cluster.responding.remove(1)
+    cluster.run(30, round_ms=1_000)
+    cluster.kill(1)
+    cluster.run(3, round_ms=0)
+    assert cluster.fenced == [1]
+
+
+def test_dropped_probes_of_many_brokers_delay_neither_rechecks_nor_a_failover():
+    cluster = registered(100)
+    node, in_flight = cluster.node, []
+    cluster.run(16, round_ms=0)
+    cluster.ports |= {ports_of(id)[1]: PortState.UNKNOWN for id in cluster.responding}
+
+    def complete(probes):
+        for probe in probes:
+            in_flight.remove(probe)
+            node.step(PortsProbed(probe, {port: cluster.ports[port] for port in probe.ports}))
+        in_flight.extend(node.turn().probes)
+        assert len(in_flight) <= MAX_PROBES // 2
+
+    def is_answered(probe):
+        return all(cluster.ports[port] is not PortState.UNKNOWN for port in probe.ports)
+
+    def run(seconds):
+        """A dropped probe takes half a second, and the others no time."""
+        for _ in range(2 * seconds):
+            node.now_ms += 500
+            for broker_id in cluster.responding:
+                cluster.heartbeat(broker_id)
+            complete(list(in_flight))
+            while answered := list(filter(is_answered, in_flight)):
+                complete(answered)
+
+    run(20)
+    assert set(node.controller.early_fencing().values()) == {"available"}
+    cluster.ports |= {ports_of(id)[0]: PortState.REFUSED for id in range(2, 101)}
+    run(6)
+    assert [id for id, state in node.controller.early_fencing().items() if state != "unreachable"] == [1]
+    cluster.kill(1)
+    assert [probe.broker_id for probe in node.turn().probes] == [1]
 
 
 # ---- peers
@@ -331,6 +474,36 @@ def test_a_shrunken_isr_does_not_fall_below_two(replicas, isr, fenced):
     cluster.kill(1)
     cluster.run()
     assert cluster.fenced == fenced
+
+
+@pytest.mark.parametrize(
+    ("replicas", "target", "isr", "fenced"),
+    [
+        ((2, 1), (2, 3), (2, 1), [1]),
+        ((1,), (1, 2, 3), (1,), [1]),
+        ((2,), (2, 1, 3), (2, 1), [1]),
+        ((1, 2), (3, 4), (1, 2), [1]),
+        ((1, 2), (3, 4), (1, 3), []),
+        ((1, 2), (1, 3), (1,), []),
+        ((1, 2, 3), (1, 2, 4), (1, 2), []),
+    ],
+)
+def test_an_isr_does_not_lack_a_replica_that_is_being_added(replicas, target, isr, fenced):
+    cluster = running(4)
+    cluster.create("u", replicas)
+    cluster.reassign("u", target)
+    cluster.set_isr("u", isr)
+    controller = cluster.node.controller
+    moves = partition_reassignments_response(controller.newest_image, ListPartitionReassignmentsRequest())
+    partition = MetadataResponsePartition(
+        partition_index=0, leader_id=isr[0], replica_nodes=tuple({*replicas, *target}), isr_nodes=isr
+    )
+    topic = MetadataResponseTopic(name="u", partitions=(partition,))
+    shown = states_by_broker(controller.early_fencing(), [topic], adding_replicas(moves))
+
+    cluster.kill(1)
+    cluster.run()
+    assert (cluster.fenced, shown[1]) == (fenced, "available" if fenced else "small-isr")
 
 
 def test_an_isr_that_changes_between_two_slices_is_checked_again():

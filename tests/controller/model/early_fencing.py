@@ -13,7 +13,9 @@ def may_fence_early(cluster: Cluster, crashed: int, survivors: set[int]) -> bool
     for partition in cluster.partitions.values():
         if crashed in partition.isr:
             remaining = set(partition.isr) - {crashed}
-            is_shrunken = len(partition.isr) < len(partition.replicas)
+            is_shrunken = any(
+                id not in partition.isr for id in partition.replicas if id not in partition.adding
+            )
             if not remaining <= survivors or (is_shrunken and len(remaining) < 2):
                 return False
     return bool(survivors)
