@@ -19,6 +19,7 @@ class ProbedCluster(MixedCluster):
     def __init__(self, directory: pathlib.Path, cell: Cell) -> None:
         super().__init__(directory, cell)
         self._extra_addresses: dict[tuple[int, str], Address] = {}
+        self._early_fences = 0
 
     def address_of(self, node: Node, listener: str) -> Address:
         """Returns the address of the node's metrics listener, or of its listener for a security protocol."""
@@ -49,7 +50,7 @@ class ProbedCluster(MixedCluster):
     def may_exit(self, node: Node) -> bool:
         return False
 
-    async def _until_metric(self, name: str, value: int, **labels: str) -> None:
+    async def until_metric(self, name: str, value: int, **labels: str) -> None:
         """Waits for a value at the active controller, which may serve a cached page."""
 
         async def matches() -> bool:
@@ -61,7 +62,7 @@ class ProbedCluster(MixedCluster):
     async def until_availability(self, **brokers_by_state: int) -> None:
         """Waits until the active controller reports this many brokers in each state of early fencing."""
         for state, count in brokers_by_state.items():
-            await self._until_metric("quorate_controller_early_fencing_brokers", count, state=state)
+            await self.until_metric("quorate_controller_early_fencing_brokers", count, state=state)
 
     async def fenced_ids(self) -> set[int]:
         leader = await self.leader()
@@ -78,5 +79,6 @@ class ProbedCluster(MixedCluster):
             return await self.fenced_ids() - fenced_before
 
         assert await self.until(newly_fenced, f"{broker} is fenced") == {broker.id}
-        await self._until_metric("quorate_controller_early_fences_total", len(fenced_before) + 1)
-        await self._until_metric("quorate_controller_false_early_fences_total", 0)
+        self._early_fences += 1
+        await self.until_metric("quorate_controller_early_fences_total", self._early_fences)
+        await self.until_metric("quorate_controller_false_early_fences_total", 0)
