@@ -67,4 +67,11 @@ def _from_properties(texts: Mapping[str, Text]) -> list[ScramText]:
 
 
 def _from_lines(lines: Iterable[str]) -> list[ScramText]:
-    return [user_credential(_OPTION, line, in_file=True) for line in lines]
+    credentials = [user_credential(_OPTION, line, in_file=True) for line in lines]
+    if not credentials:
+        raise WrongUsage(
+            f"Invalid {_OPTION}.",
+            why="it has no credentials",
+            remedy="add a line such as SCRAM-SHA-256=password=secret",
+        )
+    return credentials

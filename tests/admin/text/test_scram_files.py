@@ -45,3 +45,11 @@ def test_a_continued_line_needs_the_java_format(read):
     assert "--file-format java" in refused.value.text()
     assert "hunter" not in refused.value.text()
     assert read("a\\\n  hunter", FileFormat.JAVA) == ("ahunter", 0)
+
+
+@pytest.mark.parametrize("file_format", [None, FileFormat.JAVA])
+def test_an_empty_file_does_not_count_as_omitted(tmp_path, file_format):
+    (tmp_path / "empty").touch()
+
+    with pytest.raises(WrongUsage):
+        read_credentials(tmp_path / "empty", file_format, list)

@@ -304,7 +304,7 @@ def test_restore_refuses_the_backup_of_an_earlier_attempt(run, convert, zookeepe
     run(f"migrate offline revert {there} --manifest move/manifest.json --lost-broker 1 --lost-broker 2")
     assert "of an earlier attempt" in run(restore).err
     trio.run(store, zookeeper, SetData(CONFIG, config({"retention.ms": "5"}).encode()))
-    run(f"{convert} 1.json 2.json --metadata-dir here --out second")
+    run(f"{convert} 1.json 2.json --metadata-dir here".replace("--out move", "--out second"))
 
     assert "of an earlier attempt" in run(restore).err
     assert run(restore.replace("move/", "second/")).code == 0
