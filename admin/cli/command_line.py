@@ -25,7 +25,7 @@ from quorate.admin.text.shell import has_secret_config, quote, secret_placeholde
 
 _SERVERS: Final = {"--bootstrap": "QUORATE_BOOTSTRAP", "--zookeeper": "QUORATE_ZOOKEEPER"}
 """The options that name servers, and their variables. A variable may have been set for one command only."""
-_FILE_SOURCES: Final = ("--directory", "--dump")
+_FILE_SOURCES: Final[tuple[str, ...]] = ("--directory", "--dump")
 """The options with which a command reads files instead of servers."""
 _STANDARD_NAMES: Final = {
     **OPTION_SYNONYMS,

@@ -90,7 +90,7 @@ def unknown_command_remedy(
     )
     if matches and not group:
         rest = [token for token in rest if token is not second]
-    matches = (
+    paths: Sequence[_Path] = (
         matches
         or [
             (*group, name)
@@ -99,9 +99,9 @@ def unknown_command_remedy(
         or _search_all_groups(root, typed_name, synonyms if group else ())
         or [(name,) for name in root.commands if _singular(name) in _related(typed_name)]
     )
-    if 0 < len(matches) <= _MAX_SUGGESTIONS:
+    if 0 < len(paths) <= _MAX_SUGGESTIONS:
         args = [arg for token in rest for arg in token.typed]
-        commands = (f"`{command_line.related(*root.standard_order([*path, *args]))}`" for path in matches)
+        commands = (f"`{command_line.related(*root.standard_order([*path, *args]))}`" for path in paths)
         return f"did you mean {' or '.join(commands)}?"
     return f"choose one of {', '.join(ctx.command.commands)};\nsee `{ctx.command_path} --help`"
 

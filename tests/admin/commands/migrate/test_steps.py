@@ -341,7 +341,7 @@ def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, qu
     dump = tmp_path / "tree.jsonl"
     tree = {node.path: node for node in all_znodes(quorum.server.state.tree)}
     dump.write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree))))
-    command = f"`quorate migrate run --replace {uuid_to_text(ClaimZnodes.of(tree).name)} --bootstrap "
+    command = f"`quorate migrate run --replace {uuid_to_text(ClaimZnodes.of(tree).name)}"
 
     given = ("--dump", str(dump), "--zookeeper-config", config)
     told = {
@@ -354,7 +354,8 @@ def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, qu
         "run --dry-run": 1, "run": 1, "plan": 10, "rehearse": 10,
     }  # fmt: skip
     for name, ran in told.items():
-        assert command in " ".join(ran.err.split()), name
+        ending = " --bootstrap " if name.startswith("run") else "`"
+        assert command + ending in " ".join(ran.err.split()), name
     assert command in _status_in(quorate, "WAIT_FOR_ORDER")["what_to_do"]
 
     replace = command.strip("`").split()[-2:]
