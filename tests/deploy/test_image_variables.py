@@ -228,6 +228,25 @@ def test_earlier_data_stops_only_a_member_without_a_log(container, capsys, file,
     assert container.starts({"ZOO_DATA_DIR": str(own)}, *args)
 
 
+def test_an_unreadable_data_path_of_another_image_stops_the_start(container, capsys) -> None:
+    (container.root / "bitnami").symlink_to("bitnami")  # unlike a permission, a loop also stops root
+
+    assert not container.starts(KAFKA)
+
+    assert "an unreadable directory" in capsys.readouterr().err
+
+
+def test_an_unused_volume_of_another_image_gets_a_warning(container, capsys, monkeypatch) -> None:
+    volume = container.root / "bitnami"
+    monkeypatch.setattr(
+        earlier_data, "mount_point", lambda path: volume if volume in path.parents else Path("/")
+    )
+
+    assert container.starts(KAFKA)
+
+    assert f"the volume at {volume} is unused" in capsys.readouterr().err
+
+
 def test_a_node_whose_log_was_set_aside_may_rejoin_beside_earlier_data(container) -> None:
     container.mount("bitnami/kafka/data/meta.properties", KAFKA_META)
     container.mount("var/lib/quorate/controller/.set-aside-1/meta.properties", OWN_META)
