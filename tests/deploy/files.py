@@ -8,7 +8,7 @@ from typing import Any, Final
 import pytest
 import yaml
 
-from tests.compatibility.releases import extract
+from tests.compatibility.releases import COMMITS, extract
 
 DEPLOY: Final = pathlib.Path(__file__).parents[2] / "configs" / "deploy"
 RELEASED: Final = pathlib.Path(__file__).parent / "manifests-0.5.0"
@@ -76,7 +76,7 @@ def alerts() -> dict[str, str]:
 
 def chart_of_0_6_0(directory: pathlib.Path) -> pathlib.Path:
     """Writes the last chart whose pods lack the label quorate/node-of, and returns its path."""
-    extract("0378281e:configs/deploy", directory, "chart")
+    extract(f"{COMMITS['0.6.0']}:configs/deploy", directory, "chart")
     return directory / "chart"
 
 
