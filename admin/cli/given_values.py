@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from quorate.admin.cli.help_text import argument_name
 from quorate.admin.cli.tokens import Unparsable, UsageError
+from quorate.metadata.explained import ExplainedError
 
 _LAST_VALUE_WINS: Final = frozenset({
     "--bootstrap", "--command-config", "--broker-command-config", "--zookeeper", "--zookeeper-config",
@@ -46,7 +47,7 @@ def check_values(ctx: Any, args: Sequence[str]) -> None:
         for value in values:
             is_stored_name = name in stored_names and value != ""
             if isinstance(value, str) and not is_stored_name:
-                reject_empty(name, value)
+                reject_empty(name, value, Unparsable)
         if is_option and not param.multiple and len(set(values)) > 1:
             raise _repetition_error(param)
 
@@ -56,10 +57,10 @@ def is_empty(value: str) -> bool:
     return not value.replace(",", "").strip()
 
 
-def reject_empty(name: str, value: str) -> None:
-    """Raises `Unparsable` if the value of an option or argument is empty."""
+def reject_empty(name: str, value: str, error: type[ExplainedError]) -> None:
+    """Raises `error` if the value of an option or argument is empty."""
     if is_empty(value) and not (name in _FREE_TEXT and "," in value):
-        raise Unparsable(
+        raise error(
             f"Invalid {name}.",
             why="the value has only commas" if "," in value else "the value is empty",
             remedy="give a value; if it comes from a shell variable, check that the variable is set",

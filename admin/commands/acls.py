@@ -391,9 +391,13 @@ def _trimmed_filter(exact: DeleteAclsFilter) -> DeleteAclsFilter:
 def _reject_blank_names(acl_filter: DeleteAclsFilter) -> None:
     if acl_filter.resource_name_filter is not None:
         option = value_warnings.resource_option(Resource(acl_filter.resource_type_filter))
-        reject_empty(option, acl_filter.resource_name_filter)
+        reject_empty(option, acl_filter.resource_name_filter, WrongUsage)
     if acl_filter.host_filter is not None:
-        reject_empty(f"--{Permission(acl_filter.permission_type).name.lower()}-host", acl_filter.host_filter)
+        reject_empty(
+            f"--{Permission(acl_filter.permission_type).name.lower()}-host",
+            acl_filter.host_filter,
+            WrongUsage,
+        )
 
 
 # --- options

@@ -123,7 +123,7 @@ def test_stored_untrimmed_names_are_listed_and_removed_without_their_replacement
     stored = [(f"{topic}\r", user), (topic, f"{user} "), (topic, "User:\r"), ("\r", user)]
     with monkeypatch.context() as earlier_release:
         earlier_release.setattr(parsing, "trim", str)
-        earlier_release.setattr("quorate.admin.cli.given_values.reject_empty", lambda name, value: None)
+        earlier_release.setattr("quorate.admin.cli.given_values.reject_empty", lambda *_: None)
         for group, principal in [*stored, (topic, user)]:
             assert ask("acls add", "--group", group, "--deny-principal", principal)[0] == 0
     replacement = (user, "ALL", "GROUP", topic, "DENY")
