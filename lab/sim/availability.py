@@ -120,7 +120,10 @@ class AvailabilityPhase:
         return max(active, key=lambda voter: voter.core.election.epoch, default=None)
 
     def _check(self, change: str, stays_ms: int = _STAYS_ACTIVE_MS) -> None:
-        """Waits until one controller has been active for a while, and has committed a record in that time."""
+        """Waits until one controller has been active for a while, and has committed a record in that time.
+
+        A voter that must yield counts only while a backoff delays its handover.
+        """
         world = self._world
         if all(map(self._may_decline_leadership, self._healthy())):
             world.marks["no healthy voter enforces the ACLs"] += 1
@@ -131,7 +134,7 @@ class AvailabilityPhase:
 
         def is_waiting() -> bool:
             active = self._active()
-            if active is None or active not in suitable:
+            if active is None or (active not in suitable and not active.handover_delay_ms):
                 return True
             core, now_ms = active.core, world.schedule.now_ms
             since_ms, end = began.setdefault(core.election.epoch, (now_ms, core.log.end.offset))

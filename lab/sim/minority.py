@@ -173,7 +173,10 @@ class LastingFault:
                 self._probe_service(leader, confirmed)
             return leader not in confirmed or len(world.acknowledged) == writes
 
-        world.run_while(is_waiting, SERVES_WITHIN_MS, f"service by the healthy majority {when}")
+        within_ms = SERVES_WITHIN_MS
+        if any(node.up and node.replica.disk_low for node in world.nodes):
+            within_ms += max(node.handover_delay_ms for node in world.nodes)
+        world.run_while(is_waiting, within_ms, f"service by the healthy majority {when}")
         leader = world.leader()
         assert leader is not None
         return leader

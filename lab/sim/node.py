@@ -158,6 +158,16 @@ class SimNode:
     def is_voter(self) -> bool:
         return self.key in self.safety_checks.members.voters
 
+    @property
+    def handover_delay_ms(self) -> int:
+        """How much longer this node's backoffs, or its own recent stall, may delay a handover."""
+        if not self.up:
+            return 0
+        handover = self.core.handover
+        ends = [backoff.until_ms for backoff in handover.backoffs.values()]
+        end_ms = max(self.clock_ms, handover.stalled_until_ms, *ends)
+        return max(0, self.simulated_time_at(end_ms) - self.schedule.now_ms)
+
     # ---- starting and stopping ---------------------------------------------------------------------------
 
     def start(self) -> None:
