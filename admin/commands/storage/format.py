@@ -139,9 +139,7 @@ def format_storage(
         first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram)),
         ignore_formatted=ignore_formatted,
     )
-    if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
-        check_voter_authentication(node)
-        check_controller_volumes(node, printer.warn)
+    _check_initial_voter(printer, node, plan)
     formatted = format_directory(plan, random.SystemRandom())
     if not formatted.already:
         warn_about_voters(plan.initial, node)
@@ -155,6 +153,12 @@ def format_storage(
         "already_formatted": formatted.already,
     }
     printer.show(document, _formatted_text(node, plan, metadata_version, already=formatted.already))
+
+
+def _check_initial_voter(printer: Printer, node: NodeConfig, plan: FormatPlan) -> None:
+    if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
+        check_voter_authentication(node)
+        check_controller_volumes(node, printer.warn)
 
 
 def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:

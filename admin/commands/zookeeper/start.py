@@ -92,11 +92,14 @@ def start(
         )
     else:
         config, warnings = read_zoo_cfg(zoo_cfg, overrides(properties or ()))
-    check_member_volumes(config.directory, config.data_dir, config.member_id, printer.warn)
     configure_process_logs(log_format)
     for warning in warnings:
         _log.warning(str(warning))
-    config = _with_metrics_variable(config)
+    _run(printer, _with_metrics_variable(config), stop_at_eof=stop_at_eof)
+
+
+def _run(printer: Printer, config: MemberConfig, *, stop_at_eof: bool) -> None:
+    check_member_volumes(config.directory, config.data_dir, config.member_id, printer.warn)
     serve(partial(run_member, config, partial(_print_ready, printer, config)), stop_at_eof=stop_at_eof)
 
 
