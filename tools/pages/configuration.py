@@ -32,7 +32,7 @@ names and meanings as in Kafka. Quorate-specific keys begin with `quorate.`.
 | any other name, or a pipe | Java's `.properties` |
 
 - **Encoding** is UTF-8, or what the byte order mark says. Comments may have bytes of other encodings.
-  Java reads `.properties` as Latin-1, so a password outside ASCII gets a warning unless it is written with Unicode escapes.
+  Java reads `.properties` as Latin-1, so a password outside ASCII gets a warning unless it uses Unicode escapes.
 - **Environment variables** override the configuration file: `QUORATE_NODE_ID` is `node.id`, `QUORATE_LOG_LEVEL` is
   `quorate.log.level`.
 - **`${…}`** is replaced only by `config.providers` ([security.md](security.md)).
