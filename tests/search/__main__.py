@@ -20,6 +20,7 @@ def main(args: Sequence[str] | None = None) -> int:
     bounds = parser.add_argument_group("changes to the models", argument_default=argparse.SUPPRESS)
     bounds.add_argument("--start", choices=("formatted", "settled", "two-leaders"), help="the first state")
     bounds.add_argument("--last-epoch", type=int, help="the highest epoch that a voter may enter")
+    bounds.add_argument("--max-moves", type=int, help="the length of the longest history")
     bounds.add_argument("--writes", type=int, help="the number of client writes")
     bounds.add_argument("--restarts", action="store_true", help="voters restart, any number of times")
     changes = vars(parser.parse_args(args))

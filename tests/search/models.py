@@ -22,6 +22,8 @@ class Model:
     start: Literal["formatted", "settled", "two-leaders"] = "settled"
     """Empty logs; or A leads epoch 1, and all have its first batch; or then a revert has given epoch 2 two leaders."""
     last_epoch: int = 2
+    max_moves: int | None = None
+    """The length of the longest history. A request with its response is one move."""
     writes: int = 0
     restarts: bool = False
     """Whether voters restart, any number of times."""
@@ -45,7 +47,7 @@ IN_CI: Final = {
 }
 IN_FULL_RUN: Final = {
     "first-election": Model(start="formatted", last_epoch=1),
-    "write-and-restarts": Model(writes=1, restarts=True),
+    "write-and-restarts": Model(writes=1, restarts=True, max_moves=15),
     "reformat-and-write": Model(fault="reformat", writes=1),
 }
 MODELS: Final = IN_CI | IN_FULL_RUN

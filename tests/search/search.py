@@ -2,7 +2,6 @@
 
 import functools
 import gc
-from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
@@ -24,7 +23,7 @@ class Result:
     states: int
     voter_states: int
     is_complete: bool = False
-    """Whether all states were visited, and none violates an invariant."""
+    """Whether all states within the model's bounds were visited, and none violates an invariant."""
     violated: Callable[..., bool] | None = None
     history: tuple[str, ...] = ()
 
@@ -59,27 +58,38 @@ class _Search:
         self._judge = functools.cache(self._check_invariants)
 
     def run(self, max_states: int) -> Result:
-        parents, start = self._parents, self._moves.start
+        start = self._moves.start
         first = start, 0, max((voter.facts.committed for voter in start), key=len)
-        parents[first] = None
+        self._parents[first] = None
+        frontier, moves = [first], 0
+        while frontier and moves != self._model.max_moves:
+            successors: list[State] = []
+            for state in frontier:
+                if violation := self._expand(state, successors):
+                    return violation
+                if len(self._parents) > max_states:
+                    return Result(len(self._parents), len(self._moves.voters))
+            frontier, moves = successors, moves + 1
+        return Result(len(self._parents), len(self._moves.voters), is_complete=True)
+
+    def _expand(self, state: State, successors: list[State]) -> Result | None:
+        """Adds the new states that are one move away to `successors`, or returns a violation."""
+        quorum, writes, committed = state
         has_reformat = self._model.fault == "reformat"
-        queue = deque([first])
-        while queue and len(parents) <= max_states:
-            state = quorum, writes, committed = queue.popleft()
-            may_revive = has_reformat and any(voter.has_lost_log or not voter.facts.log for voter in quorum)
-            for _, after, writes_after in self._moves.of(quorum, writes):
-                if may_revive and not no_revived_leader(quorum, after):
-                    return self._violation(no_revived_leader, state, after)
-                if (after, writes_after, committed) in parents:
-                    continue
-                committed_after, violated = self._judge(committed, *[voter.facts for voter in after])
-                if violated is not None:
-                    return self._violation(violated, state, after)
-                successor = after, writes_after, committed_after
-                if successor not in parents:
-                    parents[successor] = state
-                    queue.append(successor)
-        return Result(len(parents), len(self._moves.voters), is_complete=not queue)
+        may_revive = has_reformat and any(voter.has_lost_log or not voter.facts.log for voter in quorum)
+        for _, after, writes_after in self._moves.of(quorum, writes):
+            if may_revive and not no_revived_leader(quorum, after):
+                return self._violation(no_revived_leader, state, after)
+            if (after, writes_after, committed) in self._parents:
+                continue
+            committed_after, violated = self._judge(committed, *[voter.facts for voter in after])
+            if violated is not None:
+                return self._violation(violated, state, after)
+            successor = after, writes_after, committed_after
+            if successor not in self._parents:
+                self._parents[successor] = state
+                successors.append(successor)
+        return None
 
     def _check_invariants(self, committed: Log, *voters: Facts) -> tuple[Log, Invariant | None]:
         """Returns the committed log with the voters' new commits, and the first violated invariant."""

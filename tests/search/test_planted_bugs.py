@@ -90,7 +90,8 @@ def test_planted_bug_violates_its_invariant(name):
 
 def test_commit_without_a_majority_is_reported_with_a_shortest_history(capsys):
     with mutated(replication._advance_high_watermark, "ends[voters.majority - 1]", "ends[0]"):
-        assert main(["elections"]) == 1
+        assert search(Model(max_moves=2)).is_complete
+        assert main(["elections", "--max-moves", "3"]) == 1
     verdict, _legend, _start, *history = capsys.readouterr().out.splitlines()
     assert verdict.endswith("A majority of the disks has all committed records.")
     assert [" ".join(line.split()) for line in history] == [
