@@ -14,7 +14,7 @@ import typer
 import typer.core
 
 from quorate.admin.cli import command_line
-from quorate.admin.cli.given_values import check_values
+from quorate.admin.cli.given_values import check_values, reject_option_as_value
 from quorate.admin.cli.help_text import PlainHelp, usage
 from quorate.admin.cli.tokens import (
     COMMON,
@@ -99,6 +99,8 @@ _JSON: Final = "--json"
 _OUTPUT: Final = ("--output", "-o", "--write-out", "-w", "--format")
 _YES_OPTIONS: Final = ("--yes", "-y")
 """Options that every command accepts. They have no effect if it asks for no confirmation."""
+_GENERAL_OPTIONS: Final = ("--", "--dry-run", "--validate-only", _JSON, *_YES_OPTIONS)
+"""Arguments that are never meant as a value, even if the command does not declare them."""
 _UNSUPPORTED_OPTIONS: Final = {
     "--zookeeper": "use --bootstrap-server HOST:PORT of a broker or controller, as in Kafka's tools since 3.0",
     "--authorizer-properties": "use --bootstrap-server HOST:PORT of a broker or controller",
@@ -144,6 +146,9 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
             _record(ctx, args)
             if ctx.parent is None and args:
                 _reject_with_remedy(args[0], args[1:])
+            own = option_arities(self)
+            for token in itertools.takewhile(lambda token: token.name, tokenize(args, own)):
+                reject_option_as_value(token, own)
             check_values(ctx, args)
         return super().parse_args(ctx, args)
 
@@ -267,6 +272,7 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     aliases |= {name: True for name in argument_options if name not in takes_value}
     tokens: list[Token] = []
     for token in tokenize(args, {**takes_value, **aliases}):
+        reject_option_as_value(token, (*takes_value, *aliases, *_GENERAL_OPTIONS))
         if takes_value.get(token.name) and token.value == ("",):  # the parser would read `-t=` as "="
             tokens.append(Token(token.name, (token.name, "")))
         elif token.argv == (_CLUSTER_NAME,) and tokens and tokens[-1].name == "--cluster":
@@ -284,7 +290,7 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
             remedy = f"the usage is `{line}`; add --help for the options"
             raise Unparsable(f"No such option: {token.name}", remedy=remedy)
         elif token.name in argument_options:
-            tokens.insert(0, Token("", token.value))
+            tokens.insert(0, Token("", token.value or ("",)))
         elif token.name == "--override" and command.name == "start" and first_argument == "CONFIG":
             raise Unparsable("No such option: --override", remedy=_start_remedy(args, ctx.info_name))
         elif (

@@ -5,16 +5,17 @@ which may be all operations or all topics.
 """
 
 import copy
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from quorate.admin.cli.help_text import argument_name
-from quorate.admin.cli.tokens import Unparsable, UsageError
+from quorate.admin.cli.tokens import Token, Unparsable, UsageError, tokenize
 from quorate.metadata.explained import ExplainedError
 
 _LAST_VALUE_WINS: Final = frozenset({
     "--bootstrap", "--command-config", "--broker-command-config", "--zookeeper", "--zookeeper-config",
     "--timeout", "--session-timeout", "--output", "--log-format",
+    "--name", "--keep", "--fallback-directory",  # of `snapshot rotate`, which quorate-backup@.service wraps
 })  # fmt: skip
 """The options that a wrapper script may set, and its caller override."""
 _FREE_TEXT: Final = ("--password", "--identifier")
@@ -27,6 +28,7 @@ _STORED_NAMES: Final = {
     "users delete": ("--user",),
 }
 """The options that take a blank name literally, so that an entry which has one can be removed."""
+_GIVE_VALUE: Final = "give a value; if it comes from a shell variable, check that the variable is set"
 
 
 def check_values(ctx: Any, args: Sequence[str]) -> None:
@@ -52,6 +54,25 @@ def check_values(ctx: Any, args: Sequence[str]) -> None:
             raise _repetition_error(param)
 
 
+def reject_option_as_value(token: Token, options: Collection[str]) -> None:
+    """Raises `Unparsable` if an option would take one of `options` as its value.
+
+    The shell drops an empty variable without quotation marks, so `--topic $T --dry-run` would be no dry run.
+    """
+    if token.name == "--" or len(token.argv) < 2:
+        return
+    following = next(tokenize(token.value, {})).argv[0]
+    # A short option must stand alone, because ids and passwords may begin with a hyphen.
+    name = following.partition("=")[0] if following.startswith("--") else following
+    if name in options:
+        attached = f"{token.name}=VALUE" if token.name.startswith("--") else f"{token.name}VALUE"
+        raise Unparsable(
+            f"Invalid {token.name}.",
+            why=f"the value is missing before {name}",
+            remedy=f"{_GIVE_VALUE};\nfor a value that looks like an option, write {attached}",
+        )
+
+
 def is_empty(value: str) -> bool:
     """Tells whether a value is empty, blank, or a list without entries."""
     return not value.replace(",", "").strip()
@@ -63,7 +84,7 @@ def reject_empty(name: str, value: str, error: type[ExplainedError]) -> None:
         raise error(
             f"Invalid {name}.",
             why="the value has only commas" if "," in value else "the value is empty",
-            remedy="give a value; if it comes from a shell variable, check that the variable is set",
+            remedy=_GIVE_VALUE,
         )
 
 

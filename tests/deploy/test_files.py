@@ -220,8 +220,9 @@ def test_the_backup_timer_is_valid_and_hardened(role: str, tmp_path: pathlib.Pat
     )
 
 
+@pytest.mark.parametrize("has_options", [False, True])
 def test_the_backup_units_command_writes_the_metrics_that_the_alerts_read(
-    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+    has_options: bool, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("QUORATE_BOOTSTRAP", raising=False)
     unit = (DEPLOY / "systemd" / "quorate-backup@.service").read_text().replace("%i", "controller")
@@ -229,9 +230,11 @@ def test_the_backup_units_command_writes_the_metrics_that_the_alerts_read(
     variables = dict(one.split("=") for one in keys["Environment"].split())
     folder = tmp_path / keys["StateDirectory"]
     folder.mkdir(parents=True)
-    Disk(tmp_path / "quorate" / "controller")
+    data = tmp_path / "quorate" / ("elsewhere" if has_options else "controller")
+    Disk(data)
+    options = f"--fallback-directory={data} --keep=3" if has_options else ""
 
-    assert main(string.Template(keys["ExecStart"]).substitute(variables, OPTIONS="").split()[1:]) == 0
+    assert main(string.Template(keys["ExecStart"]).substitute(variables, OPTIONS=options).split()[1:]) == 0
 
     written = re.findall(
         r'^(\w+)\{backup="quorate"\} \d+$', (folder / "quorate.prom").read_text(), re.MULTILINE

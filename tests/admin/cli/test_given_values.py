@@ -20,7 +20,7 @@ BLANK = (" ", "\t\r\n", "\xa0")
 COMMAS = (",", " , ,")
 LAST_VALUE_WINS = {
     "--bootstrap", "--zookeeper", "--command-config", "--broker-command-config", "--zookeeper-config",
-    "--timeout", "--session-timeout", "--output", "--log-format",
+    "--timeout", "--session-timeout", "--output", "--log-format", "--name", "--keep", "--fallback-directory",
 }  # fmt: skip
 RESOURCES = {"--topic", "--group", "--transactional-id", "--delegation-token", "--user-principal"}
 TAKE_BLANK_NAMES = {
@@ -91,6 +91,21 @@ def test_every_option_rejects_blanks_and_a_list_without_entries():
         assert is_refused_as_empty(*path, name, value) != is_literal, (path, name, value)
 
 
+def test_no_option_takes_the_next_option_as_its_value():
+    for path, _, names in options():
+        for name in names:
+            assert f"the value is missing before {names[0]}" in refusal(*path, name, names[0]), (path, name)
+        assert refusal(*path, f"{names[0]}={names[0]}") == ""
+
+
+@pytest.mark.parametrize(
+    "following", ["--dry-run", "\u2013dry-run", "--bootstrap=h:1", "--endpoints=h:1", "--json", "-y", "--"]
+)
+@pytest.mark.parametrize("line", ["topics delete --topic a", "kafka-topics.sh --delete", "acls add"])
+def test_an_unquoted_empty_variable_does_not_consume_an_option(line, following):
+    assert "the value is missing" in refusal(*line.split(), "--topic", following)
+
+
 def test_every_argument_rejects_an_empty_value():
     for path, command in walk(ROOT):
         count = sum(param.param_type_name == "argument" for param in command.params)
@@ -119,6 +134,8 @@ def test_every_single_valued_option_rejects_two_different_values():
         ("topics rm a ''", "Invalid --topic."),
         ("kafka-storage.sh format -t a --config=", "Invalid CONFIG."),
         ("quorum remove-controller --controller-id ''", "Invalid NODE_ID."),
+        ("quorum add-controller --id", "Invalid NODE_ID."),
+        ("--command-config --dry-run topics delete a", "Invalid --command-config."),
         ("log verify a ''", "Invalid DIRECTORY."),
         ("quotas alter --user ' ' --add-config a=1", "Invalid --user."),
         ("storage format f -st a -gt b", "--cluster-id / -t is repeated"),
@@ -140,6 +157,10 @@ def test_the_rules_apply_to_the_forms_of_other_tools(line, expected):
         "zookeeper lock /a -- printf '' --wait 1 --wait 2",
         "topics create a --dry-run --validate-only",
         "topics list --topic '' --help",
+        "zookeeper lock /a -- --wait",
+        "storage format f -t -tKx0Vb3QwKjzr1qZcJHyg",
+        "users create a --password --secret",
+        "tokens create --max-life-time-period -1",
     ],
 )
 def test_values_with_a_meaning_are_accepted(line):
