@@ -544,17 +544,19 @@ def _ps_entries(mark: bytes) -> dict[int, _Entry]:
     return table
 
 
-def mount_point(path: pathlib.Path) -> pathlib.Path:
-    """Returns the mount point of the volume on which this path is, or would be created.
-
-    Only Linux's table of mounts shows a bind mount within one file system, as a container's volume may be.
-    """
+def mount_table() -> set[str]:
+    """Returns Linux's mount points. Only this table shows a bind mount within one file system, as a volume may be."""
     try:
         lines = pathlib.Path("/proc/self/mountinfo").read_bytes().splitlines()
     except OSError:
         lines = []
     # The table writes a space as an octal escape.
-    mounts = {os.fsdecode(line.split(b" ")[4].decode("unicode_escape").encode("latin-1")) for line in lines}
+    return {os.fsdecode(line.split(b" ")[4].decode("unicode_escape").encode("latin-1")) for line in lines}
+
+
+def mount_point(path: pathlib.Path) -> pathlib.Path:
+    """Returns the mount point of the volume on which this path is, or would be created."""
+    mounts = mount_table()
     candidate = pathlib.Path(os.path.realpath(path))
     while candidate != candidate.parent and str(candidate) not in mounts and not os.path.ismount(candidate):
         candidate = candidate.parent

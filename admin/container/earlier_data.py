@@ -1,7 +1,8 @@
 """Keeps a node in a container from starting empty while a volume has the data of an earlier cluster (shell).
 
 That happens when the image, a mount path or a directory setting changes. The search covers the data directories of
-the Apache, Confluent and Bitnami images and of this one, and the surroundings of the node's own directory.
+the Apache, Confluent and Bitnami images and of this one, the surroundings of the node's own directory, and the top
+levels of every volume.
 On a host these paths may belong to other services, so only the image's entry point enables the search.
 """
 
@@ -20,10 +21,11 @@ from quorate.library.reporting import Warn
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.metadata.server.config.node import NodeConfig
-from quorate.metadata.system import mount_point
+from quorate.metadata.system import mount_point, mount_table
 
-CONTROLLER_DIRECTORY: Final = "var/lib/quorate/controller"
-MEMBER_DIRECTORY: Final = "var/lib/quorate/zookeeper"
+_OWN_VOLUME: Final = "var/lib/quorate"
+CONTROLLER_DIRECTORY: Final = f"{_OWN_VOLUME}/controller"
+MEMBER_DIRECTORY: Final = f"{_OWN_VOLUME}/zookeeper"
 _KAFKA_DIRECTORIES: Final = (
     "var/lib/kafka/data",
     "bitnami/kafka/data",
@@ -38,6 +40,9 @@ _ZOOKEEPER_DIRECTORIES: Final = (
     "var/lib/zookeeper/log",
     "bitnami/zookeeper/data",
 )
+_PATHS_IN_VOLUME: Final = (".", "data", "kafka/data", "zookeeper/data")
+"""Where other images keep their data, relative to the root of their volume."""
+_KERNEL_MOUNTS: Final = ("dev", "proc", "sys")
 _MAX_ENTRIES: Final = 10_000
 _MAX_IDENTITY_BYTES: Final = 4096
 _MAX_SHOWN: Final = 4
@@ -100,7 +105,8 @@ def check_controller_volumes(config: NodeConfig, warn: Warn) -> None:
     ]
     configured = [Path(path).absolute() for path in log_dirs if path]
     standard = [_CONTAINER.root / path for path in (CONTROLLER_DIRECTORY, *_KAFKA_DIRECTORIES)]
-    _refuse_if_found(own, _candidates([own, *configured, *standard], config.node_id), _metadata_in)
+    candidates = _candidates(_CONTAINER.root, [own, *configured, *standard], config.node_id)
+    _refuse_if_found(own, candidates, _metadata_in)
     warn(list(_unused_volumes(standard[1:], [own])))
 
 
@@ -112,7 +118,7 @@ def check_member_volumes(own: Path, data_dir: Path | None, member_id: int, warn:
     if any(_inspect(path, _tree_in) for path in configured):
         return  # the member converts or refuses that data itself
     standard = [_CONTAINER.root / path for path in (MEMBER_DIRECTORY, *_ZOOKEEPER_DIRECTORIES)]
-    _refuse_if_found(own, _candidates([*configured, *standard], member_id), _tree_in)
+    _refuse_if_found(own, _candidates(_CONTAINER.root, [*configured, *standard], member_id), _tree_in)
     warn(list(_unused_volumes(standard[1:], configured)))
 
 
@@ -131,21 +137,33 @@ def _refuse_if_found(own: Path, candidates: Iterator[Path], data_in: Callable[[P
     )
 
 
-def _candidates(directories: Sequence[Path], node_id: int) -> Iterator[Path]:
-    """Yields the directories, and then their parents, siblings and children.
+def _candidates(root: Path, directories: Sequence[Path], node_id: int) -> Iterator[Path]:
+    """Yields the directories, then their parents, siblings and children, and then the top levels of each volume.
 
     Nodes may share a volume, so such a neighbor counts only if it is readable and has no other node's id.
     """
     yield from directories
-    for parent in dict.fromkeys([*directories, *(directory.parent for directory in directories)]):
+    # A pod may inherit the claim of another chart, which numbered its nodes differently.
+    yield from (root / _OWN_VOLUME / path for path in _PATHS_IN_VOLUME)
+    parents = [directory.parent for directory in directories]
+    for parent in dict.fromkeys([*directories, *parents, *_volumes(root)]):
         with contextlib.suppress(OSError):
-            for neighbor in (parent, *(parent / name for name in layout.occupants(_names(parent)))):
-                with contextlib.suppress(OSError):
-                    owner = _NODE_ID.search(
-                        _read(neighbor / layout.META_PROPERTIES) or _read(neighbor / "myid")
-                    )
-                    if _names(neighbor) and (owner is None or int(owner[1]) == node_id):
-                        yield neighbor
+            neighbors = [parent / name for name in (*_PATHS_IN_VOLUME, *layout.occupants(_names(parent)))]
+            yield from (neighbor for neighbor in neighbors if _may_belong_to(node_id, neighbor))
+
+
+def _may_belong_to(node_id: int, directory: Path) -> bool:
+    try:
+        owner = _NODE_ID.search(_read(directory / layout.META_PROPERTIES) or _read(directory / "myid"))
+        return bool(_names(directory)) and (owner is None or int(owner[1]) == node_id)
+    except OSError:
+        return False
+
+
+def _volumes(root: Path) -> Iterator[Path]:
+    for path in sorted(map(Path, mount_table())):
+        if root in path.parents and path.relative_to(root).parts[0] not in _KERNEL_MOUNTS:
+            yield path
 
 
 def _inspect(directory: Path, data_in: Callable[[Path], _Data | None]) -> _Data | None:

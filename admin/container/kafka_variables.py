@@ -130,8 +130,8 @@ def _with_cluster_id(environment: Mapping[str, str], texts: dict[str, Text]) -> 
         raise InvalidSettings([rejected(_BOOTSTRAP, "It must be true or false.")])
     if official_id := environment.get("CLUSTER_ID", "").strip():
         texts["cluster.id"] = property_text("CLUSTER_ID", official_id)
-    is_bitnami = not _value(texts, "cluster.id")
-    cluster_id = texts.pop(_BITNAMI_ID_KEY, None) if is_bitnami else texts["cluster.id"]
+    is_bitnami = not (_value(texts, "cluster.id") or plain_value(environment, "QUORATE_CLUSTER_ID"))
+    cluster_id = texts.pop(_BITNAMI_ID_KEY, None) if is_bitnami else texts.get("cluster.id")
     warnings = []
     if cluster_id is None or not cluster_id.value:
         if bootstrap == "false":

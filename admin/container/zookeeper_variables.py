@@ -53,7 +53,11 @@ def member_settings(environment: Mapping[str, str], default_directories: Mapping
     texts = {key: Text(path, DEFAULT) for key, path in default_directories.items()}
     texts |= {key: property_text(name, variables[name]) for name, key in _KEYS.items() if name in variables}
     for name, form in ((_SERVERS, "server.ID=HOST:2888:3888;2181"), (_EXTRA, "KEY=VALUE")):
-        for number, entry in enumerate(variables.get(name, "").split(), 1):
+        entries = variables.get(name, "").split()
+        if entries and entries[0].startswith(("'", '"')):
+            problems.append(rejected(name, "The quotation marks are part of the value. Remove them."))
+            continue
+        for number, entry in enumerate(entries, 1):
             key, equals, value = entry.partition("=")
             # A member would ignore `server1=...` as an unknown key, and start as a standalone server.
             is_misspelled = name == _SERVERS and ":" in value and not key.startswith(("server.", "group."))

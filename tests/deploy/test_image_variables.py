@@ -228,6 +228,43 @@ def test_earlier_data_stops_only_a_member_without_a_log(container, capsys, file,
     assert container.starts({"ZOO_DATA_DIR": str(own)}, *args)
 
 
+@pytest.mark.parametrize("directory", ["srv/volume", "srv/volume/node", "srv/volume/kafka/data"])
+@pytest.mark.parametrize(("variables", "identity"), [(KAFKA, OWN_META), (ZOO, MEMBER_META)])
+def test_a_log_on_any_volume_is_found_after_its_variable_is_removed(
+    container, capsys, monkeypatch, directory, variables, identity
+) -> None:
+    monkeypatch.setattr(earlier_data, "mount_table", lambda: {"/", str(container.root / "srv/volume")})
+    container.mount(f"{directory}/meta.properties", identity.replace("node.id=2", "node.id=3"))
+    assert container.starts(variables)
+    container.mount(f"{directory}/meta.properties", identity)
+
+    assert not container.starts(variables)
+
+    assert f"{container.root / directory}\n" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("directory", ["var/lib/quorate", "var/lib/quorate/data"])
+def test_another_charts_claim_stops_the_start_whatever_its_node_id(container, capsys, directory) -> None:
+    container.mount(f"{directory}/myid", "3")
+    container.mount(f"{directory}/version-2/log.1")
+
+    assert not container.starts(ZOO)
+
+    assert "Apache ZooKeeper server" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("leftover", [CLUSTER_ID, "abcdefghijklmnopqrstuv"])
+def test_bitnamis_cluster_id_yields_to_a_configured_one(container, leftover) -> None:
+    config = container.load(KAFKA | {"QUORATE_CLUSTER_ID": CLUSTER_ID, "KAFKA_KRAFT_CLUSTER_ID": leftover})
+
+    assert (config.cluster_id, config.bootstrap_cluster_id) == (CLUSTER_ID, None)
+
+
+def test_quotation_marks_around_the_members_are_named_as_the_cause(container) -> None:
+    with pytest.raises(ExplainedError, match="quotation marks"):
+        container.load(ZOO | {"ZOO_SERVERS": f'"{ZOO["ZOO_SERVERS"]}"'})
+
+
 def test_an_unreadable_data_path_of_another_image_stops_the_start(container, capsys) -> None:
     (container.root / "bitnami").symlink_to("bitnami")  # unlike a permission, a loop also stops root
 
