@@ -16,7 +16,7 @@ import trio
 from quorate.broker.config import BrokerConfig
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
-from quorate.metadata.ids import split_quorum_name
+from quorate.metadata.ids import cluster_id_warning, split_quorum_name
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.network.connection import CallFailed, ClientSecurity
@@ -57,6 +57,8 @@ async def format_if_empty(config: BrokerConfig, certificates: NodeCertificates, 
     cluster_id = config.cluster_id or await _wait_for_cluster_id(config, certificates, stop)
     if cluster_id is None:
         return False
+    if config.cluster_id and (warning := cluster_id_warning(cluster_id)):
+        _log.warning(warning, key="cluster.id")
     plan = FormatPlan(
         directory=config.metadata_log_dir,
         cluster_id=cluster_id,

@@ -4,6 +4,7 @@ import pathlib
 import shutil
 
 import pytest
+import structlog.testing
 import trio
 
 from quorate.broker.auto_format import ClusterIdUnknown
@@ -57,6 +58,12 @@ async def test_a_formatted_broker_keeps_its_cluster_id(nodes: NodeDirectories) -
         pass
     async with controller_running(nodes), broker_running(auto_formatting(nodes)) as running:
         assert running.cluster_id == OTHER_ID
+
+
+async def test_a_placeholder_as_the_cluster_id_gets_a_warning(nodes: NodeDirectories) -> None:
+    with structlog.testing.capture_logs() as logs:
+        async with broker_running(auto_formatting(nodes, cluster_id="<YOUR_ID>")):
+            assert any("does not have the form of a UUID" in entry["event"] for entry in logs)
 
 
 async def test_nothing_is_formatted_by_default_or_beside_other_files(nodes: NodeDirectories) -> None:
