@@ -16,6 +16,7 @@ import trio
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import is_loopback
+from quorate.metadata.network.lookups import is_ip_address
 from quorate.metadata.raft.bootstrap.reports import VOTERS_KEY
 
 _log = structlog.get_logger("controller")
@@ -69,6 +70,20 @@ def warn_of_loopback_voter(config: ControllerConfig) -> None:
     )
 
 
+def warn_of_replaced_host(config: ControllerConfig, stored: Sequence[Endpoint]) -> None:
+    """Warns if the controller assumes that it has moved, because NAT or a DNS outage can look the same."""
+    advertised = {endpoint.name: endpoint.host for endpoint in config.advertised_listeners}
+    for old in stored:
+        is_replaced = old.name in config.unadvertised_wildcards and advertised[old.name] != old.host
+        if is_replaced and not is_loopback(old.host):
+            _log.warning(
+                f"advertises {advertised[old.name]} instead of its stored host {old.host}, "
+                "which does not resolve to this machine",
+                node=config.node_id,
+                what_to_do=f"to keep the stored host, add {old} to advertised.listeners",
+            )
+
+
 def _choose_host(config: ControllerConfig, known_hosts: Sequence[str], host_name: str) -> str:
     for host in known_hosts:
         if not is_loopback(host) and (host == host_name or _is_current(config, host)):
@@ -80,11 +95,14 @@ def _is_current(config: ControllerConfig, host: str) -> bool:
     """Tells whether a host still leads to this controller. Behind NAT, only the configuration can say so.
 
     After a move, the bootstrap servers name the new machine, while the list of initial voters may be outdated.
+    An IP address is never the default, so it counts as listed even after the list was removed.
     """
     servers = [server.host for server in config.bootstrap_servers if not is_loopback(server.host)]
     if host in servers or _is_this_machine(host):
         return True
-    return host == _listed_host(config) and not any(map(_is_this_machine, servers))
+    listed_host = _listed_host(config)
+    was_chosen = host == listed_host if listed_host else is_ip_address(host)
+    return was_chosen and not any(map(_is_this_machine, servers))
 
 
 def _listed_host(config: ControllerConfig) -> str | None:

@@ -13,7 +13,11 @@ import attrs
 import structlog
 import trio
 
-from quorate.controller.advertised_hosts import warn_of_loopback_voter, with_advertised_hosts
+from quorate.controller.advertised_hosts import (
+    warn_of_loopback_voter,
+    warn_of_replaced_host,
+    with_advertised_hosts,
+)
 from quorate.controller.audit.file import AuditLog
 from quorate.controller.bootstrap.startup import bootstrap_directory
 from quorate.controller.config import ControllerConfig
@@ -125,7 +129,9 @@ async def run_controller(
                 closing(AuditLog(config)) as audit,
                 closing(open_node_directory(config, is_controller=True)) as directory,
             ):
-                resolved = await with_advertised_hosts(config, _stored_endpoints(directory))
+                stored = _stored_endpoints(directory)
+                resolved = await with_advertised_hosts(config, stored)
+                warn_of_replaced_host(resolved, stored)
                 warn_of_loopback_voter(resolved)
                 certificates.set_advertised(resolved.advertised_listeners)
                 sockets = [listener.advertising(resolved.advertised_listeners) for listener in bound]

@@ -9,6 +9,7 @@ from quorate.admin.directories.identity import controller_endpoint
 from quorate.controller.advertised_hosts import (
     advertised_endpoints,
     warn_of_loopback_voter,
+    warn_of_replaced_host,
     with_advertised_hosts,
 )
 from quorate.controller.config import ControllerConfig
@@ -64,6 +65,9 @@ def load(listed, settings=None, host_name="machine"):
         pytest.param("machine", "listed", {}, "machine", id="written-by-0.6.0"),
         pytest.param("nat", "nat", {}, "nat", id="listed-behind-nat"),
         pytest.param("nat", None, {SERVERS: "nat:9093"}, "nat", id="server-behind-nat"),
+        pytest.param("192.0.2.1", None, {}, "192.0.2.1", id="nat-address-after-the-list-is-removed"),
+        pytest.param("192.0.2.1", "listed", {}, "listed", id="moved-with-new-list"),
+        pytest.param("192.0.2.1", None, {SERVERS: "machine:9093"}, "machine", id="moved-without-list"),
         pytest.param("gone", None, {}, "machine", id="new-host-name"),
         pytest.param("gone", "gone", {SERVERS: "machine:9093"}, "machine", id="moved-with-old-list"),
     ],
@@ -103,6 +107,18 @@ async def test_a_loopback_voter_with_a_reachable_listener_gets_a_warning(setting
         warn_of_loopback_voter(await with_advertised_hosts(load("localhost", settings)))
 
     assert [warning in entry["event"] for entry in logs] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize(
+    ("host", "settings", "count"),
+    [("gone", {}, 1), ("stored", {}, 0), ("gone", {"advertised.listeners": "C://given:9093"}, 0)],
+)
+async def test_a_stored_host_is_not_replaced_silently(host, settings, count):
+    stored = [Endpoint("C", host, 9093), Endpoint("REMOVED", host, 9094)]
+    with structlog.testing.capture_logs() as logs:
+        warn_of_replaced_host(await with_advertised_hosts(load(None, settings), stored), stored)
+
+    assert ["add C://gone:9093 to" in entry["what_to_do"] for entry in logs] == [True] * count
 
 
 async def test_a_sole_voter_keeps_its_listed_host_after_the_list_is_removed(tmp_path):
