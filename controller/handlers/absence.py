@@ -126,7 +126,7 @@ def change_suspended(
 def returned(context: Context, broker_id: int, rows: Slice) -> Records:
     """Makes a returning broker the only ISR member of its suspended partitions, so that it is elected."""
     changes = []
-    for partition, unchanged in _suspended(context, rows):
+    for partition, unchanged in suspended_partitions(context, rows):
         if last_leader(partition) != broker_id:
             changes += _remove_uninspected_follower(context.image, broker_id, partition, unchanged)
         elif len(partition.isr) > 1:
@@ -139,7 +139,7 @@ def given_up(context: Context, broker_id: int, rows: Slice) -> Records:
     member keep waiting for it.
     """
     changes = []
-    for partition, unchanged in _suspended(context, rows):
+    for partition, unchanged in suspended_partitions(context, rows):
         if last_leader(partition) != broker_id:
             changes += _remove_uninspected_follower(context.image, broker_id, partition, unchanged)
         elif len(partition.isr) > 1:
@@ -164,7 +164,7 @@ def _remove_uninspected_follower(
     return [attrs.evolve(unchanged, isr=without(partition.isr, broker_id))]
 
 
-def _suspended(
+def suspended_partitions(
     context: Context, rows: Slice
 ) -> Iterator[tuple[PartitionRegistration, PartitionChangeRecord]]:
     """Yields each suspended partition with an empty change record for it."""

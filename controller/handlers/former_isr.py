@@ -10,6 +10,8 @@ member is remembered too, until one of them has joined the ISR. While a former I
 - Safety rule: if the only complete replica returns from an unclean shutdown or without its disk, the partition is
   *held* offline. Otherwise that replica would lead, and its followers would truncate the messages that it has lost.
 - If that replica's broker is unregistered, the partition is held too, because the followers' logs may differ.
+- After such a return or an unregistration, a follower no longer succeeds an absent leader. If no successor is left,
+  unregistering that leader holds the partition.
 
 A held partition has no leader, no ISR, no eligible replica and no last known leader. So only an operator's unclean
 election ends the hold, and it also survives a recovery from a Kafka broker's log, which has no FormerIsr records.
@@ -132,8 +134,8 @@ def _has_log(image: MetadataImage, broker_id: int) -> bool:
     return broker_id in image.awaited_brokers if broker is None else not broker.is_lightweight
 
 
-def _has_other_log(image: MetadataImage, partition: PartitionRegistration, broker_id: int) -> bool:
-    return any(_has_log(image, replica) for replica in without(partition.replicas, broker_id))
+def _has_other_log(image: MetadataImage, partition: PartitionRegistration, *broker_ids: int) -> bool:
+    return any(_has_log(image, replica) for replica in without(partition.replicas, *broker_ids))
 
 
 def _has_no_candidate(partition: PartitionRegistration) -> bool:
@@ -197,23 +199,37 @@ def must_hold(context: Context, restart: Restart, partition: PartitionRegistrati
 
 
 def after_restart(restart: Restart, context: Context, broker_id: int, rows: Slice) -> Records:
-    """Holds the partitions that a restarted broker must not lead."""
-    return Records(
-        [
-            hold
-            for partition, hold in _partitions_depending_on(context, broker_id, rows)
-            if must_hold(context, restart, partition)
-        ]
+    """Keeps a restarted broker from leading the partitions of which it may have lost messages."""
+    changes = [*_partitions_depending_on(context, broker_id, rows)]
+    was_inspected = (
+        broker_id in context.image.awaited_brokers and broker_id not in context.image.absent_brokers
     )
+    if not was_inspected:
+        changes += _partitions_with_successor(context, broker_id, rows)
+    return Records([change for partition, change in changes if must_hold(context, restart, partition)])
 
 
 def before_unregistration(context: Context, broker_id: int, rows: Slice) -> Records:
     """Holds the partitions that depend on a broker which the operator is unregistering."""
     state = context.image.recovery_state
     holds = [hold for _, hold in _partitions_depending_on(context, broker_id, rows)]
+    changes = holds + [removal for _, removal in _partitions_with_successor(context, broker_id, rows)]
     if state is None or not holds or broker_id in state.given_up_brokers:
-        return Records(holds)
-    return Records([attrs.evolve(state, given_up_brokers=(*state.given_up_brokers, broker_id))], holds)
+        return Records(changes)
+    return Records([attrs.evolve(state, given_up_brokers=(*state.given_up_brokers, broker_id))], changes)
+
+
+def _partitions_with_successor(
+    context: Context, broker_id: int, rows: Slice
+) -> Iterator[tuple[PartitionRegistration, PartitionChangeRecord]]:
+    """Yields the suspended partitions in which this broker may succeed the leader, although a third replica has a log.
+
+    Each comes with the record that would remove the broker from the ISR.
+    """
+    for partition, unchanged in absence.suspended_partitions(context, rows):
+        leader, *successors = partition.isr
+        if broker_id in successors and _has_other_log(context.image, partition, leader, broker_id):
+            yield partition, attrs.evolve(unchanged, isr=without(partition.isr, broker_id))
 
 
 def _partitions_depending_on(

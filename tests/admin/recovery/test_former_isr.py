@@ -133,6 +133,36 @@ def test_a_sole_member_is_held_because_another_replica_may_have_caught_up(either
     assert leaders(controller) == {2}
 
 
+@pytest.mark.parametrize("event", ["crashed", "crashed while absent", "unregistered"])
+def test_an_absent_leader_is_not_succeeded_by_a_member_that_may_have_lost_messages(either_site, event):
+    either_site.cluster.add_topic("t", *[(1, 2, 3)] * len(PARTITIONS), isr=(1, 2))
+    also_absent = ["--absent-broker", 2] if event == "crashed while absent" else []
+    either_site.recover_running("--absent-broker", 1, *also_absent)
+    controller = either_site.start()
+    controller.hear(*((3,) if also_absent else (2, 3)))
+    controller.hear(3, seconds=SESSION_S)
+    if event == "unregistered":
+        controller.finish(brokers.UnregisterBrokerRequest(broker_id=2))
+    else:
+        controller.start_broker(2)
+    controller.finish(brokers.UnregisterBrokerRequest(broker_id=1))
+    controller.hear(3)
+
+    assert held_partitions(controller.image).keys() == ALL_HELD.keys()
+
+
+def test_a_cleanly_restarted_member_succeeds_an_absent_leader(either_site):
+    controller = recovered(either_site, is_absent=True)
+    controller.hear(3, seconds=SESSION_S)
+    epoch = controller.image.cluster.broker(2).epoch
+    controller.finish(attrs.evolve(registration(2, life=1), previous_broker_epoch=epoch))
+    controller.hear(2, 3)
+    controller.finish(brokers.UnregisterBrokerRequest(broker_id=1))
+    controller.hear(2, 3)
+
+    assert leaders(controller) == {2}
+
+
 def test_a_sole_member_is_forgotten_when_a_follower_joins_and_delays_no_shutdown(either_site):
     controller = recovered(either_site, isr=(1,))
     set_isr(controller, 1, 3, indexes=[0])
