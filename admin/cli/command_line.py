@@ -138,8 +138,9 @@ def secret_marks(command: Any, tokens: Sequence[Token]) -> Iterator[bool]:
             follows_secret = command is not None or token.name in _SECRET_OPTIONS
         else:
             form = option.metavar or ""
+            pairs = value if "=" in value else re.sub(r"[:\s]|$", "=", value, count=1)  # a mistyped pair
             follows_secret = option.opts[0] in _SECRET_OPTIONS or form.startswith("MECHANISM=")
-            follows_secret |= form.startswith(("KEY=", "QUOTA=")) and has_secret_config(value)
+            follows_secret |= form.startswith(("KEY=", "QUOTA=")) and has_secret_config(pairs)
         yield follows_secret and bool(value)
 
 

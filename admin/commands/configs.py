@@ -466,6 +466,8 @@ def _from_file(path: pathlib.Path | None, type: ResourceType, warn: Warn) -> lis
         return []
     raw = read(path).cleaned(lambda key: not is_sensitive(type, key))
     raw.check()
+    if not raw.texts:
+        warn([f"{path} has no configs, so --add-config-file sets nothing"])
     warn(map(str, credential_warnings(raw.texts)))
     return [
         IncrementalAlterableConfig(name=name, config_operation=AlterOperation.SET, value=text.value)

@@ -15,8 +15,9 @@ from quorate.admin.cli.options import command_group
 from quorate.admin.client import impact
 from quorate.admin.client.results import check_response
 from quorate.admin.errors import WrongUsage
-from quorate.admin.text.parsing import principal
+from quorate.admin.text.parsing import principal, trim
 from quorate.admin.text.table import Table
+from quorate.admin.text.value_warnings import for_principal
 from quorate.admin.text.wording import plural
 from quorate.metadata.protocol.tokens import (
     CreateDelegationTokenRequest,
@@ -60,6 +61,10 @@ async def create_token(
     """Creates a delegation token and prints its HMAC (its password)."""
     kind, name = (None, None) if owner_principal is None else principal("--owner-principal", owner_principal)
     renewers = [principal("--renewer-principal", text) for text in renewer_principal or ()]
+    if owner_principal is not None:
+        session.printer.warn(for_principal("--owner-principal", trim(owner_principal)))
+    for text in renewer_principal or ():
+        session.printer.warn(for_principal("--renewer-principal", trim(text)))
     response = await session.write(
         CreateDelegationTokenRequest(
             owner_principal_type=kind,

@@ -50,6 +50,8 @@ def for_principal(option: str, text: str) -> Iterable[str]:
         yield f"{shown} matches no client: principals have the type User. {fix}"
     elif name != plain_name:
         yield f"'{shown}' matches only the name {name!a}, with all these characters. {fix}"
+    elif name in ("anonymous", "Anonymous"):
+        yield f"{shown} is an ordinary user. For unauthenticated clients, use {option} User:ANONYMOUS"
     elif _FOREIGN_SUBJECT.search(name):
         yield (
             f"{shown} matches no certificate, unless a mapping rule produces it. A subject has the form "
@@ -66,6 +68,8 @@ def for_principal(option: str, text: str) -> Iterable[str]:
 
 def for_host(option: str, text: str) -> Iterable[str]:
     """Warns about a host that is neither an address nor a network, because connections have only addresses."""
+    if text in ("0.0.0.0", "::"):
+        yield f"{text} matches no client. For all hosts, use {option} '*'"
     if can_match_a_client(text):
         return
     several = text.replace(",", " ").split()
@@ -87,7 +91,9 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
     kind = resource.name.lower().replace("_", "-")
     option, start = resource_option(resource), name.rstrip("*")
     all_names = f"{option} '*', without --resource-pattern-type"
-    if pattern == Pattern.PREFIXED and name.endswith("*"):
+    if name == ".*":
+        yield f"'{name}' is not read as a regular expression. For all names, use {all_names}"
+    elif pattern == Pattern.PREFIXED and name.endswith("*"):
         fix = f"{option} {in_quotes(start)} --resource-pattern-type prefixed" if start else all_names
         yield f"'{name}' as a prefix matches names that begin with these characters, including the *. Use {fix}"
     elif pattern == Pattern.LITERAL and name.endswith("*") and start and "*" not in start:
@@ -103,6 +109,14 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
             else f"Use a name, a prefix (--resource-pattern-type prefixed), or {all_names}"
         )
         yield f"'{name}' is not a valid topic name. {fix}"
+    elif resource is Resource.USER and ":" not in name and name != WILDCARD and not _USER.startswith(name):
+        yield f"'{name}' matches no token owner: the type is missing. Use {option} {in_quotes(_USER + name)}"
+    elif resource is Resource.USER and pattern == Pattern.LITERAL and ":" in name:
+        yield from for_principal(option, name)
+    elif resource is not Resource.USER and "," in name:
+        yield f"'{name}' is read as one name. For several, use {_repeated(option, name.split(','))}"
+    elif resource is not Resource.USER and "*" in start:
+        yield f"'{name}' matches only with these characters, including the *. Use a name, a prefix, or {all_names}"
     else:
         yield from _for_stray_characters(option, name)
 

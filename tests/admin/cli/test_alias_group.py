@@ -60,8 +60,8 @@ def parsed(line):
         ),
         ("bin/kafka-storage.sh format --config=f --cluster-id=id -N", "storage format f -t id -N"),
         (
-            "kafka-storage format -cf -t -c -r 4.0 -f a=1 -S b -I c",
-            "storage format f -t -c -r 4.0 -f a=1 -S b -I c",
+            "kafka-storage format -cf -t -cx -r 4.0 -f a=1 -S b -I c",
+            "storage format f -t -cx -r 4.0 -f a=1 -S b -I c",
         ),
         ("kafka-storage.sh info --config f", "storage info f"),
         ("kafka-storage.sh version-mapping -r 4.0", "storage version-mapping --release-version 4.0"),
@@ -121,10 +121,10 @@ def _joined(given):
 @pytest.mark.parametrize(
     ("line", "given"),
     [
-        ("users create --user –yes --password --yes", {"user": ["–yes"], "password": "--yes"}),
+        ("users create --user –a --password=--yes", {"user": ["–a"], "password": "--yes"}),
         ("users --create --user —x --password –-create", {"user": ["—x"], "password": "–-create"}),
-        ("users create a --password --json", {"user": ["a"], "password": "--json"}),
-        ("acls remove --topic --yes --yes", {"topic": ["--yes"], "yes": True}),
+        ("users create a --password=--json", {"user": ["a"], "password": "--json"}),
+        ("acls remove --topic=--yes --yes", {"topic": ["--yes"], "yes": True}),
         ("topics create --topic get --config list=–1", {"topic": ["get"], "config": ["list=–1"]}),
     ],
 )

@@ -117,6 +117,8 @@ def test_warnings_and_notes_name_the_target(command, args, written, shown, runni
         "tokens renwe --hmac hunter2",
         "storage fromat f '-SSCRAM-SHA-256=[name=a,password=hunter2]'",
         "storage fromat f -sS 'SCRAM-SHA-256=[name=a,password=hunter2]'",
+        "configs altre --add-config ssl.key.password hunter2",
+        "configs altre --add-config ssl.key.password:hunter2",
         "configs altre --add-config a.plugins.key=hunter2",
         "configs altre --add-config num.io.threads=1,listener.name.a.ssl.key.password=hunter2",
         "configs alter --broker 1 ssl.key.password=hunter2",

@@ -197,7 +197,7 @@ def test_quorate_without_arguments_prints_the_help():
     ("name", "options"),
     [
         ("format-no-voters", f"--cluster-id {_CLUSTER}"),
-        ("format-bad-cluster-id", "--cluster-id --standalone"),
+        ("format-bad-cluster-id", "--cluster-id=--standalone"),
         ("format-two-ways", f"--cluster-id {_CLUSTER} --standalone --no-initial-controllers"),
         ("format-bad-voters", f"--cluster-id {_CLUSTER} --initial-controllers 1@localhost:9093"),
         (

@@ -6,6 +6,7 @@ import itertools
 import pathlib
 import re
 import shlex
+import socket
 
 import pytest
 
@@ -165,6 +166,21 @@ def test_the_rules_apply_to_the_forms_of_other_tools(line, expected):
 )
 def test_values_with_a_meaning_are_accepted(line):
     assert refusal(*shlex.split(line)) == ""
+
+
+@pytest.mark.parametrize(
+    ("line", "warning"),
+    [
+        ("configs alter --topic a --add-config-file /dev/null", "/dev/null has no configs"),
+        ("tokens create --renewer-principal User:a,User:b", "is read as one principal"),
+        ("tokens create --owner-principal User:User:a", "--owner-principal 'User:a'"),
+    ],
+)
+def test_a_value_without_effect_gets_a_warning_before_any_request(line, warning):
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{refusing.getsockname()[1]}"
+        assert warning in call_main(*line.split(), "--bootstrap", address, "--timeout", 0.1).err
 
 
 def test_a_refusal_is_a_usage_error_in_the_last_output_format():
