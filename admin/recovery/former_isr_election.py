@@ -9,12 +9,14 @@ from quorate.admin.client.elections import Outcomes
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.directories.live_image import committed_image
+from quorate.admin.errors import Refused
 from quorate.admin.replicas.checks import broker_names
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.longest_log import LongestLogElection
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.controller.handlers import absence
 from quorate.controller.handlers.former_isr import held_partitions, members_with_logs
+from quorate.controller.handlers.recovery import has_counters_to_raise
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
@@ -29,6 +31,12 @@ async def plan_election(
 ) -> tuple[LongestLogElection, Outcomes]:
     """Returns the election for the held partitions, and an error for each other partition without a leader."""
     image = await committed_image(session)
+    if has_counters_to_raise(image):
+        raise Refused(
+            "It is not yet known which partitions are offline.",
+            why="the recovered controller is still waiting for the brokers, or rebuilding the ISRs",
+            remedy="repeat the command in about 30 s; `quorate quorum check-recovery` shows the progress",
+        )
     former_isrs = held_partitions(image)
     assignments = {}
     skipped: Outcomes = {}
@@ -48,10 +56,13 @@ async def plan_election(
         for topic_partition, ids in sorted(assignments.items())
     }
     listeners = await _usable_listeners(at_brokers, image, replicas)
+    shutting_down = {broker.id for broker in image.cluster.brokers.values() if broker.in_controlled_shutdown}
     election = LongestLogElection(
         session=session,
         assignments=assignments,
-        comparisons=await compare_logs(at_brokers, replicas, listeners=listeners, former_isrs=former_isrs),
+        comparisons=await compare_logs(
+            at_brokers, replicas, listeners=listeners, former_isrs=former_isrs, shutting_down=shutting_down
+        ),
         allows_uncertain=allows_uncertain,
         is_held=True,
     )

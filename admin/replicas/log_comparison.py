@@ -5,7 +5,7 @@ The exact last leader epoch of a log needs READ on the topic. The fallback is th
 timestamp. Producers choose timestamps, so that is only a lower bound.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -91,7 +91,7 @@ class LogComparison:
                 elif log.epoch_problem not in (None, _NO_READ, _NO_EPOCHS):
                     yield f"broker {log.broker} did not report its leader epochs ({log.epoch_problem})"
             elif log.end_offset is not None and self._rank(log) > self._rank(best):
-                yield f"broker {log.broker} is running and has more, but is fenced"
+                yield f"broker {log.broker} is running and has more, but is fenced or shutting down"
             elif log.broker in (self.former_isr or ()):
                 yield f"broker {log.broker} is offline, and may have more"
 
@@ -113,10 +113,12 @@ async def compare_logs(
     *,
     listeners: Mapping[int, Address] | None = None,
     former_isrs: Assignments | None = None,
+    shutting_down: Collection[int] = (),
 ) -> dict[TopicPartition, LogComparison]:
     """Asks the replicas of each partition for their logs. `listeners` overrides their listed addresses.
 
     Fenced brokers are asked too, because one that cannot reach the controller still runs, and may have the best log.
+    Those that are `shutting_down` are listed as unfenced, but cannot be elected either.
     """
     if not replicas:
         return {}
@@ -140,7 +142,7 @@ async def compare_logs(
         log = logs[broker, partition]
         if broker in fenced:
             return attrs.evolve(log, is_online=False, problem="fenced" if log.problem else None)
-        return log
+        return attrs.evolve(log, is_online=False) if broker in shutting_down else log
 
     comparisons = {
         partition: LogComparison([log_of(id, partition) for id in ids], (former_isrs or {}).get(partition))

@@ -128,6 +128,8 @@ class LongestLogElection:
     def _why_not_electable(self, topic_partition: TopicPartition) -> str | None:
         comparison = self.comparisons[topic_partition]
         if comparison.best is None:
+            if any(log.end_offset is not None for log in comparison.logs):
+                return "the replicas that reported their logs are fenced or shutting down: wait until one is active"
             return "no replica has reported its log"
         if comparison.doubts and not self.allows_uncertain:
             return f"{'; '.join(comparison.doubts)}. --allow-uncertain elects broker {comparison.best.broker} anyway"

@@ -158,7 +158,7 @@ def comparison_table(
         for log in comparison.logs:
             notes = [f"no answer: {log.problem}"] if log.problem else []
             if not log.is_online and not log.problem:
-                notes.append("fenced")
+                notes.append("fenced or shutting down")
             if former_isr is not None and log.broker not in former_isr:
                 notes.append("not in the former ISR")
             if log.epoch_problem:

@@ -133,6 +133,35 @@ async def test_another_fenced_replica_blocks_only_if_it_shows_more(cluster, auto
     assert await run(cluster) == 2
 
 
+async def test_a_shorter_log_is_not_elected_while_the_newest_is_shutting_down(cluster, autojump_clock):
+    epoch = cluster.state.broker(3).epoch
+    cluster.state.replay(
+        [BrokerRegistrationChangeRecord(broker_id=3, broker_epoch=epoch, in_controlled_shutdown=True)]
+    )
+    cluster.logs[3] = (300, 0)
+
+    with pytest.raises(Refused):
+        await run(cluster)
+    assert cluster.state.partition("t").leader == -1
+
+
+async def test_fenced_replicas_that_respond_are_not_reported_as_silent(cluster, autojump_clock):
+    for broker in (1, 2, 3):
+        fence(cluster, broker)
+
+    with pytest.raises(Refused, match="are fenced"):
+        await run(cluster)
+
+
+async def test_recover_fails_while_a_dead_broker_may_still_be_listed_as_leader(site, cluster, autojump_clock):
+    controller = site.start()
+    controller.hear(2, 3)
+    cluster.state.image = controller.image
+
+    with pytest.raises(Refused, match="still waiting for the brokers"):
+        await run(cluster)
+
+
 @pytest.mark.parametrize("dry_run", [False, True])
 @pytest.mark.parametrize(
     ("replicas", "absent", "advice"),
