@@ -153,9 +153,8 @@ def convert(
         printer.show(document, *issue_lines(result.issues))
         raise_blockers(result.issues)
         return
-    steps = [] if dry_run else list(_next_steps(result.manifest, order, out, metadata_dir))
-    if result.suffix and not dry_run:
-        steps.insert(0, _COMPLETE_FILES)
+    first_steps = [_COMPLETE_FILES] if result.suffix else []
+    steps = [] if dry_run else [*first_steps, *_next_steps(result.manifest, order, out, metadata_dir)]
     printer.show(
         document | _document(result.manifest, out, result.suffix) | {"next": steps},
         *_summary(result.manifest),
