@@ -18,6 +18,7 @@ from quorate.controller.handlers import absence
 from quorate.controller.handlers.former_isr import held_partitions, members_with_logs
 from quorate.controller.handlers.recovery import has_counters_to_raise
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.cluster import RegistrationState
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patterns import Trait
@@ -56,7 +57,9 @@ async def plan_election(
         for topic_partition, ids in sorted(assignments.items())
     }
     listeners = await _usable_listeners(at_brokers, image, replicas)
-    shutting_down = {broker.id for broker in image.cluster.brokers.values() if broker.in_controlled_shutdown}
+    shutting_down = {
+        broker.id for broker in image.cluster.brokers.values() if broker.state is RegistrationState.STOPPING
+    }
     election = LongestLogElection(
         session=session,
         assignments=assignments,
