@@ -45,7 +45,12 @@ def flush_stalls(world, node, duration_ms):
     world.schedule.after(1_000, lambda: setattr(node, "flush_ms", node.options.flush_ms))
 
 
-FAULTS = (slow_fsyncs, pauses, crash_loop, flush_stalls)
+def low_disk(world, node, duration_ms):
+    node.set_disk_low(is_low=True)
+    world.schedule.after(duration_ms, lambda: node.set_disk_low(is_low=False))
+
+
+FAULTS = (slow_fsyncs, pauses, crash_loop, flush_stalls, low_disk)
 
 
 def active_controller(world):
@@ -53,7 +58,7 @@ def active_controller(world):
     epochs = sorted(node.disk.election.epoch for node in world.nodes if not node.is_broker)
     for node in world.nodes:
         is_working = node.up and not (node.paused or node.replica.is_suspended or node.replica.is_draining)
-        if is_working and node.replica.active_epoch == epochs[len(epochs) // 2]:
+        if is_working and not node.replica.disk_low and node.replica.active_epoch == epochs[len(epochs) // 2]:
             return node
     return None
 

@@ -135,7 +135,16 @@ def _is_successor(core: CoreState, role: Leader, voter: Progress, now_ms: int) -
         return False
     since_ms = now_ms - core.config.fetch_timeout_ms
     keeps_up = (voter.last_caught_up_ms or since_ms) > since_ms
-    return keeps_up and now_ms >= core.handover.backoffs.get(voter.key.id, HandoverBackoff()).until_ms
+    return keeps_up and all(now_ms >= backoff.until_ms for backoff in _backoffs_for(core, voter.key.id))
+
+
+def _backoffs_for(core: CoreState, successor: NodeId) -> list[HandoverBackoff]:
+    """Returns the backoffs that delay a handover. A working leader also waits until the successor could hand back.
+
+    Otherwise, a preferred voter whose disk keeps filling up would be left to lead, and to reject writes.
+    """
+    voter_ids = (successor,) if core.replaying or core.short_of_space else (successor, core.id)
+    return [core.handover.backoffs.get(voter_id, HandoverBackoff()) for voter_id in voter_ids]
 
 
 def _own_rank(core: CoreState) -> Rank:
@@ -179,8 +188,11 @@ def _poll_inactive(core: CoreState, role: Leader, now_ms: int) -> None:
 
 def _awaited_voters(core: CoreState) -> frozenset[NodeId]:
     """Returns the preferred voters, except the leader that is being replaced, and those with repeated handovers."""
-    repeated = [voter_id for voter_id, backoff in core.handover.backoffs.items() if backoff.handovers > 1]
-    return core.handover.preferred_voters.difference(repeated, [core.election.leader_id])
+    return frozenset(
+        voter_id
+        for voter_id in core.handover.preferred_voters - {core.election.leader_id}
+        if all(backoff.handovers <= 1 for backoff in _backoffs_for(core, voter_id))
+    )
 
 
 def _head_start_ms(core: CoreState) -> int:

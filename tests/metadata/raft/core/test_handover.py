@@ -229,6 +229,21 @@ def test_the_handovers_of_another_leader_count_once_each(is_handover):
     assert due_ms <= lead(rig, 400_000) <= due_ms + 500
 
 
+@pytest.mark.parametrize(("reason", "delay_ms"), [("drift", 60_000), ("space", 0), ("replay", 0)])
+def test_a_working_leader_hands_over_only_when_its_successor_could_hand_back(reason, delay_ms):
+    rig = voter_with(REASONS[reason])
+    for epoch in (4, 6, 8):
+        rig.receive(
+            EndQuorumEpochRequest(epoch=epoch, leader_id=3, preferred=(KEYS[1], KEYS[2]), is_handover=True)
+        )
+    began_ms = rig.now_ms
+    rig.receive(rig.vote_request(2, epoch=10))
+
+    due_ms = max(elect(rig).now_ms, began_ms + delay_ms)
+    assert rig.core.role.may_serve
+    assert due_ms <= lead(rig, 400_000) <= due_ms + 500
+
+
 @pytest.mark.parametrize(
     "event",
     [
