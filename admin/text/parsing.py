@@ -150,7 +150,9 @@ def _add(pairs: dict[str, str], option: str, text: str) -> None:
     key, equals, value = text.partition("=")
     key = key.strip()
     if not equals or not key:
-        raise WrongUsage(f"Invalid {option}.", why=f"{text!r} is not of the form key=value")
+        is_secret = has_secret_config(re.sub(r"[:\s]", "=", text.strip(), count=1))
+        shown = "the value" if is_secret else repr(text)
+        raise WrongUsage(f"Invalid {option}.", why=f"{shown} is not of the form key=value")
     if key in pairs:
         raise WrongUsage(f"Invalid {option}.", why=f"{key} is given twice")
     pairs[key] = _unquote(value.strip(), brackets=True)

@@ -54,6 +54,7 @@ def test_many_pairs_splits_at_commas_outside_brackets_and_quotes(text, expected)
     ("texts", "why", "what_to_type"),
     [
         (["nothing"], "'nothing' is not of the form key=value", None),
+        (["ssl.key.password:secret"], "the value is not of the form key=value", None),
         (["=1"], "'=1' is not of the form key=value", None),
         (["a=1", "a=2"], "a is given twice", None),
         (["cleanup.policy=compact,delete,"], "'delete' is not", "write 'cleanup.policy=[compact,delete]'"),
