@@ -292,6 +292,19 @@ def test_values_that_would_mount_no_kept_claim_are_refused(namespace, earlier, l
     assert not namespace.helm(f"{later},ignoredClaims={{{claim}}}", "--dry-run=server")
 
 
+def test_the_claims_of_another_application_with_the_releases_name_are_ignored(namespace, servers):
+    brokers = foreign_stateful_set("quorate") | {"metadata": {"name": "quorate"}}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    brokers["spec"]["selector"] = {"matchLabels": {"app.kubernetes.io/name": "quorate"}}
+    brokers["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
+    (servers / "namesake.json").write_text(json.dumps(brokers))
+    namespace.kubectl("apply", "--filename=namesake.json")
+    wait_for_site(namespace.pods)
+
+    assert not namespace.helm("nameOverride=controllers", "--dry-run=server")
+    assert "belongs to another application" in namespace.helm("firstNodeId=100")
+
+
 def test_the_services_require_the_node_label_once_all_nodes_have_it(namespace, tmp_path):
     def required():
         return namespace.kubectl("get", "services", "-o", "jsonpath={..selector.quorate/node-of}").split()

@@ -2,6 +2,9 @@
 {{- define "quorate.installedChecks" }}
 {{- $name := include "quorate.name" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if include "quorate.isForeign" . }}
+{{- fail (printf "The StatefulSet %s belongs to another application. Choose another release name, nameOverride or fullnameOverride." $name) }}
+{{- end }}
 {{- $firstId := int (dig "ordinals" "start" 0 .spec) }}
 {{- $kind := eq (first .spec.template.spec.containers).name "member" | ternary "ensemble" "controllers" }}
 {{- if or (ne $firstId (int $.Values.firstNodeId)) (ne $kind $.Values.kind) }}
@@ -35,6 +38,13 @@
 {{- end }}
 {{- end }}
 
+{{/* Takes the result of a lookup. Not empty if it is a StatefulSet whose pods are no Quorate nodes. */}}
+{{- define "quorate.isForeign" }}
+{{- $names := list }}
+{{- range dig "spec" "template" "spec" "containers" list . }}{{ $names = append $names .name }}{{ end }}
+{{- if and $names (not (has "controller" $names)) (not (has "member" $names)) }}true{{ end }}
+{{- end }}
+
 {{/* The release's data claims, as JSON: those that the nodes mount, the unused ones, and the values that created these. */}}
 {{- define "quorate.claims" }}
 {{- $name := include "quorate.name" . }}
@@ -51,6 +61,9 @@
 {{- $hadOverride := and (eq (get $labels "quorate/release") $.Release.Name) (eq (get $labels "quorate/chart") $.Chart.Name) }}
 {{- /* A claim has the labels of its StatefulSet's selector. Other charts' selectors also have the instance. */}}
 {{- $hadNoOverride := and (eq $owner $.Release.Name) (eq $owner (get $labels "app.kubernetes.io/name")) (not (hasKey $labels "app.kubernetes.io/instance")) }}
+{{- if and $hadNoOverride (ne $owner $name) }}
+{{- $hadNoOverride = not (include "quorate.isForeign" (lookup "apps/v1" "StatefulSet" $.Release.Namespace $owner)) }}
+{{- end }}
 {{- if and (eq $owner $name) (has $id $ids) }}
 {{- $mounted = append $mounted $claim }}
 {{- else if and (or (eq $owner $name) $hadOverride $hadNoOverride) (not (has $claim ($.Values.ignoredClaims | default list))) }}
