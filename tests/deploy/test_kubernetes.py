@@ -6,6 +6,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import subprocess
 import uuid
 
@@ -25,6 +26,12 @@ KUBECTL = """#!/bin/sh
 while [ "$2" != -- ]; do shift; done
 cat "$1.metrics"
 """
+
+
+def kill_group(process):
+    """Also kills a script's kubectl, which would use its default server once the kubeconfig is deleted."""
+    if process.poll() is None:
+        os.killpg(process.pid, signal.SIGKILL)
 
 
 class ControlPlane:
@@ -77,9 +84,11 @@ class ControlPlane:
 
     def _spawn(self, words, output, **variables):
         environment = self._environment | variables
-        process = subprocess.Popen(words, cwd=self._directory, env=environment, stdout=output, stderr=output)
+        process = subprocess.Popen(
+            words, cwd=self._directory, env=environment, stdout=output, stderr=output, process_group=0
+        )
         self._stack.enter_context(process)
-        self._stack.callback(process.kill)
+        self._stack.callback(kill_group, process)
         return process
 
     def run(self, *args, **variables):
