@@ -5,9 +5,7 @@ from typing import Final
 
 from quorate.admin.kafka_disks.effective import HOLD, LISTENER_KEYS, is_true
 from quorate.admin.offline_migration.formats import Target
-from quorate.metadata.configs.java_values import (
-    MAX_LONG,
-)
+from quorate.metadata.configs.java_values import MAX_LONG
 from quorate.metadata.configs.releases import (
     KAFKA_3_9,
     KAFKA_4,

@@ -49,9 +49,7 @@ from quorate.controller.mixed.compared_settings import (
 )
 from quorate.controller.mixed.protections import rule_of
 from quorate.controller.mixed.settings_check import Handover, differences, shown
-from quorate.metadata.configs.java_values import (
-    split_list,
-)
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
 from quorate.metadata.findings import Category
 from quorate.metadata.network.security.jaas import parse_login_entry

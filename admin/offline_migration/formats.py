@@ -22,9 +22,7 @@ from quorate.admin.kafka_disks.inventory import (
     Int64,
     TopicName,
 )
-from quorate.admin.kafka_disks.source_release import (
-    parse_release,
-)
+from quorate.admin.kafka_disks.source_release import parse_release
 from quorate.admin.kafka_disks.typed_json import ADDED, Rule
 
 MANIFEST_FILE: Final = "manifest.json"

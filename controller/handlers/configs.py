@@ -19,9 +19,7 @@ from quorate.controller.wording import listed, one_line
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.configs.effective import effective_topic_value
-from quorate.metadata.configs.java_values import (
-    split_list,
-)
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.configs.lists import append_to_list, subtract_from_list
 from quorate.metadata.configs.validation import (

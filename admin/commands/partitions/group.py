@@ -63,9 +63,7 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.cluster_client import NoResponse
-from quorate.metadata.protocol.cluster import (
-    MetadataResponsePartition,
-)
+from quorate.metadata.protocol.cluster import MetadataResponsePartition
 
 app = command_group("Reassign partitions and elect leaders.")
 reassign = command_group("Reassigns partitions to other brokers.")

@@ -26,9 +26,7 @@ Writes: `duplicate`, `outstanding`, `prompt_until_ms`, `replaying`, `shutting_do
 from typing import assert_never
 
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
-from quorate.metadata.ids import (
-    FIRST_OFFSET,
-)
+from quorate.metadata.ids import FIRST_OFFSET
 from quorate.metadata.raft.core import (
     addresses,
     duplicates,

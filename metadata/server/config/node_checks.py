@@ -40,9 +40,7 @@ from quorate.metadata.server.access.authorizer import (
     is_python_class,
 )
 from quorate.metadata.server.config import settings
-from quorate.metadata.server.config.settings import (
-    Reader,
-)
+from quorate.metadata.server.config.settings import Reader
 
 _KEYS_OF_DIRECTORIES: Final = ("metadata.log.dir", "log.dirs", "log.dir")
 _WILDCARD_SERVER: Final = re.compile(r"(?:^|[,/\s])((?:0\.0\.0\.0|\[?::\]?)?:[0-9]+)\s*(?:,|$)")

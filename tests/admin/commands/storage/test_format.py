@@ -187,7 +187,8 @@ def test_any_cluster_id_is_stored_unchanged_for_quorate_and_for_kafka(run, confi
         ("a\nnode.id=2", "control character"),
         (" a", "blank at one end"),
         pytest.param("a" * 1001, "the limit is 1000", id="long"),
-        ("--ignore-formatted", "check that it is set"),
+        ("--ignore-formatted", "check that the variable is set"),
+        ("--unknown-option", "check that it is set"),
         (f"={_CLUSTER}", "write --cluster-id ID"),
     ],
 )
