@@ -71,11 +71,11 @@ def _open_closed_streams() -> None:
     """Connects the standard streams that the caller has closed, as with `>&-`, to /dev/null.
 
     Each takes the lowest free descriptor, which is its own. So no log file or socket can get that number later.
+    A child process, such as the command of `zookeeper lock`, still finds it closed.
     """
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
             descriptor = os.open(os.devnull, os.O_RDWR)
-            os.set_inheritable(descriptor, True)
             setattr(sys, name, os.fdopen(descriptor, mode, errors="backslashreplace", closefd=False))
 
 

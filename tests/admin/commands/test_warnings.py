@@ -31,6 +31,7 @@ def test_features_upgrade_warns_of_the_min_isr_in_the_brokers_files(tmp_path, ru
 
     (warning,) = json.loads(dry.out)["warnings"]
     assert "It falls from 2 at broker 101, from 2 at broker 102." in warning
+    warning = warning.replace("=2`", f"=2 --bootstrap {ready['bootstrap']}`")
     assert (real.code, real.err) == (0, f"warning: {warning}\n")
     assert (again.code, again.err) == (0, "")
 

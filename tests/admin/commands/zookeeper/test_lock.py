@@ -135,8 +135,8 @@ def test_the_command_outlasts_a_restart_of_the_server_and_its_first_deadline(tmp
     [
         (["/a", "--", "no-such-program"], 127, "Cannot run no-such-program: No such file"),
         (["/a", "--", os.devnull], 126, "Permission denied"),
-        (["/a", "--", ""], 127, "No such file"),
-        (["/a", "sh", "-c", "true"], 2, "`quorate zookeeper lock PATH -- COMMAND`"),
+        (["/a", "--", ""], 2, "the value is empty"),
+        (["/a", "sh", "-c", "true"], 2, "put -- first: `quorate zookeeper lock --zookeeper "),
         (["/a", "echo", "-y"], 2, "PATH -- COMMAND"),
         (["/a", "df", "-h"], 2, "PATH -- COMMAND"),
         (["/a", "--conflict-exit-code", "256", "--", "true"], 2, "--conflict-exit-code"),
