@@ -42,7 +42,7 @@ class Printer:
         """Prints the whole result: the JSON document, or the parts in order."""
         self.printed = True
         if self.form is OutputFormat.JSON:
-            sys.stdout.write(json.dumps(document, indent=2, ensure_ascii=False) + "\n")
+            sys.stdout.write(json.dumps(_with_targets(document), indent=2, ensure_ascii=False) + "\n")
         else:
             _print_parts(parts)
         sys.stdout.flush()
@@ -73,6 +73,16 @@ class Printer:
         with Progress(console=Console(stderr=True), transient=True) as bar:
             task = bar.add_task(title, total=total)
             yield lambda completed: bar.update(task, completed=completed)
+
+
+def _with_targets(document: Document) -> Document:
+    """Completes the commands that a result's warnings suggest, as `warn` does."""
+    if not isinstance(warnings := document.get("warnings"), list | tuple):
+        return document
+    return {
+        **document,
+        "warnings": [with_target(text) if isinstance(text, str) else text for text in warnings],
+    }
 
 
 def _print_parts(parts: Sequence[str | Table]) -> None:

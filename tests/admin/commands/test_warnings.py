@@ -31,8 +31,14 @@ def test_features_upgrade_warns_of_the_min_isr_in_the_brokers_files(tmp_path, ru
 
     (warning,) = json.loads(dry.out)["warnings"]
     assert "It falls from 2 at broker 101, from 2 at broker 102." in warning
-    warning = warning.replace("=2`", f"=2 --bootstrap {ready['bootstrap']}`")
-    assert (real.code, real.err) == (0, f"warning: {warning}\n")
+    advice, _, options = warning.partition("min.insync.replicas=2 ")
+    assert set(options.removesuffix("`.").split()) == {
+        "--dry-run",
+        "--bootstrap",
+        ready["bootstrap_controllers"],
+    }
+    assert real.err == f"warning: {advice}min.insync.replicas=2 --bootstrap {ready['bootstrap']}`.\n"
+    assert real.code == 0
     assert (again.code, again.err) == (0, "")
 
 
