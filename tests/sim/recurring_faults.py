@@ -1,7 +1,8 @@
 """Measures what leader preferences cost while the preferred voter has a recurring fault.
 
 The other voters have each drifted in their own way, so that they can take turns. The control is the same seed with
-equal settings.
+equal settings. The sick voter leads at the start of both runs, because no leader is deposed by pauses below the fetch
+timeout, with preferences or without.
 """
 
 import random
@@ -14,6 +15,7 @@ from quorate.lab.sim import replica
 from quorate.lab.sim.drift import Configurations
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
+from quorate.metadata.raft.core.events import ResignRequested
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 
 DURATION_MS = 600_000
@@ -73,10 +75,14 @@ def active_percent(fault, seed, *, has_drift):
     for index, node in enumerate(configurations.voters):
         users = [f"User:{number}" for number in range(index + 1 if has_drift else 1)]
         configurations.settings[node.id] = {AUTHORIZER: STANDARD_AUTHORIZER, SUPER_USERS: ";".join(users)}
+    for now_ms in range(10_000, 19_000, 1_000):
+        world.run_until(now_ms)
+        if not has_drift and (leader := active_controller(world)) not in (None, world.nodes[0]):
+            leader.deliver(ResignRequested(leader.core.election.epoch, "both runs start with one leader"))
     world.run_until(20_000)
     world.brokers[0].crash()  # it would only cost time
     sick, active_ms = world.nodes[0], 0
-    assert active_controller(world) is sick or not has_drift
+    assert active_controller(world) is sick
 
     with patch.object(replica, "DISK_CALL_STALL_MS", (duration_ms, duration_ms)):
         for elapsed_ms in range(0, DURATION_MS, SAMPLE_MS):
