@@ -28,8 +28,9 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
 
     The image sets `in_container`, so that environment variables can replace a configuration file.
     """
-    _open_closed_streams()
     args = list(sys.argv[1:] if arguments is None else arguments)
+    if args[:2] not in _NODE_COMMANDS:  # a node counts the log lines that it cannot write
+        _open_closed_streams()
     if args in ([VERSION], ["version"]):
         return _print_version()
     from quorate.metadata import system

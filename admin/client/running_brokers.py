@@ -15,7 +15,7 @@ import attrs
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.session import Session
-from quorate.admin.kafka_disks.effective import HOLD, HOLD_MS
+from quorate.admin.kafka_disks.hold import HOLD, HOLD_MS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.errors import ErrorCode, RequestRejected

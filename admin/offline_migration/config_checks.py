@@ -9,8 +9,6 @@ from typing import Final
 import attrs
 
 from quorate.admin.kafka_disks.effective import (
-    HOLD,
-    HOLD_MS,
     LISTENER_KEYS,
     ONLY_DYNAMIC,
     OVERRIDE_PREFIX,
@@ -18,6 +16,7 @@ from quorate.admin.kafka_disks.effective import (
     Configs,
     known,
 )
+from quorate.admin.kafka_disks.hold import HOLD, HOLD_MS
 from quorate.admin.offline_migration import controller_config, server_properties
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
 from quorate.controller.mixed.compared_settings import (

@@ -3,7 +3,8 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from quorate.admin.kafka_disks.effective import HOLD, LISTENER_KEYS, is_true
+from quorate.admin.kafka_disks.effective import LISTENER_KEYS, is_true
+from quorate.admin.kafka_disks.hold import HOLD
 from quorate.admin.offline_migration.formats import Target
 from quorate.metadata.configs.java_values import MAX_LONG
 from quorate.metadata.configs.releases import (

@@ -19,7 +19,8 @@ from quorate.admin.directories.backup import read_backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.checked_files import content_digest
-from quorate.admin.kafka_disks.effective import HOLD, Configs, OldConfig, effective_config
+from quorate.admin.kafka_disks.effective import Configs, OldConfig, effective_config
+from quorate.admin.kafka_disks.hold import HOLD
 from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocked, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.kafka_disks.log_dirs import Broker, LogDir, Progress

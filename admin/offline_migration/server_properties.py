@@ -14,8 +14,6 @@ from typing import Final
 import attrs
 
 from quorate.admin.kafka_disks.effective import (
-    HOLD,
-    HOLD_MS,
     LISTENER_KEYS,
     OVERRIDE_PREFIX,
     OldConfig,
@@ -23,6 +21,7 @@ from quorate.admin.kafka_disks.effective import (
     known,
     without_secrets,
 )
+from quorate.admin.kafka_disks.hold import HOLD, HOLD_MS
 from quorate.admin.kafka_disks.host_blockers import host_blocker
 from quorate.admin.kafka_disks.source_release import (
     ACL_AUTHORIZER,

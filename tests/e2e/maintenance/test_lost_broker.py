@@ -54,7 +54,7 @@ async def test_a_killed_broker_is_awaited_and_its_replicas_are_named(tmp_path, b
         planned = await quorate("brokers unregister 102 --dry-run")
         assert "the only replica of 1 partition (single-0)" in planned.err
         assert "a replica of 1 partition (pair-0)" in planned.err
-        assert (await quorate("brokers unregister 102")).err == planned.err
+        assert (await quorate("brokers unregister 102")).err == planned.err.replace(" --dry-run`", "`")
         elected = await quorate(
             "partitions elect-leaders --election-type unclean --all-topic-partitions", code=1
         )

@@ -18,7 +18,8 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command, credentials_from
 from quorate.admin.commands.migrate.offline_options import ManifestOption
 from quorate.admin.errors import Refused, Unhealthy
-from quorate.admin.kafka_disks.effective import HOLD, UNREAD_CONFIG_SOURCES
+from quorate.admin.kafka_disks.effective import UNREAD_CONFIG_SOURCES
+from quorate.admin.kafka_disks.hold import HOLD
 from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.offline_migration.formats import Manifest, read_manifest
 from quorate.admin.offline_migration.inspection import local_brokers
