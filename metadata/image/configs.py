@@ -10,6 +10,7 @@ from typing import ClassVar, Final, TypeAlias
 import attrs
 from immutables import Map
 
+from quorate.metadata.image.guardrails import Guardrails
 from quorate.metadata.image.patch import patched
 from quorate.metadata.image.sorted_keys import SortedKeys
 from quorate.metadata.records import ConfigRecord
@@ -22,6 +23,7 @@ BROKER: Final = 4
 Resource: TypeAlias = tuple[int, str]
 """The type and the name of a resource. The default of all brokers has the name ""."""
 
+_CLUSTER: Final = (BROKER, "")
 _NO_CONFIGS: Final[Map[str, str]] = Map()
 
 
@@ -33,6 +35,8 @@ class ConfigsImage:
 
     _resources: Map[Resource, Map[str, str]] = attrs.field(repr=False)
     _order: SortedKeys[Resource] = attrs.field(repr=False, eq=False)
+    guardrails: Guardrails = attrs.field(repr=False)
+    """Derived from the cluster-wide broker configs."""
 
     def of(self, resource_type: int, name: str) -> Map[str, str]:
         """Returns the configs of one resource."""
@@ -50,7 +54,7 @@ class ConfigsImage:
         return len(self._resources)
 
 
-ConfigsImage.EMPTY = ConfigsImage(Map(), SortedKeys())
+ConfigsImage.EMPTY = ConfigsImage(Map(), SortedKeys(), Guardrails())
 
 
 class ConfigsDelta:
@@ -93,4 +97,7 @@ class ConfigsDelta:
         order = self._base._order
         if removed or added:
             order = order.changed(removed, added)
-        return ConfigsImage(resources, order)
+        guardrails = self._base.guardrails
+        if _CLUSTER in self.changed:
+            guardrails = guardrails.changed(self.changed[_CLUSTER])
+        return ConfigsImage(resources, order, guardrails)

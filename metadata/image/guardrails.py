@@ -1,0 +1,178 @@
+"""Parses the guardrails, which are the cluster-wide broker configs `quorate.guard.*` (pure).
+
+Kafka stores and replicates such keys without knowing them, but hides their values. So the topic or broker of a
+guardrail is a part of its key. A Kafka controller stores any text, so invalid entries are ignored and listed.
+"""
+
+import enum
+import re
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+from immutables import Map
+
+from quorate.metadata.image.patch import patched
+from quorate.metadata.topic_names import is_topic_name
+
+PREFIX: Final = "quorate.guard."
+ON: Final = "true"
+"""The value of a guardrail for a topic, a prefix or a broker."""
+MAX_SHUTDOWN_DELAY_MS: Final = 120_000
+INTERNAL_TOPICS: Final = frozenset({
+    "__consumer_offsets",
+    "__transaction_state",
+    "__share_group_state",
+    "__remote_log_metadata",
+})
+"""The topics that brokers create on demand. No limit or mark may block them."""
+_MAX_INT32: Final = 2**31 - 1
+_NUMBER: Final = re.compile(r"0|[1-9][0-9]{0,9}")
+
+
+class Kind(enum.StrEnum):
+    """A kind of guardrail, as its keys spell it."""
+
+    PROTECT_TOPIC = "protect.topic"
+    PROTECT_PREFIX = "protect.prefix"
+    MAX_PARTITIONS = "max.partitions"
+    MAX_TOPIC_PARTITIONS = "max.topic.partitions"
+    MIN_REPLICATION_FACTOR = "min.replication.factor"
+    MIN_INSYNC_REPLICAS = "min.insync.replicas"
+    NO_REPLICAS = "no.replicas"
+    LEADS_LAST = "leads.last"
+    REPLACE_LEADER_TOPIC = "replace.unreachable.leader.topic"
+    REPLACE_LEADER_PREFIX = "replace.unreachable.leader.prefix"
+    SHUTDOWN_DELAY_MS = "shutdown.delay.ms"
+
+    def key(self, subject: str | int | None = None) -> str:
+        """Returns the config key for a topic, prefix or broker id, or that of a limit."""
+        return f"{PREFIX}{self}" if subject is None else f"{PREFIX}{self}.{subject}"
+
+
+TOPIC_KINDS: Final = (Kind.PROTECT_TOPIC, Kind.REPLACE_LEADER_TOPIC)
+PREFIX_KINDS: Final = (Kind.PROTECT_PREFIX, Kind.REPLACE_LEADER_PREFIX)
+BROKER_KINDS: Final = (Kind.NO_REPLICAS, Kind.LEADS_LAST)
+LIMITS: Final[Mapping[Kind, int]] = {
+    Kind.MAX_PARTITIONS: _MAX_INT32,
+    Kind.MAX_TOPIC_PARTITIONS: _MAX_INT32,
+    Kind.MIN_REPLICATION_FACTOR: 2**15 - 1,
+    Kind.MIN_INSYNC_REPLICAS: 2**15 - 1,
+    Kind.SHUTDOWN_DELAY_MS: MAX_SHUTDOWN_DELAY_MS,
+}
+"""The kinds whose value is a number, with its maximum."""
+_KEY: Final = re.compile(rf"{re.escape(PREFIX)}({'|'.join(map(re.escape, Kind))})(?:\.(.*))?", re.DOTALL)
+
+
+def split_key(key: str) -> tuple[Kind, str] | None:
+    """Returns the kind of a key and its unvalidated subject, which is empty for a limit. None: an unknown kind."""
+    match = _KEY.fullmatch(key)
+    if match is None or (match[1] in LIMITS and match[2] is not None):
+        return None
+    return Kind(match[1]), match[2] or ""
+
+
+def why_invalid(key: str, value: str) -> str | None:
+    """Returns why a config is not a valid guardrail, or None."""
+    parts = split_key(key)
+    if parts is None:
+        return f"the key must start with {PREFIX} and one of {', '.join(Kind)}"
+    kind, subject = parts
+    if kind in LIMITS:
+        is_valid = _is_number(value.strip(), 1, LIMITS[kind])
+        return None if is_valid else f"the value must be a whole number from 1 to {LIMITS[kind]}"
+    if kind in BROKER_KINDS:
+        if not _is_number(subject, 0, _MAX_INT32):
+            return "the key must end with a broker id"
+    elif not is_topic_name(subject):
+        return "a topic name or prefix has 1 to 249 ASCII letters, digits, '.', '_' or '-', and no wildcards"
+    return None if value.strip().lower() == ON else f"the value must be {ON}; delete the key to switch it off"
+
+
+def _is_number(text: str, lowest: int, highest: int) -> bool:
+    return _NUMBER.fullmatch(text) is not None and lowest <= int(text) <= highest
+
+
+def refusal_message(key: str, what: str) -> str:
+    """Returns the message of a refusal. `what` is a sentence without its period."""
+    return (
+        f"{what}. Refused by the guardrail {key}. To lift it, delete that cluster-wide broker config: "
+        f"`quorate guardrails remove {key.removeprefix(PREFIX)}`."
+    )
+
+
+@attrs.frozen
+class Guardrails:
+    """The guardrails of a cluster. It is true if any is in force. No lookup depends on their number."""
+
+    _subjects: Mapping[Kind, Map[str, str]] = attrs.Factory(dict)
+    """The values of each kind that is in use, by subject."""
+    ignored: Map[str, str] = Map()
+    """The stored keys that are invalid, each with the reason."""
+    no_replicas: frozenset[int] = frozenset()
+    """The brokers that get no new replicas."""
+    leads_last: frozenset[int] = frozenset()
+    """The brokers that lead only as a last resort."""
+
+    @classmethod
+    def of(cls, configs: Mapping[str, str | None]) -> "Guardrails":
+        """Parses the cluster-wide configs that a node has described.
+
+        A Kafka node hides the values (None). A hidden limit is left out, and any other guardrail counts as set.
+        """
+        limits = {kind.key() for kind in LIMITS}
+        hidden = {key: ON for key, value in configs.items() if value is None and key not in limits}
+        return cls().changed({**configs, **hidden})
+
+    def changed(self, changes: Mapping[str, str | None]) -> "Guardrails":
+        """Returns the guardrails after a change of cluster-wide configs, in which None deletes a key."""
+        reasons: dict[str, str | None] = {}
+        by_kind: dict[Kind, dict[str, str | None]] = {}
+        for key, value in changes.items():
+            if key.startswith(PREFIX):
+                reasons[key] = None if value is None else why_invalid(key, value)
+                if parts := split_key(key):
+                    by_kind.setdefault(parts[0], {})[parts[1]] = None if reasons[key] else value
+        if not reasons:
+            return self
+        subjects = {kind: patched(self._subjects.get(kind, Map()), by_kind.get(kind, {})) for kind in Kind}
+        return Guardrails(
+            {kind: values for kind, values in subjects.items() if values},
+            patched(self.ignored, reasons),
+            no_replicas=frozenset(map(int, subjects[Kind.NO_REPLICAS])),
+            leads_last=frozenset(map(int, subjects[Kind.LEADS_LAST])),
+        )
+
+    def __bool__(self) -> bool:
+        return bool(self._subjects)
+
+    def subjects(self, kind: Kind) -> Mapping[str, str]:
+        """Returns the values of one kind by subject, in an order that differs between processes."""
+        return self._subjects.get(kind, {})
+
+    def limit(self, kind: Kind) -> int | None:
+        """Returns the value of one of `LIMITS`, or None if it is not set."""
+        values = self._subjects.get(kind)
+        return None if values is None else int(values[""])
+
+    @property
+    def shutdown_delay_ms(self) -> int | None:
+        return self.limit(Kind.SHUTDOWN_DELAY_MS)
+
+    def protection(self, topic: str) -> str | None:
+        """Returns a key that protects the topic, or None."""
+        return self._key_for(topic, Kind.PROTECT_TOPIC, Kind.PROTECT_PREFIX)
+
+    def leader_replacement(self, topic: str) -> str | None:
+        """Returns a key that lets the controller replace the topic's unreachable leaders, or None."""
+        return self._key_for(topic, Kind.REPLACE_LEADER_TOPIC, Kind.REPLACE_LEADER_PREFIX)
+
+    def _key_for(self, topic: str, by_name: Kind, by_prefix: Kind) -> str | None:
+        if topic in self._subjects.get(by_name, ()):
+            return by_name.key(topic)
+        prefixes = self._subjects.get(by_prefix)
+        if prefixes is not None:
+            for end in range(len(topic), 0, -1):
+                if topic[:end] in prefixes:
+                    return by_prefix.key(topic[:end])
+        return None
