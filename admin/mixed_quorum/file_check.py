@@ -5,10 +5,11 @@ The log is fetched with the configured bootstrap servers and credentials, and re
 controller will be admitted, and that it understands every record that a new replica gets.
 """
 
+import contextlib
 import os
 import pathlib
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import attrs
 
@@ -17,6 +18,7 @@ from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.quorum_voters import VoterReport, describe_voters, working_voters
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.directories import kraft_log
+from quorate.admin.errors import Refused
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.nodes import (
     DescribedNode,
@@ -26,7 +28,8 @@ from quorate.admin.mixed_quorum.nodes import (
 )
 from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
-from quorate.admin.mixed_quorum.trial_fetch import fetched_image
+from quorate.admin.mixed_quorum.take_over_check import directory_findings, voter_list_findings
+from quorate.admin.mixed_quorum.trial_fetch import fetched_image, try_fetch
 from quorate.controller.config import ControllerConfig
 from quorate.controller.fitness.drift import conflicts
 from quorate.controller.mixed.compared_settings import (
@@ -40,6 +43,7 @@ from quorate.controller.mixed.compared_settings import (
 from quorate.controller.mixed.findings import (
     Incompatibility,
     VoterSeverity,
+    broker_id,
     image_findings,
     static_voters,
     unreadable_log,
@@ -48,6 +52,7 @@ from quorate.controller.mixed.findings import (
 from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION, check_voter_authentication
 from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
 from quorate.controller.policy_loading import load_policies
+from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError
@@ -82,6 +87,21 @@ class ControllerFile:
         endpoint = next(listener for listener in self.config.advertised_listeners if listener.name == name)
         return Address(endpoint.host, endpoint.port)
 
+    @property
+    def client_settings(self) -> ClientSettings:
+        return ClientSettings(servers=self.config.bootstrap_servers, security=self.config.controller_security)
+
+
+@attrs.frozen(kw_only=True)
+class TakeOver:
+    """The arguments of the `storage take-over` that can follow a check."""
+
+    kafka_dir: pathlib.Path | None
+    """None if the Kafka controller's settings are unknown."""
+    directory: pathlib.Path
+    is_offline: bool
+    """Whether the other voters are too few to elect a leader."""
+
 
 @attrs.frozen(kw_only=True)
 class Verdict:
@@ -94,6 +114,7 @@ class Verdict:
     """Whether a voter already has the controller's id. If not, the controller starts as a standby."""
     compared_with: Sequence[int] = ()
     """The ids of the Kafka controllers whose settings are known."""
+    take_over: TakeOver | None = None
 
     def allows(self, *, voting: bool) -> bool:
         return not any(finding.severity.forbids(voting=voting) for finding in self.findings)
@@ -178,8 +199,20 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
     voters = await ask_voters(session, report)
     verdict = _compare(settings, voters, kafka_files)
     cluster_id = await session.cluster_id()
-    findings = [*verdict.findings, *_own_findings(file, report), *_log_dir_findings(file, kafka_files)]
-    findings += await _stop_findings(session, report, voters, settings.node_id)
+    replaced = next((voter for voter in voters if voter.node_id == settings.node_id), None)
+    kafka = _replaced_file(settings.node_id, replaced, kafka_files)
+    is_combined = kafka is not None and "broker" in kafka.listed("process.roles")
+    findings = [broker_id(settings.node_id)] if is_combined else []
+    findings += [
+        *verdict.findings,
+        *_own_findings(file, report, voters),
+        *_log_dir_findings(file, kafka_files),
+    ]
+    take_over = None
+    if replaced is not None and replaced.kind is not Kind.QUORATE:
+        findings += await _stop_findings(session, report, voters, replaced)
+        take_over, obstacles = _plan_take_over(file.config, kafka, report, cluster_id)
+        findings += obstacles
     if verdict.allows(voting=False):  # otherwise the controller's own connection would only time out
         is_mixed = any(voter.kind is not Kind.QUORATE for voter in voters)
         findings += await _log_findings(session, file, cluster_id, is_mixed=is_mixed)
@@ -188,7 +221,96 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
         findings=worst_first(findings),
         cluster_id=cluster_id,
         replaces_voter=settings.node_id in report.voters,
+        take_over=take_over,
     )
+
+
+async def check_take_over(
+    session: Session | None, file: ControllerFile, kafka_files: Sequence[KafkaFile], cluster_id: str
+) -> list[Incompatibility]:
+    """Repeats the checks that remain once the Kafka controller has stopped, and returns the warnings.
+
+    Without a session, it compares only the files. The caller checks the log, which it has on its disk.
+
+    Raises:
+        Refused: a finding prevents the controller from voting.
+    """
+    findings = [*_credential_findings(file), *_log_dir_findings(file, kafka_files)]
+    if session is None:
+        return refuse_take_over([*findings, *_compare(file.settings, [], kafka_files).findings])
+    report = await describe_voters(session)
+    if await session.cluster_id() != cluster_id:
+        return refuse_take_over([_other_cluster(cluster_id)])
+    voters = await ask_voters(session, report)
+    findings += [*_compare(file.settings, voters, kafka_files).findings, *_own_findings(file, report, voters)]
+    refuse_take_over(findings)
+    try:
+        async with _own_session(session, file) as own_session:
+            await try_fetch(session, own_session, file.config.controller_listener_names[0])
+    except ExplainedError as error:
+        findings.append(_cannot_fetch(error))
+    return refuse_take_over(findings)
+
+
+def refuse_take_over(findings: Iterable[Incompatibility]) -> list[Incompatibility]:
+    """Raises Refused if one of the findings rules out a voter. Otherwise returns them."""
+    ordered = worst_first(findings)
+    if blocking := [finding for finding in ordered if finding.severity.forbids(voting=True)]:
+        raise Refused(
+            "Quorate cannot take over this controller.",
+            why="\n".join(f"{finding.what} Reason: {finding.why}." for finding in blocking),
+            remedy="\n".join(dict.fromkeys(finding.remedy for finding in blocking)),
+        )
+    return ordered
+
+
+def _replaced_file(
+    node_id: int, replaced: DescribedNode | None, files: Sequence[KafkaFile]
+) -> KafkaFile | None:
+    """Returns the configuration of the Kafka controller with this id, preferably as it reports it."""
+    if replaced is None or replaced.texts is None:
+        return next((file for file in files if file.node_id == node_id), None)
+    texts = {key: text for key, text in replaced.texts.items() if text is not None}
+    return KafkaFile(path=pathlib.Path(), node_id=node_id, written={}, texts=texts)
+
+
+def _plan_take_over(
+    config: ControllerConfig, kafka: KafkaFile | None, report: VoterReport, cluster_id: str | None
+) -> tuple[TakeOver | None, list[Incompatibility]]:
+    """Checks both directories. Their problems are warnings in a dynamic quorum, which has `replace-controller` too."""
+    kafka_dir = None
+    with contextlib.suppress(Refused):  # a config provider has the path
+        kafka_dir = None if kafka is None else kafka.metadata_directory
+    plan = TakeOver(kafka_dir=kafka_dir, directory=config.metadata_log_dir, is_offline=_are_too_few(report))
+    if kafka_dir is None or _is_missing(kafka_dir):
+        unchecked = Incompatibility(
+            "source-directory",
+            VoterSeverity.UNKNOWN,
+            f"The directory of Kafka controller {config.node_id} was not found on this machine.",
+            why="the take-over needs that directory, the right to write in it, and space for a copy",
+            remedy="repeat the check on that controller's host, with --kafka-config",
+        )
+        return (plan, [unchecked]) if report.is_static else (None, [])
+    findings = list(directory_findings(kafka_dir, config, cluster_id))
+    if report.is_static or not findings:
+        return plan, findings
+    return None, [
+        attrs.evolve(finding, severity=VoterSeverity.WARNING, remedy=f"for a take-over, {finding.remedy}")
+        for finding in findings
+    ]
+
+
+def _is_missing(directory: pathlib.Path) -> bool:
+    try:
+        directory.stat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
+
+
+def _are_too_few(report: VoterReport) -> bool:
+    """Tells whether the quorum loses its majority whenever one voter stops."""
+    return len(report.voters) - 1 <= len(report.voters) // 2
 
 
 def _compare(
@@ -216,23 +338,21 @@ def _compare(
     return Verdict(findings=worst_first(findings), node_id=settings.node_id, compared_with=sorted(texts))
 
 
-def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompatibility]:
-    """Checks the controller's certificates, id, address, listener and data directory, and that the quorum is
-    dynamic.
-    """
+def _credential_findings(file: ControllerFile) -> Iterator[Incompatibility]:
     yield from file.certificate_findings
-    if report.is_static:
-        yield static_voters()
-    if report.is_static and file.config.node_id in report.voters:
-        yield Incompatibility(
-            "voter-id",
-            VoterSeverity.REFUSED,
-            f"A static voter has the node.id {file.config.node_id}.",
-            why="the controller cannot replace it as a voter, so the quorum has a voter less if you stop it",
-            remedy="keep that voter running. Write a standby's file with --node-id and --address",
-        )
     if file.config.authenticates_with_scram:
         yield SCRAM_RESTRICTION
+
+
+def _own_findings(
+    file: ControllerFile, report: VoterReport, voters: Sequence[DescribedNode]
+) -> Iterator[Incompatibility]:
+    """Checks the controller's credentials, id, list of voters, address, listener and data directory."""
+    if report.is_static and file.config.node_id in report.voters:
+        yield from voter_list_findings(file.config, report, voters)
+    elif report.is_static:
+        yield static_voters()
+    yield from _credential_findings(file)
     yield from id_and_address_findings(file.settings, file.address, report, voting=False)
     name = file.config.controller_listener_names[0]
     known_names = {endpoint.name for endpoint in report.listeners.get(report.leader_id, ())}
@@ -250,7 +370,7 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompa
             "kafkas-directory",
             VoterSeverity.REFUSED,
             f"metadata.log.dir is {directory}, which has Kafka's log.",
-            why="the Quorate controller fetches its own copy, and Kafka's directory is needed for a rollback",
+            why="the Quorate controller keeps its own copy, and Kafka's directory is needed for a rollback",
             remedy="name a new directory",
         )
 
@@ -270,22 +390,25 @@ def _log_dir_findings(file: ControllerFile, kafka_files: Sequence[KafkaFile]) ->
 
 
 async def _stop_findings(
-    session: Session, report: VoterReport, voters: Sequence[DescribedNode], node_id: int
+    session: Session, report: VoterReport, voters: Sequence[DescribedNode], replaced: DescribedNode
 ) -> list[Incompatibility]:
-    """Checks whether the Kafka voter with this id can be stopped safely, which is the next step of a replacement."""
-    replaced = next((voter for voter in voters if voter.node_id == node_id), None)
-    if replaced is None or replaced.kind is Kind.QUORATE or report.is_static:
-        return []
-    findings = []
+    """Checks whether the Kafka voter can be stopped safely, which is the next step."""
+    node_id, findings = replaced.node_id, []
     working = working_voters(await quorum_view(session))
+    working &= {report.leader_id, *(key.id for key in report.caught_up if report.votes(key))}
     remedy = report.unsafe_stop_advice(node_id, working)
+    severity = VoterSeverity.NO_VOTE
+    if _are_too_few(report):
+        outage = "plan for an outage, as for any restart of this voter, and take it over with --offline"
+        remedy = outage if report.is_static else f"{remedy}. Or {outage}"
+        severity = VoterSeverity.WARNING if report.is_static else severity
     if remedy is not None:
         findings.append(
             Incompatibility(
                 "no-majority",
-                VoterSeverity.NO_VOTE,
+                severity,
                 f"Without voter {node_id}, {len(working - {node_id})} of {len(report.voters)} voters would work.",
-                why="without a majority there is no leader that could make the new controller a voter",
+                why="nothing is committed unless a majority of the voters is running and has caught up",
                 remedy=remedy,
             )
         )
@@ -294,7 +417,7 @@ async def _stop_findings(
             replaced, [voter for voter in voters if voter.node_id in working - {node_id}]
         )
     auto_join = (replaced.texts or {}).get(AUTO_JOIN) or ""
-    if auto_join.strip().lower() == "true":
+    if auto_join.strip().lower() == "true" and not report.is_static:
         findings.append(
             Incompatibility(
                 "auto-join",
@@ -332,11 +455,8 @@ async def _log_findings(
     session: Session, file: ControllerFile, cluster_id: str | None, *, is_mixed: bool
 ) -> list[Incompatibility]:
     """Fetches and replays the log with the controller's own credentials, and checks the resulting metadata."""
-    servers = file.config.bootstrap_servers
     try:
-        async with open_session(
-            servers, reporter=session.reporter, timeout_ms=session.timeout_ms, security=file.client_security
-        ) as own_session:
+        async with _own_session(session, file) as own_session:
             image = await fetched_image(session, own_session, file.config.controller_listener_names[0])
     except (ReplayError, CorruptBatch, MalformedRecord) as error:
         return [unreadable_log(str(error))]
@@ -346,6 +466,11 @@ async def _log_findings(
         return [_cannot_fetch(error)]
     findings = [*image_findings(image, file.config.node_id), *spelling_findings(image)]
     return [finding for finding in findings if is_mixed or finding.severity is VoterSeverity.REFUSED]
+
+
+def _own_session(admin: Session, file: ControllerFile) -> contextlib.AbstractAsyncContextManager[Session]:
+    servers, security = file.config.bootstrap_servers, file.client_security
+    return open_session(servers, reporter=admin.reporter, timeout_ms=admin.timeout_ms, security=security)
 
 
 def _other_cluster(cluster_id: str | None) -> Incompatibility:

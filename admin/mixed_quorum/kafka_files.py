@@ -21,6 +21,7 @@ from quorate.controller.mixed.compared_settings import (
     ComparedSettings,
     Texts,
 )
+from quorate.controller.mixed.findings import broker_id
 from quorate.metadata.configs.java_values import listener_name, split_list, split_listener
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.ids import Endpoint
@@ -43,7 +44,7 @@ _REPLACED_BECAUSE: Final = {
     "broker.id": "node.id has the id",
     "log.dir": "metadata.log.dir names the only directory",
     "log.dirs": "metadata.log.dir names the only directory",
-    _VOTERS: f"Quorate finds the voters through {_SERVERS}",
+    _VOTERS: f"a controller with a new id finds the voters through {_SERVERS}",
     AUTO_JOIN: "the controller would become a voter without the check",
 }
 
@@ -201,6 +202,8 @@ def write_from(
     if accepted:
         overrides[ACCEPTED] = ",".join(accepted)
     dropped = {key: why for key, why in _REPLACED_BECAUSE.items() if key in kafka.written}
+    if location.node_id in (None, kafka.node_id):
+        dropped.pop(_VOTERS, None)
     if "advertised.listeners" in kafka.written and "advertised.listeners" not in overrides:
         dropped["advertised.listeners"] = "listeners has the controller's address"
     values = overrides | {
@@ -258,11 +261,12 @@ def _identity_settings(kafka: KafkaFile, path: pathlib.Path, location: Controlle
 def _check_location(kafka: KafkaFile, location: ControllerLocation, names: Sequence[str]) -> None:
     has_new_id = location.node_id not in (None, kafka.node_id)
     if "broker" in kafka.listed("process.roles") and not has_new_id:
+        finding = broker_id(kafka.node_id)
         raise WrongUsage(
             f"Node {kafka.node_id} is a broker too.",
             where=str(kafka.path),
-            why="a Quorate controller cannot share an id with a broker",
-            remedy="add --node-id with an unused id, and --address HOST:PORT",
+            why=finding.why,
+            remedy=finding.remedy,
         )
     if has_new_id and not location.addresses:
         raise WrongUsage(

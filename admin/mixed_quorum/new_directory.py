@@ -34,7 +34,7 @@ def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partition
         if mount_point(UNIT_DIRECTORY) == volume:
             return UNIT_DIRECTORY
         why = f"the unit quorate@controller writes only in {UNIT_DIRECTORY}, which is on another volume"
-    elif mount_point(sibling) == volume:
+    elif mount_point(sibling) == volume and (has_partitions or not _is_confined_to(kafka_dir)):
         return sibling
     elif has_partitions:
         why = "it is a mount point, and the Kafka broker would take a folder inside it for a partition"
@@ -46,6 +46,11 @@ def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partition
         why=why,
         remedy="add --metadata-log-dir with a new directory on a durable volume",
     )
+
+
+def _is_confined_to(directory: Path) -> bool:
+    """Tells whether this user can write in the directory but not beside it, as Kafka's user in /var/lib/kafka."""
+    return os.access(directory, os.W_OK) and not os.access(directory.parent, os.W_OK)
 
 
 def unit_advice(file: Path, directory: Path) -> Iterator[str]:

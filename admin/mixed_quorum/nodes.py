@@ -152,6 +152,7 @@ def id_and_address_findings(
                 remedy="give it its own address in listeners and advertised.listeners",
             )
     if voter_endpoint is not None and Address(voter_endpoint.host, voter_endpoint.port) != address:
+        key = "controller.quorum.voters" if report.is_static else "controller.quorum.bootstrap.servers"
         yield Incompatibility(
             "new-address",
             VoterSeverity.WARNING,
@@ -159,5 +160,5 @@ def id_and_address_findings(
             f"and its replacement advertises {address}.",
             why="Kafka brokers look for a new leader only at their bootstrap servers",
             remedy=f"put {voter_endpoint} into advertised.listeners, or add the new address to "
-            "controller.quorum.bootstrap.servers of all nodes. A standby needs an unused node.id",
+            f"{key} of all nodes. A standby needs an unused node.id",
         )

@@ -23,15 +23,20 @@ from quorate.metadata.network.connection import Failure
 
 
 async def fetched_image(admin: Session, own: Session, listener: str) -> MetadataImage:
-    """Returns the committed metadata. `own` has the controller's bootstrap servers and credentials.
+    """Returns the committed metadata. `own` has the controller's bootstrap servers and credentials."""
+    await try_fetch(admin, own, listener)
+    return await replayed(LiveLog(own, find=functools.partial(_leader, admin, own, listener)))
+
+
+async def try_fetch(admin: Session, own: Session, listener: str) -> None:
+    """Sends one fetch to each bootstrap server that responds.
 
     Raises:
         RequestRejected: INCONSISTENT_CLUSTER_ID, if a bootstrap server belongs to another cluster.
         ExplainedError: no bootstrap server responds, or the leader does not serve the log.
     """
-    find_leader = functools.partial(_leader, admin, own, listener)
     await own.client.call_any(API_VERSIONS, own.timeout_ms)
-    leader = await find_leader()
+    leader = await _leader(admin, own, listener)
     requests = {server: (server, API_VERSIONS) for server in own.servers}
     for server, versions in (await call_nodes(requests, own.request_options)).items():
         if isinstance(versions, Failure):
@@ -39,7 +44,6 @@ async def fetched_image(admin: Session, own: Session, listener: str) -> Metadata
         candidate = attrs.evolve(leader, address=server, is_kafka=versions.is_from_kafka_controller)
         with contextlib.suppress(LeaderMoved):  # a follower first checks the credentials and cluster id
             await candidate.fetch(LOG_START, max_bytes=1)
-    return await replayed(LiveLog(own, find=find_leader))
 
 
 async def _leader(admin: Session, own: Session, listener: str) -> Leader:

@@ -16,6 +16,11 @@ from quorate.metadata.records import MigrationState
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
 
 _UNFINISHED_MIGRATION: Final = (MigrationState.PRE_MIGRATION, MigrationState.MIGRATION)
+COMBINED_MODE_REMEDY: Final = (
+    "give the controller an unused id and its own address (--node-id and --address). Before it can vote, a static "
+    "quorum needs Kafka 4.1 or newer and the upgrade to kraft.version 1, which cannot be undone. See "
+    "docs/mixed-quorum.md#nodes-in-combined-mode"
+)
 
 
 class VoterSeverity(enum.StrEnum):
@@ -78,9 +83,9 @@ def static_voters() -> Incompatibility:
         "static-voters",
         VoterSeverity.NO_VOTE,
         "The quorum has static voters (kraft.version 0).",
-        why="controller.quorum.voters fixes its voters, so none can be added or replaced",
-        remedy="to be a voter, run `quorate features upgrade --feature kraft.version=1` on Kafka 4.1 or newer; that "
-        "cannot be undone. A standby needs only a node.id and an address that no voter has",
+        why="controller.quorum.voters fixes its voters, so none can be added",
+        remedy="to vote, take over a Kafka voter with its node.id and address (docs/mixed-quorum.md). A standby needs "
+        "only a node.id and an address that no voter has",
     )
 
 
@@ -139,13 +144,17 @@ def image_findings(image: MetadataImage, node_id: int) -> Iterator[Incompatibili
             remedy="stop them, and remove each with `quorate brokers unregister`",
         )
     if image.cluster.broker(node_id) is not None:
-        yield Incompatibility(
-            "broker-id",
-            VoterSeverity.REFUSED,
-            f"A broker has the node.id {node_id}.",
-            why="a Quorate controller cannot share an id with a broker, not even in place of a node in combined mode",
-            remedy="give the controller an unused node.id and an address of its own",
-        )
+        yield broker_id(node_id)
+
+
+def broker_id(node_id: int) -> Incompatibility:
+    return Incompatibility(
+        "broker-id",
+        VoterSeverity.REFUSED,
+        f"A broker has the node.id {node_id}.",
+        why="a Quorate controller cannot share an id with a broker, so it cannot take over a node in combined mode",
+        remedy=COMBINED_MODE_REMEDY,
+    )
 
 
 def _unsupported_level(feature: str, level: int) -> Incompatibility:

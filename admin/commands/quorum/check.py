@@ -29,9 +29,9 @@ from quorate.admin.mixed_quorum.kafka_files import (
     write_from,
 )
 from quorate.admin.mixed_quorum.new_directory import unit_advice
+from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import printable
 from quorate.controller.mixed.findings import VoterSeverity
-from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.explained import ExplainedError, error_text
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import parse_server
@@ -136,7 +136,9 @@ def check_controller(
             return
         if printer.is_text:  # now, because the cluster may not respond
             printer.show({}, *_written_lines(config, written))
-    _report(printer, _verdict(printer, common, config, kafka_files, accept or ()), written)
+    verdict = _verdict(printer, common, config, kafka_files, accept or ())
+    unsaved = () if written else accept or ()
+    _report(printer, verdict, written, _next_steps(verdict, config, unsaved))
 
 
 def _write(
@@ -182,13 +184,9 @@ async def _logged_endpoints(
     printer: Printer, common: dict[str, Any], file: ControllerFile
 ) -> tuple[Endpoint, ...]:
     with contextlib.suppress(ExplainedError):  # the check reports it
-        async with command_session(printer, common, _node_client_settings(file)) as session:
+        async with command_session(printer, common, file.client_settings) as session:
             return (await describe_voters(session)).listeners.get(file.config.node_id, ())
     return ()
-
-
-def _node_client_settings(file: ControllerFile) -> ClientSettings:
-    return ClientSettings(servers=file.config.bootstrap_servers, security=file.config.controller_security)
 
 
 def _verdict(
@@ -208,11 +206,11 @@ def _verdict(
 async def _check(
     printer: Printer, common: dict[str, Any], file: ControllerFile, kafka_files: Sequence[KafkaFile]
 ) -> Verdict:
-    async with command_session(printer, common, _node_client_settings(file)) as session:
+    async with command_session(printer, common, file.client_settings) as session:
         return await check_file(session, file, kafka_files)
 
 
-def _report(printer: Printer, verdict: Verdict, written: WrittenFile | None) -> None:
+def _report(printer: Printer, verdict: Verdict, written: WrittenFile | None, steps: Sequence[str]) -> None:
     document = {
         "node_id": verdict.node_id,
         "cluster_id": verdict.cluster_id,
@@ -223,12 +221,33 @@ def _report(printer: Printer, verdict: Verdict, written: WrittenFile | None) -> 
         "findings": [finding.document() for finding in verdict.findings],
         "written": None if written is None else written.document(),
     }
-    printer.show(document, *_finding_lines(verdict), *_conclusion(verdict))
+    printer.show(document, *_finding_lines(verdict), *_conclusion(verdict), *steps)
     if not verdict.allows(voting=verdict.replaces_voter):
         role = f"replace voter {verdict.node_id}" if verdict.replaces_voter else "join this quorum"
         raise Unhealthy(
             f"The controller cannot {role} yet.", remedy="fix the listed errors, and repeat the check"
         )
+
+
+def _next_steps(verdict: Verdict, config: pathlib.Path, accepted: Sequence[str]) -> list[str]:
+    """Returns the remaining commands of a take-over, if nothing prevents it."""
+    plan = verdict.take_over
+    if plan is None or not verdict.allows(voting=True):
+        return []
+    kafka_dir, file = plan.kafka_dir or "KAFKA_DIR", config.absolute()
+    options = ["--config", file, *(["--offline"] if plan.is_offline else [])]
+    return [
+        "",
+        f"Next, stop Kafka controller {verdict.node_id}, disable its service, and run:",
+        _command("storage", "take-over", kafka_dir, *options, *(f"--accept={key}" for key in accepted)),
+        _command("controller", "start", file),
+        "To go back, stop the Quorate controller, run this, and start the Kafka controller:",
+        _command("storage", "hand-back", plan.directory.absolute(), "--into", kafka_dir, *options),
+    ]
+
+
+def _command(*args: object) -> str:
+    return "  " + with_target(f"`quorate {' '.join(map(quote, args))}`")[1:-1]
 
 
 def _written_lines(config: pathlib.Path, written: WrittenFile) -> Iterator[str]:

@@ -51,14 +51,14 @@ async def test_a_file_that_is_written_from_kafkas_passes_and_a_difference_is_a_w
 
 
 @pytest.mark.parametrize(("node_id", "expected"), [(4, 0), (70, 10)])
-async def test_static_voters_rule_out_a_replacement_but_not_a_standby(run, tmp_path, node_id, expected):
+async def test_a_file_without_the_static_voters_suits_only_a_standby(run, tmp_path, node_id, expected):
     kafka = leader_of_three()
     kafka.make_static()
     async with kafka.serving():
         ran = await run_beside(run, *CHECK, own_file(tmp_path, kafka, node_id))
 
     assert ran.code == expected
-    assert "Cannot vote yet: The quorum has static voters" in ran.out
+    assert ("Cannot vote yet: The quorum has static voters" in ran.out) == (node_id == 4)
     assert ("Controller 4 can be a standby. It cannot vote yet" in ran.out) == (node_id == 4)
     assert ("Refused: A static voter has the node.id 70" in ran.out) == (node_id == 70)
 

@@ -49,12 +49,12 @@ def test_the_written_file_is_private_and_starts_without_a_warning(tmp_path, name
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert (config.node_id, str(config.advertised_listeners[0])) == (3, "CONTROLLER://three:9093")
     assert config.bootstrap_servers == (Address("one", 9093), Address("three", 9093))
+    assert [str(voter) for voter in config.static_voters] == ["1@one:9093", "3@three:9093"]
     assert str(config.metadata_log_dir) == "/var/lib/kafka-quorate-3"
     assert config.delegation_token_secret_key == "caf\xe9 #1"
     assert config.static["log.retention.hours"] == "24"
     assert list(written.dropped) == [
         "controller.quorum.auto.join.enable",
-        "controller.quorum.voters",
         "listener.name.client.plain.sasl.jaas.config",
         "log.dirs",
         "num.io.threads",

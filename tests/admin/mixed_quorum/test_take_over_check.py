@@ -1,0 +1,86 @@
+"""`quorum check-controller` before a take-over: what it finds while Kafka runs, and the commands that it prints."""
+
+import shlex
+import shutil
+
+import pytest
+
+from quorate.metadata.ids import ZERO_UUID
+from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
+from tests.controller.recorded_kafka import CLUSTER_ID
+from tests.rigs.ports import free_port
+
+CHECK = ("quorum", "check-controller")
+KAFKA_DIR = "kafka's data"
+
+
+def kafka_voter(tmp_path, *, is_static=True, followers=(71, 72), **lag):
+    directory = tmp_path / KAFKA_DIR
+    (directory / "__cluster_metadata-0").mkdir(parents=True)
+    (directory / "__cluster_metadata-0/quorum-state").write_text('{"leaderEpoch": 1}')
+    (directory / "meta.properties").write_text(f"version=1\nnode.id=70\ncluster.id={CLUSTER_ID}\n")
+    kafka = DescribedKafka(log_dirs=str(directory))
+    if not is_static:
+        return kafka.with_followers()
+    kafka.make_static()
+    kafka.voters += [replica(id, ZERO_UUID, **(lag if id == 72 else {})) for id in followers]
+    entries = [f"70@{kafka.address}", *(f"{id}@127.0.0.1:{free_port()}" for id in followers)]
+    kafka.file["controller.quorum.voters"] = ",".join(entries)
+    return kafka
+
+
+async def findings(run, tmp_path, kafka, changes=()):
+    values = {**kafka.file, "metadata.log.dir": tmp_path / "quorate", **dict(changes)}
+    path = tmp_path / "quorate.properties"
+    path.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
+    async with kafka.serving():
+        code, document = await json_beside(run, *CHECK, path)
+    return code, [finding["code"] for finding in document["findings"]]
+
+
+@pytest.mark.parametrize(
+    ("quorum", "options"), [({}, []), ({"is_static": False}, []), ({"followers": ()}, ["--offline"])]
+)
+async def test_the_remaining_commands_have_the_users_values(run, tmp_path, quorum, options):
+    kafka = kafka_voter(tmp_path, **quorum)
+    path, directory = str(tmp_path / "my file.toml"), str(tmp_path / KAFKA_DIR)
+    async with kafka.serving():
+        ran = await run_beside(run, *CHECK, path, "--write-from", kafka.saved(tmp_path / "kafka.properties"))
+
+    assert ran.code == 0, ran.out
+    assert [shlex.split(line)[1:] for line in ran.out.splitlines() if line.startswith("  quorate ")] == [
+        ["storage", "take-over", directory, "--config", path, *options],
+        ["controller", "start", path],
+        ["storage", "hand-back", f"{directory}-quorate-70", "--into", directory, "--config", path, *options],
+    ]
+
+
+@pytest.mark.parametrize("lag", ["fetched_ms_ago", "caught_up_ms_ago"])
+async def test_a_voter_that_is_down_or_lags_blocks_the_stop(run, tmp_path, lag):
+    assert await findings(run, tmp_path, kafka_voter(tmp_path, **{lag: 60_000})) == (10, ["no-majority"])
+
+
+async def test_all_problems_are_listed_with_combined_mode_first(run, tmp_path):
+    kafka = kafka_voter(tmp_path)
+    kafka.file["process.roles"] = "broker,controller"
+    (tmp_path / KAFKA_DIR / "meta.properties").write_text(f"version=1\nnode.id=71\ncluster.id={CLUSTER_ID}\n")
+    (tmp_path / "quorate").write_text("not a directory")
+    changes = {
+        "process.roles": "controller",
+        "controller.quorum.voters": f"70@{kafka.address}",
+        "listeners": f"C0://127.0.0.1:{free_port()}",
+    }
+
+    assert await findings(run, tmp_path, kafka, changes) == (
+        10,
+        ["broker-id", "voter-list", "wrong-address", "source-directory", "target-directory", "new-address"],
+    )
+
+
+@pytest.mark.parametrize(("is_static", "code"), [(True, 10), (False, 0)])
+async def test_a_log_that_does_not_fit_blocks_only_a_static_voter(run, tmp_path, is_static, code):
+    kafka = kafka_voter(tmp_path, is_static=is_static)
+    with (tmp_path / KAFKA_DIR / f"__cluster_metadata-0/{0:020}.log").open("wb") as sparse:
+        sparse.truncate(shutil.disk_usage(tmp_path).total)
+
+    assert await findings(run, tmp_path, kafka) == (code, ["target-directory"])
