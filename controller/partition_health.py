@@ -14,6 +14,7 @@ import trio
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.context import MIN_ISR, node_configs, parse_min_isr
+from quorate.controller.handlers.elections import marked_holders, not_preferred_slots
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import effective_topic_value
 from quorate.metadata.image.configs import ConfigsImage
@@ -29,7 +30,8 @@ OFFLINE: Final = gauge(
 )
 NOT_PREFERRED: Final = gauge(
     "controller_not_preferred_leaders",
-    "Partitions whose leader is not their first replica; this includes partitions without a leader.",
+    "Partitions whose leader is not their first replica; this includes partitions without a leader. Brokers that "
+    "are marked leads.last count as the last replicas, and the value is then as old as the ISR counts.",
     kafka="PreferredReplicaImbalanceCount",
 )
 AGE: Final = gauge(
@@ -66,10 +68,12 @@ _PAUSE_RATIO: Final = 9.0
 """Counting takes at most a tenth of the event loop's time."""
 
 
-def health_samples(table: Table) -> Iterator[Sample]:
-    """Yields the counts that the table keeps."""
+def health_samples(table: Table, not_preferred: int | None = None) -> Iterator[Sample]:
+    """Yields the counts that the table keeps. `IsrCounter.not_preferred` overrides one of them."""
+    if not_preferred is None:
+        not_preferred = table.count(Trait.NOT_PREFERRED)
     yield OFFLINE.of(table.count(Trait.LEADERLESS))
-    yield NOT_PREFERRED.of(table.count(Trait.LEADERLESS) + table.count(Trait.NOT_PREFERRED))
+    yield NOT_PREFERRED.of(table.count(Trait.LEADERLESS) + not_preferred)
     yield AGE.of(0)
     yield REASSIGNING.of(table.count(Trait.REASSIGNING))
 
@@ -96,6 +100,10 @@ class IsrCounter:
         self._by_page: Mapping[Page, IsrCounts] = {}
         self._configs: ConfigsImage | None = None
         """`_by_page` is valid for these configs only."""
+        self.not_preferred: int | None = None
+        """How many leaders are not the preferred ones, while marks make the table's own count wrong."""
+        self._not_preferred_by_page: Mapping[Page, int] = {}
+        self._marked: frozenset[int] = frozenset()
 
     def samples(self) -> Iterator[Sample]:
         yield UNDER_REPLICATED.of(self.counts.under_replicated)
@@ -129,6 +137,20 @@ class IsrCounter:
             under_replicated=sum(counts.under_replicated for counts in by_page.values()),
             under_min_isr=sum(counts.under_min_isr for counts in by_page.values()),
         )
+        yield from self._count_not_preferred(image)
+
+    def _count_not_preferred(self, image: MetadataImage) -> Steps[None]:
+        marked = marked_holders(image)
+        cached = self._not_preferred_by_page if marked == self._marked else {}
+        by_page: dict[Page, int] = {}
+        for page in image.topics.table.pages if marked else ():
+            if page in cached:
+                by_page[page] = cached[page]
+            else:
+                by_page[page] = len(not_preferred_slots(page, marked))
+                yield
+        self._not_preferred_by_page, self._marked = by_page, marked
+        self.not_preferred = sum(by_page.values()) if marked else None
 
 
 def _is_healthy(table: Table) -> bool:

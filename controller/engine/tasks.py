@@ -26,7 +26,7 @@ from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.handlers import elections, former_isr, isr, recovery
 from quorate.controller.handlers.context import UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.result import ControllerResult
-from quorate.controller.handlers.scans import Slice, in_slices
+from quorate.controller.handlers.scans import InSyncSearch, Slice, in_slices
 from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.configs import Resource
@@ -178,12 +178,15 @@ class Tasks:
         self._failure_jobs: _Jobs = {}
         self._shutdown_jobs: _Jobs = {}
         self._election_jobs: _Jobs = {}
-        """The leader election jobs for brokers that return, and for topics that now allow unclean elections."""
+        """The leader election jobs for returning brokers, lifted marks, and topics that now allow unclean elections."""
         self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
         """The broker epoch and the failed directories that were last scanned for, by broker id."""
         self._not_before_ms = now_ms
         self._counters = recovery.CounterRaise()
         self._former_isrs = _FormerIsrScan(now_ms)
+        self._marked_leaders_interval_ms = config.leader_imbalance_check_interval_ms
+        self._leads_last: frozenset[int] = frozenset()
+        self._follow_marks(newest(), now_ms)  # the previous controller may not have finished
 
     def due(self, image: MetadataImage, now_ms: int) -> Iterator[Task]:
         """The tasks that are due."""
@@ -328,7 +331,8 @@ class Tasks:
     def configs_changed(
         self, changed: Mapping[Resource, Mapping[str, object]], image: MetadataImage, now_ms: int
     ) -> None:
-        """Elects leaders at once where unclean elections may be enabled now."""
+        """Elects leaders at once where unclean elections may be enabled now, or a mark has changed."""
+        self._follow_marks(image, now_ms)
         for (type_, name), keys in changed.items():
             if UNCLEAN_ELECTION not in keys:
                 continue
@@ -342,6 +346,27 @@ class Tasks:
                 self._election_jobs[name] = _Job(
                     f"elect leaders for {name}", slices, elections.elect_leaderless
                 )
+
+    def _follow_marks(self, image: MetadataImage, now_ms: int) -> None:
+        """Moves leaderships off the brokers that are marked `leads.last`, and back to those that no longer are.
+
+        The scan repeats, also without automatic balancing, because a marked broker still leads as a last resort.
+        """
+        marked = image.configs.guardrails.leads_last
+        if marked == self._leads_last:
+            return
+        for broker_id in filter(image.topics.table.count_in_sync, sorted(self._leads_last - marked)):
+            self._election_jobs["mark", broker_id] = _Job(
+                f"return the leaderships of broker {broker_id}",
+                InSyncSearch(self._newest_image, broker_id, self.partitions_per_slice).followed(),
+                partial(elections.return_leaderships, broker_id),
+            )
+        self._leads_last = marked
+        find, elect = elections.find_marked_leaders, elections.replace_marked_leaders
+        self._scans = [scan for scan in self._scans if scan.find is not find]
+        if marked:
+            name = "move leaderships off marked brokers"
+            self._scans.append(_Scan(name, self._marked_leaders_interval_ms, now_ms, find, elect))
 
     def partitions_or_brokers_changed(self) -> None:
         self._former_isrs.is_outdated = True

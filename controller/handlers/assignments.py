@@ -3,26 +3,38 @@ requests such as CreateTopics and CreatePartitions.
 
 Lightweight brokers get replicas only while no broker with data is registered: a partition that clients write to must
 not depend on a broker that stores no topic data.
+
+A broker that is marked `no.replicas` keeps its replicas and gets no new ones. The brokers' internal topics use it if
+too few others are active, because consumer groups and transactions would stop without them.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from uuid import UUID
 
 from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.guardrails import refuse
 from quorate.controller.handlers.isr import default_directory
+from quorate.controller.handlers.partition_change import ranked
 from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.controller.handlers.result import reject
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.guardrails import INTERNAL_TOPICS, Kind
 from quorate.metadata.image.layout import FULL_VERSION, PARTITION, FlatPartition
 from quorate.metadata.image.runs import Run, in_version
 from quorate.metadata.records import RECOVERED, PartitionRecord
 
 
-def check_manual_assignment(context: Context, replicas: Sequence[int], expected_replicas: int | None) -> None:
-    """Validates the replicas that the caller chose for one partition.
+def check_manual_assignment(
+    context: Context,
+    topic: str,
+    replicas: Sequence[int],
+    expected_replicas: int | None,
+    present: Collection[int] = (),
+) -> None:
+    """Validates the replicas that the caller chose for one partition. `present` are those that it has already.
 
     Raises:
         RequestRejected: INVALID_REPLICA_ASSIGNMENT.
@@ -52,6 +64,19 @@ def check_manual_assignment(context: Context, replicas: Sequence[int], expected_
             f"The manual partition assignment includes a partition with {len(replicas)} replica(s), but this is "
             f"not consistent with previous partitions, which have {expected_replicas} replica(s)."
         )
+    if context.guardrails.no_replicas:
+        _check_marks(context, topic, replicas, present)
+
+
+def _check_marks(context: Context, topic: str, replicas: Sequence[int], present: Collection[int]) -> None:
+    marked = context.guardrails.no_replicas
+    refused = marked.intersection(replicas).difference(present)
+    if not refused:
+        return
+    if topic in INTERNAL_TOPICS and not (present and NewPartitions(context).avoids_marks(len(replicas))):
+        return
+    what = f"The assignment adds a replica on broker {min(refused)}, which takes no new replicas"
+    refuse(context, Kind.NO_REPLICAS.key(min(refused)), what, ErrorCode.invalid_replica_assignment)
 
 
 def require_active(context: Context, replicas: Sequence[int], partition_id: int) -> None:
@@ -75,20 +100,38 @@ class NewPartitions:
     def __init__(self, context: Context) -> None:
         self._context = context
 
-    def place(self, count: int, replication_factor: int) -> list[tuple[int, ...]]:
+    def place(self, topic: str, count: int, replication_factor: int) -> list[tuple[int, ...]]:
         """Chooses the replicas of new partitions.
 
         Raises:
             RequestRejected: INVALID_REPLICATION_FACTOR.
         """
-        return self._placer.place(count, replication_factor, self._context.rng)
+        placer = self._placer
+        if topic in INTERNAL_TOPICS and not self.avoids_marks(replication_factor):
+            placer = self._placer_ignoring_marks
+        elif not placer.can_place(replication_factor):
+            placer = self._placer_ignoring_marks  # its error applies if the marks are not the cause
+            if placer.can_place(replication_factor):
+                marked = sorted(self._context.guardrails.no_replicas.intersection(placer.broker_ids))
+                what = (
+                    f"Too few brokers are available for the replication factor {replication_factor}, "
+                    f"because broker(s) {listed(marked)} take no new replicas"
+                )
+                key = Kind.NO_REPLICAS.key(marked[0])
+                refuse(self._context, key, what, ErrorCode.invalid_replication_factor)
+        return placer.place(count, replication_factor, self._context.rng)
+
+    def avoids_marks(self, replication_factor: int) -> bool:
+        """Tells whether an internal topic can have all its replicas on active, unmarked brokers."""
+        return self._placer.can_place(replication_factor, unfenced=replication_factor)
 
     def records(
         self, topic_id: UUID, first_partition: int, assignments: Iterable[tuple[int, ...]]
     ) -> Sequence[PartitionRecord | Run]:
-        """Returns the records of new partitions. The active replicas form the ISR, and the first of them leads."""
+        """Returns the records of new partitions. The active replicas form the ISR, and the first in rank leads."""
         key = topic_id.bytes
         active = self._active
+        leads_last = self._context.guardrails.leads_last
         directory_of = self._directories.__getitem__
         flats: list[FlatPartition] = []
         for index, replicas in enumerate(assignments, first_partition):
@@ -102,7 +145,7 @@ class NewPartitions:
                 isr,
                 (),  # removing
                 (),  # adding
-                isr[0],  # leader
+                ranked(isr, leads_last)[0] if leads_last else isr[0],  # leader
                 RECOVERED,
                 0,  # leader epoch
                 0,  # partition epoch
@@ -127,11 +170,21 @@ class NewPartitions:
 
     @cached_property
     def _placer(self) -> Placer:
+        marked = self._context.guardrails.no_replicas
+        return self._placer_without(marked) if marked else self._placer_ignoring_marks
+
+    @cached_property
+    def _placer_ignoring_marks(self) -> Placer:
+        return self._placer_without(())
+
+    def _placer_without(self, marked: Collection[int]) -> Placer:
         cluster = self._context.image.cluster
         only_with_data = cluster.has_data
         candidates = []
         excluded: dict[str, list[int]] = {}
         for broker in cluster.brokers.values():
+            if broker.id in marked:
+                continue
             reason = _exclusion_reason(broker, only_with_data=only_with_data)
             if reason is None:
                 candidates.append(Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced))

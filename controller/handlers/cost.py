@@ -9,7 +9,7 @@ from typing import Any, Final
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.acls import deletion_cost
 from quorate.controller.handlers.context import MIN_ISR, PARTITIONS_PER_SLICE
-from quorate.controller.handlers.elections import traits_needing_election
+from quorate.controller.handlers.elections import cost_of_electing_all
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.image.image import MetadataImage
@@ -75,8 +75,7 @@ def _image_cost(request: Any, image: MetadataImage, config: ControllerConfig) ->
                 neighbours // _FREED_PER_UNIT + (sum(map(len, topic_rows)) - neighbours) // _VISITS_PER_UNIT
             )
         case topics.ElectLeadersRequest() if request.topic_partitions is None:
-            table = image.topics.table
-            return len(table.pages) + sum(map(table.count, traits_needing_election(request.election_type)))
+            return cost_of_electing_all(image, request.election_type)
         case acls.DeleteAclsRequest():
             return deletion_cost(image.acls, request)
         case tokens.RenewDelegationTokenRequest() | tokens.ExpireDelegationTokenRequest():

@@ -163,6 +163,8 @@ class _Role(NamedTuple):
     """Whether its broker has been absent since a recovery. Without this, a suspended partition would get a leader,
     like one whose broker is fenced.
     """
+    leads_last: bool
+    """Whether its broker is marked to lead last. Without this, it would be elected in the position of another."""
     served_until: int
     """Its departure order. Without this, the replica that left first could remain as the last member of an ISR, and
     later lead.
@@ -187,6 +189,7 @@ class _RoleNumbers(dict[tuple[int, bytes], int]):
             is_leaving=broker_id == self._electorate.leaving,
             stopped_uncleanly=broker_id in self._stopped_uncleanly,
             is_absent=broker_id in self._electorate.context.image.absent_brokers,
+            leads_last=broker_id in self._electorate.context.guardrails.leads_last,
             served_until=self._electorate.served_until_in(broker_id, directory),
         )
         number = self._numbers.setdefault(role, len(self._numbers))
@@ -358,6 +361,7 @@ class Decisions:
             min_isr=mode.min_isr,
             stopped_uncleanly=self._stopped_uncleanly,
             served_until=partial(self._electorate.served_until, partition=placed),
+            leads_last=() if self._election is Election.UNCLEAN else self._context.guardrails.leads_last,
         )
         return None if record is None else flat_change(record)
 

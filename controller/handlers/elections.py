@@ -1,23 +1,33 @@
 """ElectLeaders (KIP-183, KIP-460), and the periodic elections of preferred leaders and for leaderless partitions.
 
-The two periodic tasks find their partitions in the image at their start, and elect in slices. The
+The preferred leader is the first replica whose broker is not marked `leads.last`, or else the first of all.
+
+The periodic tasks find their partitions in the image at their start, and elect in slices. The
 partitions of a slice are checked again on the latest image.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from quorate.controller.handlers import absence
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility, Rule
-from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Election, PartitionView, Target
+from quorate.controller.handlers.partition_change import (
+    UNCHANGED_TARGET,
+    Election,
+    PartitionView,
+    Target,
+    preferred_leaders,
+    ranked,
+)
 from quorate.controller.handlers.result import ControllerResult, Records, reject
-from quorate.controller.handlers.scans import Slice, partitions_with
+from quorate.controller.handlers.scans import Slice, partitions_with, replicas_on
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.layout import FlatChange
+from quorate.metadata.image.layout import NEW_LEADER, FlatChange
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.image.runs import in_runs
+from quorate.metadata.image.table import BROKER_BYTES, Page
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     ElectLeadersRequest,
@@ -62,21 +72,49 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
     return ControllerResult(Records(in_runs(decisions.changes)), response, atomic=False)
 
 
-def traits_needing_election(election_type: int) -> tuple[Trait, ...]:
-    """Returns the traits of the partitions that need an election of this type. No partition has two of them."""
-    return (Trait.LEADERLESS, Trait.NOT_PREFERRED) if election_type == PREFERRED else (Trait.LEADERLESS,)
+def cost_of_electing_all(image: MetadataImage, election_type: int) -> int:
+    """Returns how many pages and partitions a request for all partitions visits."""
+    table = image.topics.table
+    cost = len(table.pages) + table.count(Trait.LEADERLESS)
+    if election_type == PREFERRED:
+        cost += table.count(Trait.NOT_PREFERRED)
+        cost += sum(len(table.pages) + table.count(Trait.REPLICA, id) for id in marked_holders(image))
+    return cost
+
+
+def marked_holders(image: MetadataImage) -> frozenset[int]:
+    """Returns the brokers that are marked `leads.last` and hold replicas."""
+    marked = image.configs.guardrails.leads_last
+    return frozenset(id for id in marked if image.topics.table.count(Trait.REPLICA, id))
+
+
+def not_preferred_slots(page: Page, leads_last: frozenset[int]) -> set[int]:
+    """Returns the partitions that have a leader other than the preferred one. The table's trait ignores marks."""
+    slots = set(page.slots_with(Trait.NOT_PREFERRED))
+    for broker_id in leads_last:
+        for slot, pattern, position in page.replicas_on(broker_id):
+            if position == 0 and pattern.leader < pattern.size:
+                replicas = pattern.read_replicas(page.brokers, BROKER_BYTES * page.starts[slot])
+                if replicas[pattern.leader] == ranked(replicas, leads_last)[0]:
+                    slots.discard(slot)
+                else:
+                    slots.add(slot)
+    return slots
 
 
 def _partitions_needing_election(
     image: MetadataImage, election_type: int
 ) -> Iterator[tuple[str, Iterable[int]]]:
-    """Yields the partitions that need an election, by topic. It visits no other partition."""
+    """Yields the partitions that need an election, by topic."""
     indexes: dict[str, list[int]] = {}
-    for trait in traits_needing_election(election_type):
-        for page in image.topics.table.pages:
-            for slot in page.slots_with(trait):
-                topic = image.topics.by_key[page.topic_ids[slot]]
-                indexes.setdefault(topic.name, []).append(page.indexes[slot])
+    marked = marked_holders(image)
+    for page in image.topics.table.pages:
+        slots = page.slots_with(Trait.LEADERLESS)
+        if election_type == PREFERRED:
+            slots += not_preferred_slots(page, marked)
+        for slot in slots:
+            topic = image.topics.by_key[page.topic_ids[slot]]
+            indexes.setdefault(topic.name, []).append(page.indexes[slot])
     for name in sorted(indexes):
         yield name, sorted(indexes[name])
 
@@ -125,7 +163,7 @@ class _RequestedElections(Decisions):
         if partition is None:
             return ErrorCode.unknown_topic_or_partition, f"No such partition as {name}-{index}"
         leader = partition.leader
-        preferred = partition.preferred_replica
+        preferred = next(iter(ranked(partition.replicas, self._context.guardrails.leads_last)), NO_LEADER)
         if leader != NO_LEADER and (self._election is Election.UNCLEAN or leader == preferred):
             return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
         if absence.is_suspended(self._context.image, partition):
@@ -142,12 +180,26 @@ class _RequestedElections(Decisions):
 
 
 def _if_preferred_can_lead(electorate: LeaderEligibility) -> Rule:
+    leads_last = electorate.context.guardrails.leads_last
+
     def target(partition: PartitionView) -> Target | None:
-        preferred = partition.preferred_replica
         complete = partition.isr if partition.isr else partition.eligible_leader_replicas
-        if partition.leader == preferred or preferred not in complete:
+        for replica in preferred_leaders(partition.replicas, partition.leader, leads_last):
+            if replica != partition.leader and replica in complete and electorate.admits(replica, partition):
+                return UNCHANGED_TARGET
+        return None
+
+    return target
+
+
+def _if_marked_leader_can_yield(electorate: LeaderEligibility) -> Rule:
+    leads_last = electorate.context.guardrails.leads_last
+    if_preferred_can_lead = _if_preferred_can_lead(electorate)
+
+    def target(partition: PartitionView) -> Target | None:
+        if partition.leader not in leads_last or leads_last.issuperset(partition.replicas):
             return None
-        return UNCHANGED_TARGET if electorate.admits(preferred, partition) else None
+        return if_preferred_can_lead(partition)
 
     return target
 
@@ -160,8 +212,20 @@ def _if_leaderless(partition: PartitionView) -> Target | None:
 
 
 def find_not_preferred(image: MetadataImage, size: int) -> Iterator[Slice]:
-    """Finds the partitions whose preferred replica is in the ISR but does not lead, a slice at a time."""
-    return partitions_with(Trait.PREFERRED_WAITS, image, size)
+    """Finds the partitions whose preferred replica may be in the ISR but does not lead, a slice at a time.
+
+    A marked first replica that leads is left to `find_marked_leaders`.
+    """
+    return partitions_with(
+        Trait.NOT_PREFERRED if marked_holders(image) else Trait.PREFERRED_WAITS, image, size
+    )
+
+
+def find_marked_leaders(image: MetadataImage, size: int) -> Iterator[Slice]:
+    """Finds the partitions whose leader is marked `leads.last`, a slice at a time."""
+    for broker_id in sorted(marked_holders(image)):
+        yield from replicas_on(lambda: image, broker_id, lambda pattern, at: at == pattern.leader, size)
+        yield ()  # ends the slice, so that the searches for many brokers do not add up
 
 
 def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
@@ -171,9 +235,29 @@ def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Elects preferred replicas that may lead."""
+    return _result(_balance(context, _if_preferred_can_lead, candidates))
+
+
+def replace_marked_leaders(context: Context, candidates: Slice) -> ControllerResult[None]:
+    """Moves leaderships from the brokers that are marked `leads.last` to unmarked replicas."""
+    return _result(_balance(context, _if_marked_leader_can_yield, candidates))
+
+
+def return_leaderships(broker_id: int, context: Context, candidates: Slice) -> ControllerResult[None]:
+    """Runs the preferred elections that a broker wins after its mark was lifted."""
+    changes = _balance(context, _if_preferred_can_lead, candidates)
+    return _result([change for change in changes if change[NEW_LEADER] == broker_id])
+
+
+def _balance(context: Context, rule: Callable[[LeaderEligibility], Rule], rows: Slice) -> list[FlatChange]:
+    """Returns the changes of the preferred elections that the controller starts by itself."""
     electorate = LeaderEligibility(context)
-    decisions = Decisions(electorate, _if_preferred_can_lead(electorate), election=Election.PREFERRED)
-    return ControllerResult(decisions.for_all(candidates), None, atomic=False)
+    decisions = Decisions(electorate, rule(electorate), election=Election.PREFERRED)
+    return [change for change in map(decisions.decide, rows) if change is not None]
+
+
+def _result(changes: list[FlatChange]) -> ControllerResult[None]:
+    return ControllerResult(Records(in_runs(changes)), None, atomic=False)
 
 
 def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[None]:

@@ -10,6 +10,10 @@ leader epoch if a replica is removed from the assignment, set the ISR, then assi
   state RECOVERING: writes that only other replicas had are lost. The record has that state also if the partition has
   it already, so that the log shows every unclean election.
 
+A clean election tries the brokers that are marked `leads.last` after all others, and a PREFERRED one replaces such a
+leader if it can. Safety rule: an unclean election ignores the marks. Operators put the longest log first, and any other
+leader would truncate it.
+
 Without eligible leader replicas the ISR never becomes empty: its last member stays in it while the partition is
 leaderless, since only that replica is known to have every committed write.
 
@@ -29,7 +33,7 @@ docs/differences.md lists where Kafka's controller decides otherwise.
 """
 
 import enum
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, Protocol, TypeVar
 from uuid import UUID
 
@@ -64,8 +68,6 @@ class PartitionView(Protocol):
 
     @property
     def replicas(self) -> tuple[int, ...]: ...
-    @property
-    def preferred_replica(self) -> int: ...
     @property
     def leader(self) -> int: ...
     @property
@@ -121,6 +123,7 @@ def change_partition(
     min_isr: int | None = None,
     stopped_uncleanly: Collection[int] = (),
     served_until: Callable[[int], int] = lambda _: 0,
+    leads_last: Collection[int] = (),
 ) -> PartitionChangeRecord | None:
     """Returns the record that changes the partition to `target` and elects a leader, or None if nothing changes.
 
@@ -139,7 +142,7 @@ def change_partition(
     )
     last_known = partition.last_known_elr if target.last_known is None else target.last_known
     last_resort = last_known[0] if last_known and min_isr is not None else NO_LEADER
-    elected = _elect(partition.leader, goal, may_lead, election, last_resort)
+    elected = _elect(partition.leader, goal, may_lead, election, last_resort, leads_last)
     leader: int | None = None if elected.leader == partition.leader else elected.leader
     isr, eligible = _after_election(goal, elected, min_isr)
     recovery = RECOVERING if elected.unclean else target.leader_recovery_state
@@ -188,6 +191,18 @@ def changes_anything(record: PartitionChangeRecord) -> bool:
 def without(members: Iterable[int], *excluded: int | None) -> tuple[int, ...]:
     """Returns the other members, in order."""
     return tuple([member for member in members if member not in excluded])
+
+
+def ranked(replicas: Sequence[int], leads_last: Collection[int]) -> Sequence[int]:
+    """Returns the replicas in the order in which a clean election tries them. The first is the preferred leader."""
+    return sorted(replicas, key=leads_last.__contains__) if leads_last else replicas
+
+
+def preferred_leaders(replicas: Sequence[int], leader: int, leads_last: Collection[int]) -> Sequence[int]:
+    """Returns the replicas that a preferred election tries. Any unmarked one may replace a marked leader."""
+    if leader in leads_last:
+        return [replica for replica in replicas if replica not in leads_last] or replicas[:1]
+    return ranked(replicas, leads_last)[:1]
 
 
 def directories_for(
@@ -337,6 +352,7 @@ def _elect(
     may_lead: Callable[[int], bool],
     election: Election,
     last_resort: int,
+    leads_last: Collection[int],
 ) -> _Elected:
     """Chooses the leader for this type of election. `last_resort` is the last known leader, or NO_LEADER."""
     complete = goal.isr or goal.eligible
@@ -344,11 +360,13 @@ def _elect(
     def valid(replica: int) -> bool:
         return replica in complete and may_lead(replica)
 
-    if election is Election.PREFERRED and valid(goal.replicas[0]):
-        return _Elected(goal.replicas[0])
+    if election is Election.PREFERRED:
+        for replica in preferred_leaders(goal.replicas, leader, leads_last):
+            if valid(replica):
+                return _Elected(replica)
     if leader in goal.replicas and valid(leader):
         return _Elected(leader)
-    for replica in goal.replicas:
+    for replica in ranked(goal.replicas, leads_last):
         if valid(replica):
             return _Elected(replica)
     if not complete and last_resort in goal.replicas and may_lead(last_resort):

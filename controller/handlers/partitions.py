@@ -77,9 +77,9 @@ def _add_partitions(
     context.budget.take(additional)  # as in Kafka, also if the replicas cannot be placed
     factor = _replication_factor(topic)
     if growth.assignments is None:
-        assigned = partitions.place(additional, factor)
+        assigned = partitions.place(topic.name, additional, factor)
     else:
-        assigned = _validated_assignments(context, growth.assignments, existing, factor)
+        assigned = _validated_assignments(context, topic.name, growth.assignments, existing, factor)
     return partitions.records(topic.id, existing, assigned)
 
 
@@ -92,11 +92,12 @@ def _replication_factor(topic: TopicImage) -> int:
 
 def _validated_assignments(
     context: Context,
+    topic: str,
     assignments: Sequence[CreatePartitionsAssignment],
     first_partition: int,
     factor: int,
 ) -> list[tuple[int, ...]]:
     for partition_id, assignment in enumerate(assignments, first_partition):
-        check_manual_assignment(context, assignment.broker_ids, factor)
+        check_manual_assignment(context, topic, assignment.broker_ids, factor)
         require_active(context, assignment.broker_ids, partition_id)
     return [assignment.broker_ids for assignment in assignments]

@@ -66,6 +66,14 @@ class Placer:
         self._turns_left = 0
         """How many more partitions fit into the current round before some rack runs out of leaders."""
 
+    @property
+    def broker_ids(self) -> list[int]:
+        return [broker.id for broker in self._brokers]
+
+    def can_place(self, replication_factor: int, unfenced: int = 1) -> bool:
+        """Tells whether there are enough candidates, of which at least this many are unfenced."""
+        return replication_factor <= len(self._brokers) and unfenced <= self._unfenced_count
+
     def place(
         self, partition_count: int, replication_factor: int, rng: random.Random
     ) -> list[tuple[int, ...]]:
@@ -74,7 +82,7 @@ class Placer:
         Raises:
             RequestRejected: INVALID_REPLICATION_FACTOR; too few brokers, or all of them fenced.
         """
-        if replication_factor > len(self._brokers) or not self._unfenced_count:
+        if not self.can_place(replication_factor):
             raise _too_few_brokers_error(self._brokers, replication_factor, self._left_out)
         if self._are_racks_equal and replication_factor <= self._unfenced_count:
             return _place_on_rings(self._racks, partition_count, replication_factor, rng)

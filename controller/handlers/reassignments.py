@@ -117,7 +117,7 @@ def _alter(
             return change(Target(replicas=requested.replicas, removing=(), adding=()))
     if requested.replicas is None:
         return _cancel(context, topic, requested.partition_index, partition)
-    check_manual_assignment(context, requested.replicas, _ANY_REPLICA_COUNT)
+    check_manual_assignment(context, name, requested.replicas, _ANY_REPLICA_COUNT, partition.replicas)
     if not may_resize:
         _require_same_size(partition, requested.replicas)
     target = _reassignment_target(context, partition, requested.replicas)
@@ -248,6 +248,7 @@ def _change(
         directory_of=lambda broker_id: default_directory(context.broker(broker_id)),
         min_isr=context.effective_min_isr(topic),
         served_until=functools.partial(LeaderEligibility(context).served_until, partition=partition),
+        leads_last=context.guardrails.leads_last,
     )
     return [] if record is None else [record]
 

@@ -284,7 +284,7 @@ def _assignments(creation: _Creation, topic: CreatableTopic, config_count: int) 
     creation.context.check_record_limit(
         creation.records, 1 + config_count + count, f"creating topic '{topic.name}' and those before it"
     )
-    return creation.partitions.place(count, factor)
+    return creation.partitions.place(topic.name, count, factor)
 
 
 def _manual_assignments(
@@ -312,7 +312,7 @@ def _manual_assignments(
                 ErrorCode.invalid_replica_assignment,
                 f"Found multiple manual partition assignments for partition {assignment.partition_index}.",
             )
-        check_manual_assignment(creation.context, assignment.broker_ids, expected_replicas)
+        check_manual_assignment(creation.context, topic.name, assignment.broker_ids, expected_replicas)
         expected_replicas = len(assignment.broker_ids)
         require_active(creation.context, assignment.broker_ids, assignment.partition_index)
         by_index[assignment.partition_index] = assignment.broker_ids

@@ -18,6 +18,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId, Offset, ReplicaKey
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
@@ -26,6 +27,7 @@ from quorate.metadata.records import (
     AnyDataRecord,
     BrokerEndpoint,
     BrokerRegistrationChangeRecord,
+    ConfigRecord,
     FeatureRange,
     PartitionRecord,
     RegisterBrokerRecord,
@@ -169,6 +171,12 @@ class ClusterState:
                 version=2, broker_id=NodeId(broker_id), broker_epoch=epoch, **changes
             )
         ])  # fmt: skip
+
+    def mark(self, kind: Kind, *broker_ids: int, value: str | None = "true") -> None:
+        self.replay(
+            ConfigRecord(resource_type=4, resource_name="", name=kind.key(id), value=value)
+            for id in broker_ids
+        )
 
     def add_topic(self, name: str, *partitions: Sequence[int], **state: Any) -> TopicImage:
         """A topic whose partitions have these replicas, all in sync; `state` overrides fields of each."""

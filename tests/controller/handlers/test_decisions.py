@@ -12,6 +12,7 @@ import pytest
 from quorate.controller.handlers import decisions, elections, isr
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.partition_change import PartitionView, Target, without
+from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.image.runs import as_record
 from quorate.metadata.image.table import PAGE_ROWS
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord, PartitionChangeRecord
@@ -29,6 +30,9 @@ OPERATIONS = {
         context, broker_id, rows
     ),
     "_if_preferred_can_lead": lambda context, _, rows: elections.elect_preferred(context, rows).records,
+    "_if_marked_leader_can_yield": lambda context, _, rows: (
+        elections.replace_marked_leaders(context, rows).records
+    ),
     "_if_leaderless": lambda context, _, rows: elections.elect_leaderless(context, rows).records,
 }
 """By the function that defines a rule: an operation that applies this rule."""
@@ -46,6 +50,7 @@ def decide_plainly(self, row):
 def with_and_without_cache(operation, seed):
     rng = random.Random(seed)
     cluster = drawn_cluster(rng, lightweight=seed % 2 == 1)
+    cluster.mark(Kind.LEADS_LAST, *rng.sample(BROKERS, 3 if seed % 3 else 0))
     arguments = (cluster.context(), rng.choice(BROKERS[:-1]), all_rows(cluster))
     cached = [*operation(*arguments)]
     with pytest.MonkeyPatch.context() as patch:

@@ -17,9 +17,11 @@ def main() -> int:
     parser.add_argument(
         "--early-fencing", action="store_true", help="with crashes that the controller detects"
     )
+    parser.add_argument("--marks", action="store_true", help="with leads.last and no.replicas")
     arguments = parser.parse_args()
     first = random.SystemRandom().randrange(10**9) if arguments.seed is None else arguments.seed
     flags = " --mixed" * arguments.mixed + " --early-fencing" * arguments.early_fencing
+    flags += " --marks" * arguments.marks
     marks, failed = Counter(), 0
     for seed in range(first, first + arguments.count):
         try:
@@ -29,6 +31,7 @@ def main() -> int:
                 _print if arguments.trace else lambda *_: None,
                 is_mixed=arguments.mixed,
                 has_early_fencing=arguments.early_fencing,
+                has_marks=arguments.marks,
             )
         except Exception as error:  # noqa: BLE001  the other seeds still run
             failed += 1

@@ -11,6 +11,8 @@ from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT
 
 MIN_ISR = "min.insync.replicas"
 UNCLEAN = "unclean.leader.election.enable"
+LEADS_LAST = "quorate.guard.leads.last."
+NO_REPLICAS = "quorate.guard.no.replicas."
 ALL_TOPICS = ""
 """Stands for a topic's name in the configs of the whole cluster."""
 
@@ -93,6 +95,13 @@ class Cluster:
 
     def allows_unclean(self, topic: str) -> bool:
         return self.config(topic, UNCLEAN) == "true"
+
+    def marked(self, mark: str, broker_ids) -> list[int]:
+        return [id for id in broker_ids if (ALL_TOPICS, f"{mark}{id}") in self.configs]
+
+    def unmarked(self, broker_ids) -> list[int]:
+        """Those that are not marked to lead last."""
+        return [id for id in broker_ids if not self.marked(LEADS_LAST, [id])]
 
     def is_active(self, broker_id: int) -> bool:
         broker = self.brokers.get(broker_id)

@@ -17,7 +17,7 @@ from quorate.metadata.protocol import brokers, configs, features, topics
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.controller.model import early_fencing
-from tests.controller.model.cluster import ALL_TOPICS, MIN_ISR, UNCLEAN, Partition
+from tests.controller.model.cluster import ALL_TOPICS, LEADS_LAST, MIN_ISR, NO_REPLICAS, UNCLEAN, Partition
 from tests.controller.model.deployment import Deployment, Host, directory
 from tests.controller.model.plain_controller import without
 
@@ -25,6 +25,7 @@ EVENTS = 25
 _TOPIC, _BROKER = 2, 4
 _CONFIGS = [*[(MIN_ISR, one) for one in "123"], (UNCLEAN, "true"), (UNCLEAN, "false")]
 _UPGRADE, _DOWNGRADE = 1, 2
+_SET, _DELETE = 0, 1
 
 
 @contextlib.contextmanager
@@ -45,6 +46,7 @@ def run(
     *,
     is_mixed: bool = False,
     has_early_fencing: bool = False,
+    has_marks: bool = False,
 ) -> list[RecordBatch]:
     """Runs a history, and returns its log. `is_mixed`: the controller takes one of the voters for Kafka's.
 
@@ -55,6 +57,8 @@ def run(
         history = History(seed, Counter() if marks is None else marks, say, is_mixed=is_mixed)
         if has_early_fencing:
             history.weights[History.lose_probed_broker] = 15
+        if has_marks:
+            history.weights[History.switch_mark] = 20
         history.run()
     return history.deployment.quorum.committed_log
 
@@ -349,11 +353,19 @@ class History:
     def change_config(self) -> None:
         self.set_config(self.rng.choice([self.topic(), None]) or ALL_TOPICS, *self.rng.choice(_CONFIGS))
 
-    def set_config(self, topic: str, key: str, value: str) -> None:
+    def switch_mark(self) -> None:
+        mark = self.rng.choice([LEADS_LAST, LEADS_LAST, LEADS_LAST, NO_REPLICAS])
+        id = self.rng.choice([*self.deployment.hosts])
+        self.set_config(
+            ALL_TOPICS, f"{mark}{id}", None if self.deployment.cluster.marked(mark, [id]) else "true"
+        )
+
+    def set_config(self, topic: str, key: str, value: str | None) -> None:
+        operation = _DELETE if value is None else _SET
         resource = configs.IncrementalAlterConfigsResource(
             resource_type=_BROKER if topic == ALL_TOPICS else _TOPIC,
             resource_name=topic,
-            configs=(configs.IncrementalAlterableConfig(name=key, config_operation=0, value=value),),
+            configs=(configs.IncrementalAlterableConfig(name=key, config_operation=operation, value=value),),
         )
         self.deployment.send(configs.IncrementalAlterConfigsRequest(resources=(resource,)))
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from quorate.metadata import records
 from quorate.metadata.records import NO_LEADER
-from tests.controller.model.cluster import Cluster, Partition
+from tests.controller.model.cluster import LEADS_LAST, NO_REPLICAS, Cluster, Partition
 from tests.controller.model.plain_controller import without
 
 Serves = Callable[[Partition, int], bool]
@@ -96,6 +96,8 @@ class Laws:
         if not self.cluster.has_elr and len(one.isr) == 1 and one.isr[0] in before.isr:
             self._check_last_member(before, one)
         self._check_nobody_loses_eligibility(before, one)
+        added = without(one.replicas, *before.replicas)
+        assert not self.cluster.marked(NO_REPLICAS, added), f"a marked broker got a replica: {one}"
         holders.intersection_update(one.replicas)
         holders.update(id for id in one.replicas if self._has_no_data(id))
         outsiders = [
@@ -107,6 +109,10 @@ class Laws:
             return
         assert self.cluster.may_lead(one, one.leader), f"a replica that cannot lead was elected: {one}"
         self._marks["an eligible replica is elected"] += not before.isr and one.leader in before.eligible
+        if self.cluster.marked(LEADS_LAST, [one.leader]) and not self.unclean_elections_requested:
+            others = [id for id in self.cluster.unmarked(one.isr) if self.cluster.may_lead(one, id)]
+            assert not others, f"a marked broker was elected instead of {others}: {one}"
+            self._marks["a marked broker leads as the last resort"] += 1
 
     def _check_nobody_loses_eligibility(self, before: Partition, one: Partition) -> None:
         """Without a leader nothing is committed, so a replica stays eligible unless something happens to it."""

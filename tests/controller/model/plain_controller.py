@@ -11,7 +11,16 @@ from quorate.metadata.ids import UNASSIGNED_DIRECTORY
 from quorate.metadata.protocol import brokers, configs, features, topics
 from quorate.metadata.records import NO_LEADER, RECOVERING
 from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT
-from tests.controller.model.cluster import ALL_TOPICS, MIN_ISR, UNCLEAN, Broker, Cluster, Partition
+from tests.controller.model.cluster import (
+    ALL_TOPICS,
+    LEADS_LAST,
+    MIN_ISR,
+    NO_REPLICAS,
+    UNCLEAN,
+    Broker,
+    Cluster,
+    Partition,
+)
 
 
 def without(members, *gone):
@@ -64,6 +73,7 @@ class PlainController:
             if not all(map(self.cluster.is_active, one.isr)):
                 self._change(one)
         self.elect_leaderless()
+        self._replace_marked_leaders()
 
     def run_periodic_elections(self) -> None:
         self.elect_leaderless()
@@ -171,10 +181,15 @@ class PlainController:
         for assignment in topic.assignments:
             replicas, index = [*assignment.broker_ids], assignment.partition_index
             isr = [id for id in replicas if cluster.is_active(id)]
-            if not isr or not set(replicas) <= cluster.brokers.keys():
+            if (
+                not isr
+                or not set(replicas) <= cluster.brokers.keys()
+                or cluster.marked(NO_REPLICAS, replicas)
+            ):
                 return
             directories = {id: self._directory_on(id) for id in replicas}
-            created[topic.name, index] = Partition(topic.name, index, replicas, directories, isr, isr[0])
+            leader = (cluster.unmarked(isr) or isr)[0]
+            created[topic.name, index] = Partition(topic.name, index, replicas, directories, isr, leader)
         cluster.topics[topic_id] = topic.name
         cluster.partitions |= created
 
@@ -185,6 +200,8 @@ class PlainController:
         elif set(target) <= cluster.brokers.keys():
             removing = sorted(without(one.replicas, *target))
             adding = sorted(without(target, *one.replicas))
+            if cluster.marked(NO_REPLICAS, adding):
+                return
             at_once = [id for id in target if cluster.is_active(id) and cluster.brokers[id].is_lightweight]
             self._change(
                 one,
@@ -207,18 +224,29 @@ class PlainController:
             chosen = [id for id in replicas if self.cluster.may_lead(one, id)] or replicas
             self._change(one, isr=chosen[:1], is_recovering=True, **before)
 
-    def elect_preferred(self) -> None:
+    def elect_preferred(self, only: int | None = None) -> None:
         for one in self.cluster.partitions.values():
-            first = one.replicas[0]
-            if one.leader != first and first in one.candidates and self.cluster.may_lead(one, first):
+            first = (self.cluster.unmarked(one.replicas) or one.replicas)[0]
+            can_lead = first in one.candidates and self.cluster.may_lead(one, first)
+            if one.leader != first and can_lead and only in (None, first):
                 self._change(one, leader=first)
+        self._replace_marked_leaders()
+
+    def _replace_marked_leaders(self) -> None:
+        cluster = self.cluster
+        for one in cluster.partitions.values():
+            others = [
+                id for id in cluster.unmarked(one.replicas) if id in one.isr and cluster.may_lead(one, id)
+            ]
+            if others and cluster.marked(LEADS_LAST, [one.leader]):
+                self._change(one, leader=others[0])
 
     def elect_leaderless(self, topic: str = ALL_TOPICS, unclean: bool | None = None) -> None:
         for one in self.cluster.partitions.values():
             if one.leader == NO_LEADER and topic in (one.topic, ALL_TOPICS):
                 self._change(one, unclean=unclean)
 
-    def _set_config(self, topic: str, key: str, value: str) -> None:
+    def _set_config(self, topic: str, key: str, value: str | None) -> None:
         cluster = self.cluster
         if topic != ALL_TOPICS and cluster.configs.get((topic, key)) == value:
             return
@@ -227,6 +255,10 @@ class PlainController:
             cluster.clear_eligible(topic)
         if key == UNCLEAN:
             self.elect_leaderless(topic)
+        if key.startswith(LEADS_LAST) and value is None:
+            self.elect_preferred(only=int(key.removeprefix(LEADS_LAST)))
+        elif key.startswith(LEADS_LAST):
+            self._replace_marked_leaders()
 
     def _set_elr(self, enabled: bool) -> None:
         if enabled and not self.cluster.has_elr:
@@ -289,7 +321,9 @@ class PlainController:
             id for id in one.last_leader[:1] if id in able and self.cluster.has_elr and not one.candidates
         ]
         if complete:
-            one.leader = one.leader if one.leader in complete else complete[0]
+            one.leader = (
+                one.leader if one.leader in complete else (self.cluster.unmarked(complete) or complete)[0]
+            )
             if not one.isr:
                 one.isr = [one.leader]
                 commits_alone = not self.cluster.has_elr or self._min_isr(one) <= 1

@@ -39,6 +39,14 @@ def test_in_a_mixed_quorum_the_controller_also_never_leaves_a_fenced_leader():
         histories.run(seed, is_mixed=True)
 
 
+@pytest.mark.slow
+def test_with_marked_brokers_the_controller_equals_the_plain_one():
+    marks = Counter()
+    for seed in range(size(_PER_TEST, full=2_000)):
+        histories.run(seed, marks, is_mixed=seed % 5 == 4, has_marks=True)
+    assert marks["a marked broker leads as the last resort"]
+
+
 def test_a_fenced_leader_is_noticed_if_the_controller_overlooks_kafkas_voter(monkeypatch):
     monkeypatch.setattr(Context, "is_quorum_mixed", lambda _: False)
 
