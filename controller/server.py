@@ -357,20 +357,20 @@ class ControllerServer:
         is_heartbeat = isinstance(call.request, brokers.BrokerHeartbeatRequest)
         wait_ms = _HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_ms(call.request)
         pending = PendingRequest(
-            request=call.request,
-            token=call,
-            deadline_ms=self._node.now_ms() + wait_ms,
-            api_version=call.api_version,
-            principal=call.principal,
-            by_token=call.by_token,
-            client_id=call.client_id,
-            client_host=call.client_host,
-            direct=not call.forwarded,
-            permits=self._authorizer.permits(call),
-            connected=call.connected,
-            observers=self._observers,
-            size_bytes=len(call.frame),
-            elements=call.elements,
+            call.request,
+            call,
+            self._node.now_ms() + wait_ms,
+            call.api_version,
+            call.principal,
+            call.by_token,
+            call.client_id,
+            call.client_host,
+            not call.forwarded,
+            self._authorizer.permits(call),
+            call.connected,
+            self._observers,
+            len(call.frame),
+            call.elements,
         )
         self._machine.submit(pending)
 

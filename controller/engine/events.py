@@ -144,7 +144,7 @@ class Fault:
     error: Exception
 
 
-@value_class(kw_only=True)
+@value_class
 class Write:
     """The records of one request, with their place in the log and the images around them. For the audit log."""
 

@@ -33,6 +33,7 @@ from quorate.controller.handlers.table import STRICT_SINCE
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.former_isrs import NO_FORMER_ISRS
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.raft.core.voters import NO_VOTERS
@@ -186,13 +187,13 @@ class Operations(abc.ABC, Generic[U]):
 
     def _write_of(self, pending: PendingRequest, context: Context, result: ControllerResult[Any]) -> Write:
         return Write(
-            pending=pending,
-            records=result.records,
-            epoch=self.epoch,
-            offset=context.next_offset,
-            end_offset=self.uncommitted.next_offset,
-            before=context.image,
-            after=self.uncommitted.image,
+            pending,
+            result.records,
+            self.epoch,
+            context.next_offset,
+            self.uncommitted.next_offset,
+            context.image,
+            self.uncommitted.image,
         )
 
     def expire(self, pending: PendingRequest) -> OutboundResponse:
@@ -243,25 +244,25 @@ class Operations(abc.ABC, Generic[U]):
                 image.quotas, pending.principal, pending.client_id, now_ms, strict=strict
             )
         return Context(
-            image=image,
-            next_offset=self.uncommitted.next_offset,
-            now_ms=now_ms,
-            wall_ms=wall_ms,
-            rng=self._rng,
-            config=self._config,
-            cluster_id=self._cluster_id,
-            sessions=self.sessions,
-            api_version=pending.api_version,
-            permits=pending.permits,
-            principal=pending.principal,
-            by_token=pending.by_token,
-            direct=pending.direct,
-            voters=self.voters,
-            observers=pending.observers,
-            fetchers=self.fetchers,
-            policies=self._policies,
-            partitions_per_slice=self.tasks.partitions_per_slice,
-            budget=budget,
+            image,
+            self.uncommitted.next_offset,
+            now_ms,
+            wall_ms,
+            self._rng,
+            self._config,
+            self._cluster_id,
+            self.sessions,
+            pending.api_version,
+            pending.permits,
+            self._policies,
+            pending.principal,
+            pending.by_token,
+            pending.direct,
+            self.voters,
+            pending.observers,
+            self.fetchers,
+            self.tasks.partitions_per_slice,
+            budget,
         )
 
     def _track_changes(
@@ -278,20 +279,23 @@ class Operations(abc.ABC, Generic[U]):
             changed_configs = delta.changed_configs
             if changed_configs:
                 self.tasks.configs_changed(changed_configs, self.uncommitted.image, outcome.now_ms)
-            if delta.image.awaited_brokers and not self.uncommitted.image.awaited_brokers:
-                self.tasks.elections_resumed(outcome.now_ms)
-            if delta.image.absent_brokers != self.uncommitted.image.absent_brokers:
-                self.tasks.elections_resumed(outcome.now_ms)
-            if delta.image.former_isrs:
+            if delta.image.former_isrs is not NO_FORMER_ISRS and delta.image.former_isrs:
                 self._follow_former_isrs(delta.image, outcome.now_ms)
-            if recovery.has_counters_to_raise(delta.image) and not recovery.has_counters_to_raise(
-                self.uncommitted.image
-            ):
-                self._check_partitions(self.uncommitted.image)  # the roll call may have fenced brokers
+            if delta.image.recovery_state is not self.uncommitted.image.recovery_state:
+                self._follow_recovery(delta.image, outcome.now_ms)
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
         if result.unclean_broker is not None:
             self.tasks.add_unclean_broker(result.unclean_broker)
+
+    def _follow_recovery(self, before: MetadataImage, now_ms: int) -> None:
+        image = self.uncommitted.image
+        if before.awaited_brokers and not image.awaited_brokers:
+            self.tasks.elections_resumed(now_ms)
+        if before.absent_brokers != image.absent_brokers:
+            self.tasks.elections_resumed(now_ms)
+        if recovery.has_counters_to_raise(before) and not recovery.has_counters_to_raise(image):
+            self._check_partitions(image)  # the roll call may have fenced brokers
 
     def _follow_former_isrs(self, before: MetadataImage, now_ms: int) -> None:
         image = self.uncommitted.image

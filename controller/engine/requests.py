@@ -58,7 +58,7 @@ class OwnOperation:
     """Whether all partitions may be new, so that those of fenced brokers have to be checked."""
 
 
-@value_class(kw_only=True)
+@value_class
 class PendingRequest:
     """A decoded and authorized request; handlers check the permissions on single resources."""
 

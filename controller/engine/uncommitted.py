@@ -209,7 +209,7 @@ class UncommittedState:
                 transactional = True
             else:
                 delta.replay(record)
-        provenance = Provenance(offset=offset + count - 1, epoch=self._epoch, append_time_ms=wall_ms)
+        provenance = Provenance(offset + count - 1, self._epoch, wall_ms)
         return RecordGroup(count, parts, encoded, size, delta, delta.apply(provenance), transactional)
 
 

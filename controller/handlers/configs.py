@@ -12,7 +12,7 @@ from typing import Final, Protocol, TypeAlias
 import attrs
 
 from quorate.controller.handlers import eligible_leaders
-from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.controller.policies import ConfigsToAlter
 from quorate.controller.wording import listed, one_line
@@ -77,7 +77,7 @@ def incremental_alter_configs(
         else:
             results.append(_success_response(resource))
     records = () if request.validate_only else alteration.records
-    response = IncrementalAlterConfigsResponse(responses=tuple(results))
+    response = IncrementalAlterConfigsResponse(tuple(results))
     return ControllerResult(records, response, warning=_warning(alteration, records))
 
 
@@ -103,6 +103,8 @@ def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerR
 
 
 def _warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
+    if not alteration.may_warn:
+        return None
     warnings = (
         _dead_letter_warning(alteration.context, records),
         _unchecked_values_warning(alteration, records),
@@ -146,10 +148,12 @@ def _incremental_changes(
     for config in resource.configs:
         if config.name in changes:
             reject(ErrorCode.invalid_request, f"Error due to duplicate config keys: {config.name}")
-        if _deletes(context, config):
+        if config.config_operation == _SET and config.value is not None:
+            changes[config.name] = config.value
+        elif _deletes(context, config):
             changes[config.name] = None
         else:
-            changes[config.name] = _new_value(resource.resource_type, config, current.get(config.name))
+            changes[config.name] = _new_list(resource.resource_type, config, current.get(config.name))
     return changes
 
 
@@ -159,12 +163,10 @@ def _deletes(context: Context, config: IncrementalAlterableConfig) -> bool:
     return config.config_operation == AlterOperation.DELETE or (sets_null and context.direct)
 
 
-def _new_value(resource_type: int, config: IncrementalAlterableConfig, current: str | None) -> str:
+def _new_list(resource_type: int, config: IncrementalAlterableConfig, current: str | None) -> str:
     if config.value is None:
         reject(ErrorCode.invalid_request, f"Null value not supported for the change of config {config.name}.")
     match config.config_operation:
-        case AlterOperation.SET:
-            return config.value
         case AlterOperation.APPEND:
             return append_to_list(resource_type, config.name, current, config.value)
         case AlterOperation.SUBTRACT:
@@ -192,9 +194,7 @@ def _replacing_changes(
 
 
 def _success_response(resource: _Resource) -> AlterConfigsResourceResponse:
-    return AlterConfigsResourceResponse(
-        resource_type=resource.resource_type, resource_name=resource.resource_name
-    )
+    return AlterConfigsResourceResponse(resource.resource_type, resource.resource_name)
 
 
 def _error_response(resource: _Resource, rejection: RequestRejected) -> AlterConfigsResourceResponse:
@@ -223,6 +223,8 @@ class _Alteration:
     """The pattern parts that only a broker can validate, by subscription. They are cached because patterns are slow
     to parse.
     """
+    may_warn: bool = False
+    """Whether a broker, a group or an unchecked pattern is changed. No other change has a warning."""
 
     @classmethod
     def of(cls, context: Context, resources: Sequence[_Resource]) -> "_Alteration":
@@ -252,7 +254,7 @@ class _Alteration:
         name = resource.resource_name
         eligible_leaders.check_config(self.context, type_, name, changes)
         patterns = changes.get("match")
-        if type_ == ResourceType.CLIENT_METRICS and patterns:
+        if type_ == _CLIENT_METRICS and patterns:
             self.pattern_length += min(len(patterns), MAX_VALUE_LENGTH)
             if self.pattern_length > _MAX_PATTERN_LENGTH:
                 reject(
@@ -263,7 +265,9 @@ class _Alteration:
         unchecked_part = _validate(self.context, type_, name, current, changes)
         if unchecked_part:
             self.unchecked_patterns[name] = unchecked_part
-        writes_unchanged = type_ == ResourceType.BROKER
+        if unchecked_part or type_ in (_BROKER, _GROUP):
+            self.may_warn = True
+        writes_unchanged = type_ == _BROKER
         if self.context.policies.alter_config is not None:
             policy_configs = {
                 key: value for key, value in named.items() if writes_unchanged or current.get(key) != value
@@ -275,7 +279,9 @@ class _Alteration:
         for key, value in changes.items():
             if writes_unchanged or current.get(key) != value:
                 record = config_record(type_, name, key, value)
-                self.records += [record, *eligible_leaders.clear_records(self.context, record)]
+                self.records.append(record)
+                if key == MIN_ISR:
+                    self.records += eligible_leaders.clear_records(self.context, record)
 
     def unchecked(self, record: ConfigRecord) -> str | None:
         """Returns the part of the record's value that only a broker can validate, or None."""
@@ -295,6 +301,14 @@ class _Alteration:
 _MAX_PATTERN_LENGTH: Final = MAX_VALUE_LENGTH
 """The total length of patterns in one request. They are parsed character by character, while heartbeats wait."""
 _TYPES: Final = frozenset(ResourceType)
+# In Python 3.11, looking up a member of an enum costs as much as two function calls.
+_TOPIC: Final = ResourceType.TOPIC
+_BROKER: Final = ResourceType.BROKER
+_GROUP: Final = ResourceType.GROUP
+_CLIENT_METRICS: Final = ResourceType.CLIENT_METRICS
+_SET: Final = AlterOperation.SET
+_ALTER_CONFIGS: Final = Operation.ALTER_CONFIGS
+_CLUSTER: Final = Resource.CLUSTER
 _CORDONED: Final = "cordoned.log.dirs"
 _DEAD_LETTERS: Final = "errors.deadletterqueue.topic.name"
 _REQUIRED_PERMISSIONS: Final[Mapping[int, tuple[Resource, ErrorCode]]] = {
@@ -315,19 +329,17 @@ def _check_permitted(context: Context, type_: int, name: str) -> None:
             "that controller.",
         )
     resource, code = requirement
-    if not context.permits(
-        Operation.ALTER_CONFIGS, resource, CLUSTER_NAME if resource is Resource.CLUSTER else name
-    ):
+    if not context.permits(_ALTER_CONFIGS, resource, CLUSTER_NAME if resource is _CLUSTER else name):
         reject(code, f"Not authorized to change the configs of {ResourceType(type_).name} '{name}'.")
 
 
 def _check_exists(context: Context, type_: int, name: str) -> None:
-    if type_ == ResourceType.TOPIC:
+    if type_ == _TOPIC:
         if not name:
             reject(ErrorCode.invalid_request, "Default topic resources are not allowed.")
         if context.image.topics.by_name(name) is None:
             reject(ErrorCode.unknown_topic_or_partition, f"The topic '{name}' does not exist.")
-    elif type_ == ResourceType.BROKER:
+    elif type_ == _BROKER:
         node_id = broker_id_of(name)
         if node_id is not None and not _is_known_node(context, node_id):
             reject(
@@ -336,7 +348,7 @@ def _check_exists(context: Context, type_: int, name: str) -> None:
                 "the empty name sets the default of the whole cluster.",
             )
     elif not name:
-        kind = "client metrics" if type_ == ResourceType.CLIENT_METRICS else "group"
+        kind = "client metrics" if type_ == _CLIENT_METRICS else "group"
         reject(ErrorCode.invalid_request, f"Default {kind} resources are not allowed.")
 
 
@@ -355,16 +367,21 @@ def _validate(
 ) -> str | None:
     """Validates the changes. Returns the part of a subscription's patterns that only a broker can validate."""
     validated_keys = _keys_to_validate(current, changes)
-    if type_ == ResourceType.BROKER:
+    if type_ == _BROKER:
         _validate_broker(context, name, changes, validated_keys)
         cordoned = changes.get(_CORDONED)
         if cordoned is not None and _CORDONED in validated_keys:
             _check_cordoned(context, cordoned, current.get(_CORDONED))
         return None
-    merged = {key: value for key, value in {**current, **changes}.items() if value is not None}
-    if type_ == ResourceType.TOPIC:
+    merged = dict(current.items())
+    for key, value in changes.items():
+        if value is None:
+            merged.pop(key, None)
+        else:
+            merged[key] = value
+    if type_ == _TOPIC:
         _validate_topic(context, merged, current, validated_keys)
-    elif type_ == ResourceType.GROUP:
+    elif type_ == _GROUP:
         validate_group_configs(merged, static=context.config.static, changed=validated_keys)
     else:
         return validate_client_metrics_configs(merged, changed=validated_keys)
@@ -465,4 +482,4 @@ def check_topic_configs(context: Context, configs: Mapping[str, str | None]) -> 
 
 def config_record(type_: int, name: str, key: str, value: str | None) -> ConfigRecord:
     """Sets one key, or deletes it."""
-    return ConfigRecord(resource_type=int(type_), resource_name=name, name=key, value=value)
+    return ConfigRecord(int(type_), name, key, value)

@@ -44,16 +44,16 @@ their own work.
 def cost_of(request: Any, size_bytes: int, image: MetadataImage, config: ControllerConfig) -> int:
     """Estimates the cost of a request. This is fast for any request."""
     cost = size_bytes // _BYTES_PER_UNIT
+    if isinstance(request, _CONFIG_REQUESTS) and cost <= LONG_REQUEST_COST:
+        for resource in request.resources:
+            cost += _resource_cost(resource, image)
+        return cost
     if isinstance(request, _SESSION_REQUESTS):
         visits = min(image.topics.partition_count, PARTITIONS_PER_SLICE)
         return min(LONG_REQUEST_COST, cost + visits // _VISITS_PER_UNIT)
     if isinstance(request, brokers.AlterPartitionRequest):
         return size_bytes // _BYTES_PER_ISR
     if cost > LONG_REQUEST_COST:
-        return cost
-    if isinstance(request, _CONFIG_REQUESTS):
-        for resource in request.resources:
-            cost += _resource_cost(resource, image)
         return cost
     return cost + _image_cost(request, image, config)
 
@@ -94,17 +94,19 @@ def _resource_cost(
     Its current configs are validated too, and a change of min.insync.replicas clears eligible leader replicas.
     """
     current = image.configs.of(resource.resource_type, resource.resource_name)
-    if resource.resource_type == ResourceType.CLIENT_METRICS and (
-        "match" in current or any(entry.name == "match" for entry in resource.configs)
-    ):
-        return LONG_REQUEST_COST + 1  # its regular expressions are compiled
-    cost, concerns_min_isr = len(current), MIN_ISR in current
+    cost, concerns_min_isr, has_patterns = len(current), MIN_ISR in current, "match" in current
     if cost <= LONG_REQUEST_COST:
         cost += sum(map(len, current.values())) // _VALUE_BYTES_PER_UNIT
     has_unknown_key = False
     for entry in resource.configs:
-        concerns_min_isr |= entry.name == MIN_ISR
-        has_unknown_key |= key_for(resource.resource_type, entry.name) is None
+        if entry.name == MIN_ISR:
+            concerns_min_isr = True
+        elif entry.name == "match":
+            has_patterns = True
+        if key_for(resource.resource_type, entry.name) is None:
+            has_unknown_key = True
+    if has_patterns and resource.resource_type == ResourceType.CLIENT_METRICS:
+        return LONG_REQUEST_COST + 1  # its regular expressions are compiled
     if has_unknown_key:
         cost += _SUGGESTION_COST
     if concerns_min_isr:

@@ -113,10 +113,8 @@ def check_config(context: Context, type_: int, name: str, changes: Mapping[str, 
 
 
 def clear_records(context: Context, record: ConfigRecord) -> Iterator[ClearElrRecord]:
-    """Clears the eligible replicas if the record changes min.insync.replicas. They outlast the disabled feature."""
-    if record.name == MIN_ISR and (
-        context.keeps_eligible_leaders or context.image.topics.table.count(Trait.HAS_ELR)
-    ):
+    """Clears the eligible replicas for a record that changes min.insync.replicas. They outlast the disabled feature."""
+    if context.keeps_eligible_leaders or context.image.topics.table.count(Trait.HAS_ELR):
         is_topic = record.resource_type == ResourceType.TOPIC
         yield ClearElrRecord(
             version=context.version_of(ClearElrRecord), topic_name=record.resource_name if is_topic else ""

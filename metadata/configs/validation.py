@@ -222,7 +222,7 @@ def validate_client_metrics_configs(
             "interval.ms",
             code=ErrorCode.invalid_request,
         )
-    return _check_match(values.get("match")) if changes.any_changed("match") else None
+    return _check_match(values["match"]) if "match" in values and changes.any_changed("match") else None
 
 
 def unchecked_part(
@@ -325,7 +325,7 @@ def _parse_configs(
 def _parse_config(
     name: str, configs: Mapping[str, str | None], kind: ResourceType, release: KafkaRelease
 ) -> ConfigValue:
-    table = release.topic_keys if kind is ResourceType.TOPIC else _TABLES_OF_ALL_RELEASES[kind]
+    table = _TABLES_OF_ALL_RELEASES.get(kind, release.topic_keys)
     key, text = table.by_name.get(name), configs[name]
     if key is None:
         advice = note_on_other_release(release, kind, name, text) or _suggestion(name, table)

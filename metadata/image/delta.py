@@ -134,22 +134,22 @@ class MetadataDelta:
         """Returns the next image, which shares everything that no record has touched."""
         before = self.image
         return MetadataImage(
-            provenance=provenance,
-            features=before.features if self._features is None else self._features.apply(),
-            cluster=before.cluster if self._cluster is None else self._cluster.apply(),
-            topics=before.topics if self._topics is None else self._topics.apply(),
-            configs=before.configs if self._configs is None else self._configs.apply(),
-            quotas=before.quotas if self._quotas is None else self._quotas.apply(),
-            producer_ids=self._producer_ids,
-            acls=before.acls if self._acls is None else self._acls.apply(),
-            credentials=before.credentials if self._credentials is None else self._credentials.apply(),
-            tokens=before.tokens if self._tokens is None else self._tokens.apply(),
-            migration=self._migration,
-            migration_order=self._migration_order,
-            migration_claims=self._migration_claims,
-            recoveries=self._recoveries,
-            recovery_state=self._recovery_state,
-            former_isrs=self._former_isrs,
+            provenance,
+            before.features if self._features is None else self._features.apply(),
+            before.cluster if self._cluster is None else self._cluster.apply(),
+            before.topics if self._topics is None else self._topics.apply(),
+            before.configs if self._configs is None else self._configs.apply(),
+            before.quotas if self._quotas is None else self._quotas.apply(),
+            self._producer_ids,
+            before.acls if self._acls is None else self._acls.apply(),
+            before.credentials if self._credentials is None else self._credentials.apply(),
+            before.tokens if self._tokens is None else self._tokens.apply(),
+            self._migration,
+            self._migration_order,
+            self._migration_claims,
+            self._recoveries,
+            self._recovery_state,
+            self._former_isrs,
         )
 
     @property

@@ -25,7 +25,7 @@ from quorate.metadata.records import (
 from quorate.metadata.values import value_class
 
 
-@value_class(kw_only=True)
+@value_class
 class Provenance:
     """The last record that an image contains."""
 
@@ -39,7 +39,7 @@ class Provenance:
 EMPTY_PROVENANCE = Provenance(offset=-1, epoch=0, append_time_ms=0)
 
 
-@value_class(kw_only=True)
+@value_class
 class MetadataImage:
     """The metadata of the whole cluster."""
 

@@ -34,19 +34,19 @@ class IncrementalAlterConfigsRequest:
     validate_only: bool = False
 
 
-@value_class(kw_only=True)
+@value_class
 class AlterConfigsResourceResponse:
-    error_code: ErrorCode = ErrorCode.none
-    error_message: str | None = None
+    error_code: ErrorCode = attrs.field(default=ErrorCode.none, kw_only=True)
+    error_message: str | None = attrs.field(default=None, kw_only=True)
     resource_type: int
     resource_name: str
 
 
-@value_class(kw_only=True)
+@value_class
 class IncrementalAlterConfigsResponse:
     api_key: ClassVar[int] = 44
 
-    throttle_time_ms: int = 0
+    throttle_time_ms: int = attrs.field(default=0, kw_only=True)
     responses: tuple[AlterConfigsResourceResponse, ...] = ()
 
 

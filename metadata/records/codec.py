@@ -60,6 +60,8 @@ def encode_records(records: Sequence[Record]) -> bytes:
     Raises:
         MalformedRecord: see `encode_payload`.
     """
+    if len(records) == 1:
+        return dumps(_pack(records[0]), canonical=True)
     return encode_payload(records)[len(array_head(len(records))) :]
 
 

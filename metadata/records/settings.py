@@ -25,7 +25,7 @@ from quorate.metadata.values import value_class
 _IF_SENSITIVE: Final = Secret(only_if=lambda record: is_sensitive(record.resource_type, record.name))
 
 
-@value_class(kw_only=True)
+@value_class
 class ConfigRecord(DataRecord):
     """Sets one configuration key of a resource, or deletes it."""
 
