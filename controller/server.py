@@ -207,6 +207,8 @@ class ControllerServer:
             response = attrs.evolve(response, supported_features=supported)
         if self._denied.is_blocking_votes():
             response = attrs.evolve(response, denies_voters=True)
+        if self._node.election.has_lost_log:
+            response = attrs.evolve(response, has_lost_log=True)
         return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:

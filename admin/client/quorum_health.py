@@ -96,6 +96,13 @@ class Replica:
     """Why the process at this voter's address cannot act as that voter."""
     is_replaced: bool = False
     """Whether the node now runs on a new directory, so that starting or reaching it cannot make it a voter."""
+    has_lost_log: bool = False
+    """Whether the voter has a new directory, but votes again once it has caught up, as in a static quorum."""
+
+    @property
+    def needs_leader(self) -> bool:
+        """Whether it cannot vote until the other voters have elected a leader."""
+        return self.is_replaced or self.has_lost_log
 
     @property
     def can_vote(self) -> bool:
@@ -207,7 +214,7 @@ class QuorumView:
         """Whether too many voters have new directories for a majority, even if all stopped or unreachable ones
         return.
         """
-        return 0 < len(self.voters) < self._majority + sum(voter.is_replaced for voter in self.voters)
+        return 0 < len(self.voters) < self._majority + sum(voter.needs_leader for voter in self.voters)
 
     def _majority_messages(self) -> list[str]:
         """Returns a message that compares the available votes with the majority, if the voters are known."""
@@ -242,11 +249,11 @@ class QuorumView:
             then = "then run `quorate storage set-aside` for the others, and start all members"
             return _RECOVER.format(nodes="members", then=then)
         if self._has_lost_majority:
-            then = "then format the others with --no-initial-controllers, and add them as voters"
+            then = "then start it, and run `quorate storage join` for the others"
             return _RECOVER.format(nodes="controllers", then=then)
         if not self.voters or sum(voter.can_vote for voter in self.voters) >= self._majority:
             return None
-        if any(voter.no_vote and not voter.is_replaced for voter in self.voters):
+        if any(voter.no_vote and not voter.needs_leader for voter in self.voters):
             return "start each voter on its own directory, at its own address"
         return "start the voters that do not respond, or repair the network to them"
 

@@ -70,6 +70,7 @@ from quorate.metadata.server.reported_quorums import (
 )
 
 _DENIES_VOTERS: Final = "it denies the requests of Kafka voters; correct its super.users"
+_LOST_LOG: Final = "it has lost its log, and must first catch up with a leader"
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 """A request that every node except a Kafka controller responds to, in any state."""
 
@@ -229,7 +230,7 @@ def with_identity(
 
     Kafka controllers report no identity, and are assumed to be the voter.
     """
-    if isinstance(versions, Failure) or voter.directory_id is None:
+    if isinstance(versions, Failure):
         return voter
     process, directory = f"the process at {voter.address}", versions.replica_directory_id
     if versions.replica_id < 0:
@@ -242,10 +243,10 @@ def with_identity(
         )
     if versions.replica_id != voter.id:
         return attrs.evolve(voter, no_vote=f"{process} is node {versions.replica_id}")
-    if directory == voter.directory_id and versions.denies_voters:
-        return attrs.evolve(voter, no_vote=_DENIES_VOTERS)
-    if directory in (voter.directory_id, ZERO_UUID):
-        return voter
+    if voter.directory_id is None or directory in (voter.directory_id, ZERO_UUID):  # static voters have none
+        if versions.has_lost_log:
+            return attrs.evolve(voter, no_vote=_LOST_LOG, has_lost_log=True)
+        return attrs.evolve(voter, no_vote=_DENIES_VOTERS) if versions.denies_voters else voter
     # If its own log lets it vote, that log is a newer one or another quorum's, and may still elect a leader.
     its_voters = [] if isinstance(quorum, Failure) else voters_known([quorum])
     return attrs.evolve(

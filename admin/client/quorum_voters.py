@@ -37,6 +37,10 @@ _RETRIABLE: Final = frozenset(
     (ErrorCode.request_timed_out, ErrorCode.not_leader_or_follower, ErrorCode.not_controller)
 )
 _CONTROLLERS: Final = 2  # DescribeCluster's endpoint type
+_MAKE_DYNAMIC: Final = (
+    "first run `quorate features upgrade --feature kraft.version=1`\n"
+    "while a Kafka controller of 4.1 or later leads (docs/static-quorum.md)"
+)
 _PROBE_TIMEOUT_MS: Final = 2_000
 _UNKNOWN_ID: Final = -1
 """The replica id in responses from Kafka controllers, which do not report their node id."""
@@ -200,7 +204,9 @@ async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> 
         raise Refused(
             "This quorum has static voters.",
             why="its kraft.version is 0: controller.quorum.voters lists the voters in every node's configuration",
-            remedy="on Kafka 4.1 or later, first run `quorate features upgrade --feature kraft.version=1`",
+            remedy="a voter with a new disk needs no command: it votes again once it has caught up.\n"
+            "To switch a voter between Kafka and Quorate, use `quorate storage take-over` or `hand-back`.\n"
+            f"To add or remove one, {_MAKE_DYNAMIC}",
         )
     if adds and node_id not in report.voters and await _is_only_broker(session, report, node_id):
         raise Refused(
@@ -496,11 +502,13 @@ async def check_stopped(session: Session, node_id: int) -> bool:
     """
     report = await describe_voters(session)
     if node_id in report.voters:
+        remedy = f"remove it from the voters first: `quorate quorum remove-controller {node_id}`"
+        if report.is_static:
+            remedy = f"controller.quorum.voters fixes the voters. To remove one,\n{_MAKE_DYNAMIC}"
         raise Refused(
             f"Controller {node_id} is a voter.",
             why="voters must stay registered, even while stopped",
-            remedy=f"remove it from the voters first: `quorate quorum remove-controller {node_id}`; or, if "
-            "controller.quorum.voters lists the voters, remove it there",
+            remedy=remedy,
         )
     leader = report.endpoints.get(report.leader_id)
     if leader is None:

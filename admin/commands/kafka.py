@@ -31,10 +31,12 @@ from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import plural
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol.cluster import ApiVersionsResponse, DescribeClusterRequest
+from quorate.metadata.protocol.raft import DescribeQuorumResponse
 from quorate.metadata.records.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 
@@ -124,6 +126,7 @@ class _Quorum:
     listener: str
     controllers: str
     voters: frozenset[int]
+    settings: dict[str, str]
 
 
 async def _describe_quorum(session: CommandSession) -> _Quorum:
@@ -143,7 +146,17 @@ async def _describe_quorum(session: CommandSession) -> _Quorum:
         listener=listeners[0].name,
         controllers=",".join(f"{listener.host}:{listener.port}" for listener in listeners),
         voters=frozenset(node.node_id for node in response.nodes),
+        settings=_static_settings(response),
     )
+
+
+def _static_settings(response: DescribeQuorumResponse) -> dict[str, str]:
+    """Returns controller.quorum.voters for a static quorum, whose log does not tell brokers where to register."""
+    voters = response.topics[0].partitions[0].current_voters
+    if any(voter.replica_directory_id != ZERO_UUID for voter in voters):
+        return {}
+    entries = (f"{node.node_id}@{at.host}:{at.port}" for node in response.nodes for at in node.listeners[:1])
+    return {"controller.quorum.voters": ",".join(entries)}
 
 
 def _broker_files(
@@ -168,6 +181,7 @@ def _broker_files(
         controllers=quorum.controllers,
         controller_listener=quorum.listener,
         voters=quorum.voters,
+        settings=quorum.settings,
         log_dirs=log_dirs,
         replication=min(brokers, _MAX_REPLICAS),
     )

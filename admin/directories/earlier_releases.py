@@ -65,6 +65,8 @@ class Release:
         """Tells whether a node of this release refuses to start with a setting that the current release accepts."""
         if key == "authorizer.class.name":
             return self.number < (0, 3, 0) and is_python_class(value.strip())
+        if key == "controller.quorum.voters":
+            return self.number < (0, 7, 0) and bool(value.strip())
         known = " ".join(keys for number, keys in _OWN_KEYS_ADDED.items() if number <= self.number)
         return key.startswith(OWN_PREFIX) and key.removeprefix(OWN_PREFIX) not in known.split()
 

@@ -318,6 +318,6 @@ def lines(exported: Exported) -> list[str]:
     return [
         *summary,
         "Repeat this for each of its controllers. Start them with controller.quorum.voters, then the brokers.",
-        "Each broker's __cluster_metadata-0 has kraft.version 1: move it out of the log directory before",
+        "Each broker's __cluster_metadata-0 is of the old quorum: move it out of the log directory before",
         "the broker starts. It then reads the new log from the beginning. Never start the Quorate controllers again.",
     ]

@@ -31,7 +31,7 @@ from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, NodeId, Offset, Of
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.raft.core.log_interface import SnapshotNotFound, StorageFailed
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
-from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.raft.log.directory import DirectoryInfo, pinned_voters
 from quorate.metadata.raft.log.errors import ForeignDirectory, MemberDirectory, StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.history import quorum_records
@@ -198,6 +198,8 @@ def _salvage(directory: pathlib.Path) -> Salvage:
     election, static_voters = format.read_election(path)
     if election is None:
         damage[QUORUM_STATE] = "it is missing or unreadable"
+    if meta is not None and meta.static_voters:
+        static_voters = pinned_voters(meta)
     voters = walk.history.last or static_voters
     log = walk.report(tuple(intact))
     salvaged = Salvage(

@@ -110,15 +110,7 @@ class Choice:
 
     @property
     def static_voters(self) -> dict[NodeId, Address]:
-        """The registered controllers of a static quorum, whose log names no voters. Empty for any other."""
-        if len(self.info.voters) > 0:
-            return {}
-        controllers = self.image.cluster.registered_controllers.values()
-        return {
-            controller.id: Address(controller.listeners[0].host, controller.listeners[0].port)
-            for controller in controllers
-            if controller.listeners
-        }
+        return static_voter_addresses(self.info, self.image)
 
     @property
     def data_brokers(self) -> list[BrokerRegistration]:
@@ -129,6 +121,21 @@ class Choice:
             for broker_id in sorted(brokers)
             if LIGHTWEIGHT not in brokers[broker_id].features
         ]
+
+
+def static_voter_addresses(info: DirectoryInfo, image: MetadataImage) -> dict[NodeId, Address]:
+    """Returns the registered addresses of a static quorum's voters, because its log has no others.
+
+    Every registered controller counts if even the ids are unknown, as in a backup. A dynamic quorum has none.
+    """
+    if info.kraft_version > 0:
+        return {}
+    controllers = image.cluster.registered_controllers
+    return {
+        controller.id: Address(controller.listeners[0].host, controller.listeners[0].port)
+        for controller in controllers.values()
+        if controller.listeners and controller.id in (info.voters.ids or controllers)
+    }
 
 
 def choose(sources: tuple[Source, ...], requested_dir: pathlib.Path | None, epoch_above: int) -> Choice:

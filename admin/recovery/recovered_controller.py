@@ -101,7 +101,7 @@ def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | Non
 
 
 def _logged_endpoints(choice: Choice, node_id: NodeId) -> tuple[Endpoint, ...]:
-    if (voter := choice.info.voters.voters.get(node_id)) is not None:
+    if (voter := choice.info.voters.voters.get(node_id)) is not None and voter.endpoints:
         return voter.endpoints
     registered = choice.image.cluster.controllers.get(node_id)
     listeners = () if registered is None else registered.listeners

@@ -18,6 +18,7 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.log.directory import DirectoryInfo
 
 _MAX_TOPIC_NAMES: Final = 20
 _OLD_LOG_MS: Final = 3_600_000
@@ -159,10 +160,18 @@ def _missing_voters(choice: Choice) -> list[NodeId]:
         for source in choice.sources
         if source.info is not None
         and source.is_complete
+        and not _is_replaced_disk(source.info)
         and not _have_different_histories(source.info.election, choice.info.election)
         and voters.contains(ReplicaKey(source.info.meta.node_id, source.info.meta.directory_id))
     }
     return [node_id for node_id in voters.ids if node_id not in seen]
+
+
+def _is_replaced_disk(info: DirectoryInfo) -> bool:
+    """Tells whether a directory may lack what its voter has acknowledged. A static voter's id does not show that."""
+    if info.election is not None and info.election.has_lost_log:
+        return True
+    return info.kraft_version == 0 and info.log.end.offset == 0
 
 
 def _have_different_histories(*elections: ElectionState | None) -> bool:

@@ -36,7 +36,7 @@ from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery.attempts import source_end, unserved_attempt
 from quorate.ensemble.storage.new_ensemble import source_of_recovery
 from quorate.library.reporting import Warn, ignore
-from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, OffsetAndEpoch, uuid_to_text
+from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, OffsetAndEpoch, ReplicaKey, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.log.directory import DirectoryInfo
@@ -239,9 +239,8 @@ def _id_text(meta: MetaProperties) -> str | None:
 
 
 def is_voter(info: DirectoryInfo) -> bool:
-    """Whether this directory id is a voter's, according to its own log."""
-    key = info.voters.keys.get(info.meta.node_id)
-    return key is not None and key.directory_id == info.meta.directory_id
+    """Whether this directory is a voter's, according to its own files."""
+    return info.voters.contains(ReplicaKey(info.meta.node_id, info.meta.directory_id))
 
 
 def read_sources(

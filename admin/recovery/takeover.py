@@ -22,6 +22,7 @@ from quorate.admin.directories.live_image import committed_image
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.new_quorum import Restoration
 from quorate.admin.recovery.old_voters import voters_of
+from quorate.admin.recovery.recover import static_voter_addresses
 from quorate.admin.recovery.sources import Source
 from quorate.controller.config import ControllerConfig
 from quorate.controller.second_quorum_check import is_own_address
@@ -130,6 +131,8 @@ class TakeoverCheck:
 
     async def _affected_servers(self, meta: MetaProperties, new: Sequence[Address]) -> list[_Server]:
         former = _addresses(voters_of([self.backup]).voters.values())
+        if self.backup.info is not None:
+            former += static_voter_addresses(self.backup.info, self.backup.image()).values()
         listed = self.node.bootstrap_servers
         was_voter = await _overlap(former, new)
         affected = []

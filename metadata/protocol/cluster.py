@@ -77,6 +77,8 @@ class ApiVersionsResponse:
     """When the responding replica's log began (`ElectionState.log_began_ms`)."""
     denies_voters: bool = own_tag(10_005, "bool", default=False)
     """Whether the node denies the requests of Kafka voters. Reported here, because it may deny admin requests too."""
+    has_lost_log: bool = own_tag(10_006, "bool", default=False)
+    """Whether the responding voter has a new disk, and votes only after it has caught up with a leader."""
     quorum_epoch: int = own_tag(10_010, "int32", default=-1)
     """The latest quorum epoch that the responding replica knows."""
 

@@ -189,7 +189,7 @@ class Cluster:
             settings["log.dirs"] = ",".join(map(str, self._log_dirs(node)))
         else:
             settings["metadata.log.dir"] = str(node.files.data)
-        if self.is_static and node.kind.runs_kafka:
+        if self.has_voter_list(node):
             voters = (f"{id}@{location.advertised}" for id, location in self.places.items())
             settings["controller.quorum.voters"] = ",".join(voters)
         else:
@@ -202,6 +202,10 @@ class Cluster:
         if self.layout.fetch_timeout_ms is not None:
             settings |= _long_timeouts(node.kind, self.layout.fetch_timeout_ms)
         return settings
+
+    def has_voter_list(self, node: Node) -> bool:
+        """Tells whether the node is configured with controller.quorum.voters."""
+        return self.is_static and node.kind.runs_kafka
 
     def _log_dirs(self, node: Node) -> list[pathlib.Path]:
         count = self.layout.log_dirs if node.kind is Kind.BROKER else 1

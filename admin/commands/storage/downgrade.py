@@ -46,6 +46,10 @@ _LOST_LOG: Final = (
     "this voter has lost its log and has not caught up yet. A release before 0.6.0 lets it vote anyway, which can "
     "lose acknowledged writes. Run it with the current release until it has caught up"
 )
+_STATIC_VOTER: Final = (
+    "this controller is a voter of a static quorum, in which no release before 0.7.0 can vote. Stay on this release, "
+    "return to Kafka with `quorate storage hand-back`, or first make the quorum dynamic (docs/static-quorum.md)"
+)
 
 
 @offline_command
@@ -79,6 +83,8 @@ def downgrade_storage(
     info = described(directory)  # before the lock file is created in a directory that is not a node's
     if info.election is not None and info.election.has_lost_log and target.number < (0, 6, 0):
         printer.warn([_LOST_LOG])
+    if info.meta.static_voters and info.kraft_version == 0 and target.number < (0, 7, 0):
+        printer.warn([_STATIC_VOTER])
     settings = {} if config is None else _unsupported_settings(config, target)
     printer.warn(settings.values())
     reminder = _settings_reminder(target) if config is None else []

@@ -155,6 +155,10 @@ def format_storage(
     printer.show(document, _formatted_text(node, plan, metadata_version, already=formatted.already))
 
 
+def _is_static_voter(node: NodeConfig) -> bool:
+    return isinstance(node, ControllerConfig) and bool(node.static_voters)
+
+
 def _check_initial_voter(printer: Printer, node: NodeConfig, plan: FormatPlan) -> None:
     if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
         check_voter_authentication(node)
@@ -185,6 +189,12 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *
         return f"{subject} is already formatted; nothing was changed."
     if not plan.is_controller:
         return f"Formatted {subject}."
+    if _is_static_voter(node):
+        return (
+            f"Formatted {subject}, to replace a lost disk in a static quorum.\n"
+            "It votes only after it has caught up with a leader, so it cannot start a new cluster.\n"
+            "If this voter's Kafka directory still exists, use `quorate storage take-over` instead."
+        )
     if plan.quorum is Quorum.NONE:
         return f"Formatted {subject}. It gets its feature levels and users from the quorum that it joins."
     return f"Formatted {subject} with metadata.version {describe_level(metadata_version)}."
@@ -205,6 +215,15 @@ def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool)
             f"{' and '.join(quorum.value for quorum in selected)} exclude each other.",
             remedy="give one of them",
         )
+    if _is_static_voter(node):
+        if standalone or initial is not None:
+            raise WrongUsage(
+                f"{selected[0].value} and controller.quorum.voters exclude each other.",
+                why="the option creates a new quorum, and the setting joins a static quorum that Kafka has created",
+                remedy="to replace a lost disk, omit the option. For a new cluster, replace the setting with\n"
+                "controller.quorum.bootstrap.servers",
+            )
+        return Quorum.NONE
     if selected:
         return selected[0]
     if isinstance(node, ControllerConfig):
@@ -240,7 +259,7 @@ def _features(release: str | None, texts: list[str] | None) -> tuple[int, list[t
     if (KRAFT_VERSION, 0) in others:
         raise WrongUsage(
             "kraft.version 0 cannot be formatted.",
-            why="the voters are always in the log, which is kraft.version 1",
+            why="Quorate joins static quorums, but creates only dynamic ones, which have kraft.version 1",
             remedy="omit it",
         )
     wanted_levels = {**default_features(metadata_version), **dict(others)}

@@ -18,7 +18,15 @@ from pathlib import Path
 
 import attrs
 
-from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Endpoint, NodeId, random_uuid, uuid_to_text
+from quorate.metadata.ids import (
+    FIRST_OFFSET,
+    LOG_START,
+    ZERO_UUID,
+    Endpoint,
+    NodeId,
+    random_uuid,
+    uuid_to_text,
+)
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.raft.log.errors import (
@@ -484,6 +492,14 @@ def describe_directory(directory: Path, files: Files | None = None, form: str = 
         election=election,
         log=log,
         kraft_version=history.kraft_version,
-        voters=history.last,
+        voters=history.last or pinned_voters(meta),
         process=process,
+    )
+
+
+def pinned_voters(meta: MetaProperties) -> VoterSet:
+    """Returns the static voters that a directory has stored. Their addresses are only in the configuration."""
+    return VoterSet.of(
+        Voter(voter_id=id, voter_directory_id=ZERO_UUID, endpoints=(), kraft_version_feature=KRAFT_VERSIONS)
+        for id in meta.static_voters
     )

@@ -71,7 +71,7 @@ def quorum_status(core: CoreState, now_ms: int, wall_ms: int) -> QuorumStatus:
         if node_id == core.id and core.is_voter:
             voters.append(
                 ReplicaStatus(
-                    replica=core.config.replica,
+                    replica=key,
                     log_end_offset=core.log.end.offset,
                     last_fetch_ms=wall_ms,
                     last_caught_up_ms=wall_ms,

@@ -28,6 +28,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--minutes", type=float, default=10.0, help="how long faults are drawn (default 10)")
     parser.add_argument("--ours", type=int, choices=(1, 2), default=1, help="Quorate's voters, of three")
+    parser.add_argument("--static", action="store_true", help="a static quorum, with swaps among the faults")
     parser.add_argument("--partitions", type=int, default=100_000, help="on four brokers (default 100000)")
     parser.add_argument("--seed", type=int, default=None, help="a fresh one unless given")
     parser.add_argument("--directory", type=pathlib.Path, help="where the cluster lies; made, and kept")
@@ -45,7 +46,11 @@ def main() -> int:
 
     seed = arguments.seed if arguments.seed is not None else random.SystemRandom().randrange(2**31)
     plan = Plan(
-        seed=seed, seconds=arguments.minutes * 60, ours=arguments.ours, partitions=arguments.partitions
+        seed=seed,
+        seconds=arguments.minutes * 60,
+        ours=arguments.ours,
+        partitions=arguments.partitions,
+        is_static=arguments.static,
     )
     directory = arguments.directory or pathlib.Path(tempfile.mkdtemp(prefix="quorate-mixed-"))
     directory.mkdir(parents=True, exist_ok=True)

@@ -17,7 +17,7 @@ from tests.e2e.faults.parties import party_of
 from tests.rigs import jvms
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.nodes import Kind, Node
-from tests.rigs.secured import secured
+from tests.rigs.secured import Secured, secured
 
 STANDBY_ID: Final = 4
 REGISTERED: Final = "Our registration has been persisted"
@@ -37,6 +37,8 @@ BROKERS_OWN: Final = {
 class Cell(Layout):
     is_secured: bool = False
     """The controllers' listener has SASL_SSL."""
+    security: Secured | None = None
+    """Other security settings for that listener."""
     has_proxies: bool = False
     has_auto_join: bool = False
     """Nodes in combined mode begin with auto-join, and return with it."""
@@ -50,14 +52,15 @@ class MixedCluster(Cluster):
         if cell.has_proxies:
             for id, place in self.places.items():
                 self.places[id] = attrs.evolve(place, advertised_port=self.new_port())
-        self._security = secured("sasl_ssl" if cell.is_secured else "plaintext", directory / "certificates")
+        mode = "sasl_ssl" if cell.is_secured else "plaintext"
+        self._security = cell.security or secured(mode, directory / "certificates")
         self.client_config = directory / "client.properties"
         self.client_config.write_text(properties_text(self._security.client_settings))
         self._login = credentials_from(self.client_config)
 
     def settings(self, node: Node) -> dict[str, str]:
         listener = "PLAINTEXT" if node.kind is Kind.BROKER else "CONTROLLER"
-        protocol = "SASL_SSL" if self.cell.is_secured else "PLAINTEXT"
+        protocol = self._security.client_settings.get("security.protocol", "PLAINTEXT")
         settings = {
             **super().settings(node),
             **self._security.node_settings,
@@ -76,7 +79,7 @@ class MixedCluster(Cluster):
 
     @property
     def login_options(self) -> tuple[str, ...]:
-        return ("--command-config", str(self.client_config)) if self.cell.is_secured else ()
+        return ("--command-config", str(self.client_config)) if self._security.client_settings else ()
 
     def credentials_at(self, node: Node) -> ClientSecurity | None:
         return None if node.kind is Kind.BROKER else self._login

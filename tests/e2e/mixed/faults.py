@@ -34,6 +34,7 @@ from tests.rigs.nodes import Kind, Node
 _BROKER_IDS: Final = (201, 202, 203, 204)
 _CELL: Final = Cell(has_proxies=True, jvm_options=("-Xmx1g",), settings=stand_ins.SETTINGS)
 _KINDS: Final = ("kill", "kill", "stop", "pause", "cut", "cut inbound", "cut outbound", "cut one link")
+_SWAP: Final = "kill and swap"
 _ROUNDS_OF_A_TURN: Final = 3
 """After so many rounds the lead goes to one of Quorate's voters. A single one wins few elections by itself."""
 
@@ -44,6 +45,7 @@ class Plan:
     seconds: float
     ours: int
     partitions: int
+    is_static: bool = False
 
 
 @attrs.frozen(kw_only=True)
@@ -78,11 +80,15 @@ class _Run:
         self._struck: collections.Counter[str] = collections.Counter()
         self._firewall = firewall_if_possible()
         self._kinds = _KINDS + SILENT_FAULTS * 2 if self._firewall else _KINDS
+        if plan.is_static:
+            self._kinds += (_SWAP,) * (len(self._kinds) // 2)
         self._recoveries = Recoveries()
 
     async def prepare(self) -> None:
+        replace = manual.swap if self._plan.is_static else manual.replace
         for voter in self._cluster.voters[: self._plan.ours]:
-            await manual.replace(self._cluster, voter)
+            await replace(self._cluster, voter)
+            await self._writes.settle()
         await self._brokers.register()
         await self._brokers.create_partitions(self._plan.partitions)
         await self._judge.check()
@@ -92,14 +98,15 @@ class _Run:
         deadline = time.monotonic() + self._plan.seconds
         async with self._writes.continuing():
             while time.monotonic() < deadline:
-                if len(self._checkpoints) % _ROUNDS_OF_A_TURN == 0:
-                    successor = self._rng.choice(self._cluster.of_kind(Kind.QUORATE))
+                candidates = self._cluster.of_kind(Kind.QUORATE)
+                if candidates and len(self._checkpoints) % _ROUNDS_OF_A_TURN == 0:
+                    successor = self._rng.choice(candidates)
                     await hand_over(self._cluster, self._writes, successor)
                 await self._round()
 
     async def judge(self) -> None:
         await self._judge.check()
-        witness = self._cluster.of_kind(Kind.KAFKA)[0]
+        witness = self._cluster.of_kind(Kind.KAFKA)[-1]
         faults = await trio.to_thread.run_sync(stand_ins.faults_at, self._checkpoints, witness)
         assert not faults, "\n".join(faults)
         by_kind = collections.Counter(kind.value for kind in self._writes.acknowledged.values())
@@ -141,10 +148,23 @@ class _Run:
                 await self._drop_packets(fault, victim)
                 continue
             role = "leader" if fault.hits_leader else "follower"
+            if fault.kind == _SWAP:
+                await self._swap(victim)
+                continue
             self._say(f"  {fault.kind}: the {role} {victim}, for {fault.duration_s:.0f} s")
             self._struck[f"{fault.kind} {victim.kind.value}"] += 1
             await self._inflict(fault, victim)
         is_over.set()
+
+    async def _swap(self, victim: Node) -> None:
+        """The last voter stays a Kafka controller, because the verdict needs one log that reaches back to the start."""
+        voters = self._cluster.voters
+        if victim is voters[-1]:
+            victim = voters[len(self._checkpoints) % 2]
+        await self._cluster.ready()  # the command's checks ask the other voters
+        self._say(f"  {_SWAP}: {victim}")
+        self._struck[f"{_SWAP} {victim.kind.value}"] += 1
+        await manual.swap(self._cluster, victim, crashes=True)
 
     async def _drop_packets(self, fault: Fault, victim: Node) -> None:
         await self._writes.settle()  # a voter that is still starting would count towards this fault's time
@@ -198,7 +218,7 @@ class _Run:
 
 async def run_faults(directory: pathlib.Path, plan: Plan, say: Callable[[str], None]) -> None:
     """Raises AssertionError if a verdict fails."""
-    async with mixed_cluster(directory, _CELL) as cluster:
+    async with mixed_cluster(directory, attrs.evolve(_CELL, is_static=plan.is_static)) as cluster:
         run = _Run(cluster, plan, say)
         await run.prepare()
         await run.strike()

@@ -63,6 +63,24 @@ class Journey:
             kafkas = await manual.roll_back(self.cluster, await self.next_voter(Kind.QUORATE))
             await self.check(f"{kafkas} votes again")
 
+    async def swap_all(self, kind: Kind) -> None:
+        """Swaps each voter of this kind. A follower stops gracefully, and the leader is killed."""
+        while self.cluster.of_kind(kind):
+            old = await self.next_voter(kind)
+            new = await manual.swap(self.cluster, old, crashes=old is await self.cluster.leader())
+            await manual.wait_until_healthy(self.cluster)
+            await self.check(f"{new} has succeeded {old}")
+
+    async def restart_voters(self) -> None:
+        for voter in self.cluster.voters:
+            voter.kill()
+        for voter in self.cluster.voters:
+            await voter.crash()
+        for voter in self.cluster.voters:
+            await voter.start()
+        await self.writes.settle()
+        await self.check("all voters have restarted together")
+
     async def _replace_next(self) -> Node:
         old = await self.next_voter(Kind.KAFKA)
         return await manual.replace(self.cluster, old, await manual.configured_from(self.cluster, old))

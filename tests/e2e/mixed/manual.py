@@ -74,6 +74,28 @@ async def roll_back(cluster: MixedCluster, old: Node) -> Node:
     return new
 
 
+async def swap(cluster: MixedCluster, old: Node, *, crashes: bool = False) -> Node:
+    """Takes over a Kafka voter, or hands a Quorate voter back, and returns the started successor.
+
+    A node that has had this place before returns, with its retired directory.
+    """
+    former = [node for node in cluster.all_nodes if node.id == old.id and node.kind is not old.kind]
+    new = former[-1] if former else await configured_from(cluster, old)
+    await (old.crash() if crashes else old.stop())
+    if old.kind is Kind.KAFKA:
+        await cluster.quorate("storage", "take-over", old.files.data, "--config", new.files.config)
+    else:
+        options = () if cluster.is_static else ("--config", old.files.config)
+        await cluster.quorate("storage", "hand-back", old.files.data, "--into", new.files.data, *options)
+    cluster.nodes[new.id] = new
+    await new.start()
+    return new
+
+
+async def wait_until_healthy(cluster: MixedCluster) -> None:
+    await cluster.quorate("quorum", "watch", "--until-healthy", *reach(cluster))
+
+
 async def _has_caught_up(cluster: MixedCluster, node: Node) -> bool:
     committed = (await cluster.report()).high_watermark
     return any(
