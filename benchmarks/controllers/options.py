@@ -7,7 +7,7 @@ from typing import Final
 from benchmarks.controllers.clusters import MIXED, PARTITIONS_PER_TOPIC, UNIFORM, Cluster
 from benchmarks.controllers.phases import MIN_BROKERS, PHASES
 from benchmarks.controllers.quorums import Kafka, Quorate, Side
-from benchmarks.controllers.rounds import Plan
+from benchmarks.controllers.rounds import GUARDED, Plan
 from benchmarks.options import (
     InvalidOptions,
     add_kafka_controllers,
@@ -50,6 +50,11 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
     )
+    parser.add_argument(
+        "--guardrails",
+        action="store_true",
+        help="run the first side also with up to 10,000 protected topics and a broker that leads last",
+    )
     add_kafka_controllers(parser)
 
 
@@ -61,8 +66,16 @@ def plan(arguments: argparse.Namespace) -> Plan:
         raise InvalidOptions("--set: give each setting as KEY=VALUE")
     clusters = _clusters(arguments)
     phases = _phases(arguments.phases, clusters)
+    sides = chosen_sides(arguments)
+    if arguments.guardrails:
+        name, side = next(iter(sides.items()))
+        if isinstance(side, Kafka) or not {*phases} <= {"create", "fence", "writes"}:
+            raise InvalidOptions(
+                "--guardrails needs Quorate as the first side, and --phases among create, fence and writes"
+            )
+        sides = {name + GUARDED: side} | sides
     return Plan(
-        sides=chosen_sides(arguments),
+        sides=sides,
         phases=phases,
         settings=dict(text.split("=", 1) for text in arguments.set),
         partitions=arguments.partitions,

@@ -52,6 +52,7 @@ _STOPPING: Final = 103
 """Where there are racks, each of the three is in another one."""
 _WARM_UP: Final = ("create", "fence", "shutdown", "return", "rack", "delete")
 _ISR_ROUNDS: Final = 3
+_PROTECTED_TOPICS: Final = 10_000
 _WRITES: Final = 600
 _IDLE_S: Final = 2
 _IDLE_INTERVALS: Final = 2
@@ -155,6 +156,16 @@ class Run:
     def plan_topics(self, label: str, partitions: int) -> None:
         """Sets the topics of the following phases."""
         self._topics = self._cluster.topics(label, partitions)
+
+    async def set_guardrails(self) -> None:
+        """Protects the first planned topics, and marks the fetching broker to lead last."""
+        for request in requests.set_guardrails(self._topics[:_PROTECTED_TOPICS], _FETCHING):
+            if not acknowledged(response := await self._admin.call(request)):
+                raise LoadFailed(f"the guardrails were rejected: {response}")
+
+    def check_mark(self) -> None:
+        if self._partitions.leaderships[_FETCHING]:
+            raise LoadFailed(f"broker {_FETCHING} leads partitions, although it is marked to lead last")
 
     async def mix_epochs(self) -> None:
         """Gives different epochs and ISR orders to the partitions of the two brokers that will leave alone.

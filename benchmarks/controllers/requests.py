@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 from benchmarks.controllers.channel import Prepared, prepare
 from benchmarks.controllers.clusters import MIN_ISR, Topic
 from benchmarks.controllers.partitions import Partition, Partitions
+from quorate.metadata.image.guardrails import ON, Kind
 from quorate.metadata.protocol import brokers, cluster, configs, features, topics
 from quorate.metadata.records.features import ELR_VERSION
 
@@ -18,6 +19,7 @@ _PARTITIONS_PER_REQUEST: Final = 5_000
 """Of the topics to create or delete. Kafka delays each batch by 25 ms, so small requests would measure that delay."""
 _ISR_CHANGES_PER_REQUEST: Final = 1_000
 _ELECTIONS_PER_REQUEST: Final = 5_000
+_CONFIGS_PER_REQUEST: Final = 1_000
 _TIMEOUT_MS: Final = 600_000
 _ERROR_CODE: Final = slice(9, 11)
 """In responses to AlterPartition and ElectLeaders: after the header and the throttle time."""
@@ -34,12 +36,20 @@ def enable_eligible_leaders() -> features.UpdateFeaturesRequest:
 
 
 def set_min_isr() -> configs.IncrementalAlterConfigsRequest:
-    """For the whole cluster."""
-    change = configs.IncrementalAlterableConfig(
-        name="min.insync.replicas", config_operation=0, value=str(MIN_ISR)
+    return _set_for_cluster([("min.insync.replicas", str(MIN_ISR))])
+
+
+def set_guardrails(protected: Sequence[Topic], marked: int) -> list[configs.IncrementalAlterConfigsRequest]:
+    keys = [Kind.LEADS_LAST.key(marked), *(Kind.PROTECT_TOPIC.key(topic.name) for topic in protected)]
+    return [_set_for_cluster(part) for part in _parts([(key, ON) for key in keys], _CONFIGS_PER_REQUEST)]
+
+
+def _set_for_cluster(values: Sequence[tuple[str, str]]) -> configs.IncrementalAlterConfigsRequest:
+    changes = tuple(
+        configs.IncrementalAlterableConfig(name=key, config_operation=0, value=value) for key, value in values
     )
     resource = configs.IncrementalAlterConfigsResource(
-        resource_type=_BROKER_RESOURCE, resource_name="", configs=(change,)
+        resource_type=_BROKER_RESOURCE, resource_name="", configs=changes
     )
     return configs.IncrementalAlterConfigsRequest(resources=(resource,), validate_only=False)
 

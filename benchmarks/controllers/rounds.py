@@ -19,6 +19,8 @@ from benchmarks.controllers.phases import PHASES, possible, started
 from benchmarks.controllers.quorums import Kafka, Side
 
 _INTERRUPTED: Final = "interrupted"
+GUARDED: Final = "+guardrails"
+"""The suffix of the sides that run with guardrails."""
 
 
 @attrs.frozen(kw_only=True)
@@ -87,11 +89,15 @@ async def run_side(
             leader_pid = clients.quorum.pids()[clients.controllers.leader]
             _print(f"{label}: ready after {time.perf_counter() - began:.0f} s; leader's pid {leader_pid}")
             clients.plan_topics("topic", plan.partitions)
+            if name.endswith(GUARDED):
+                await clients.set_guardrails()
             for phase in possible(plan.phases_of(side), cluster):
                 if cluster.is_mixed and list(found["phases"]) == ["create"]:
                     await clients.mix_epochs()
                 found["phases"][phase] = await clients.measure(phase)
                 _print(f"{label}, {phase}: {report.line(found['phases'][phase])}")
+            if name.endswith(GUARDED):
+                clients.check_mark()
     _print(f"{label}: ended after {time.perf_counter() - began:.0f} s")
     return found
 

@@ -12,6 +12,7 @@ from quorate.admin.recovery import former_isr_election
 from quorate.admin.recovery.completion import unfinished_steps
 from quorate.admin.replicas.requests import reassign
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.records import BrokerRegistrationChangeRecord, UnregisterBrokerRecord
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.replicas.partition_logs import PartitionLog
@@ -68,6 +69,12 @@ async def test_a_former_member_wins_a_tie(cluster, autojump_clock, has_lost_repl
     assert cluster.state.partition("t").replicas == ((2, 1, 3) if has_lost_replica else (1, 3, 2))
     check_documented("partitions recover", *cluster.shown)
     assert await run(cluster, yes=False) == 2, "nothing is left to confirm"
+
+
+async def test_the_longest_log_leads_on_a_marked_broker(cluster, autojump_clock):
+    for kind in BROKER_KINDS:
+        cluster.state.mark(kind, 2)
+    assert await run(cluster) == 2
 
 
 async def test_a_former_member_that_is_down_blocks_the_election(cluster, autojump_clock):

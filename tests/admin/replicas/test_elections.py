@@ -13,6 +13,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.requests import reassign
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.topics import ElectLeadersRequest
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.replicas.partition_logs import PartitionLog
@@ -52,6 +53,12 @@ async def test_the_longest_log_leads_and_the_order_is_restored(cluster):
     assert planned == done | {"dry_run": True}
     assert [log["end_offset"] for log in done["partitions"][0]["replicas"]] == [None, 100, 200, 150]
     check_documented("partitions elect-leaders --longest-log", done)
+
+
+async def test_the_longest_log_leads_on_a_marked_broker(cluster):
+    for kind in BROKER_KINDS:
+        cluster.state.mark(kind, 3)
+    assert await elect(cluster) == 3
 
 
 async def test_the_later_epoch_breaks_a_tie(cluster):

@@ -363,3 +363,48 @@ def test_no_no_op_is_written_while_records_are_uncommitted() -> None:
     assert [turn_later() for _ in range(3)] == [1, 0, 0]
     node.commit()
     assert turn_later() == 1
+
+
+def mark_to_lead_last(node: SteppedController, broker_id: int, value: str | None = "true") -> None:
+    key = f"quorate.guard.leads.last.{broker_id}"
+    change = IncrementalAlterableConfig(name=key, config_operation=int(value is None), value=value)
+    resource = IncrementalAlterConfigsResource(resource_type=4, resource_name="", configs=(change,))
+    node.call(IncrementalAlterConfigsRequest(resources=(resource,)))
+
+
+@pytest.mark.parametrize("is_balancing", [False, True])
+def test_leaderships_leave_a_marked_broker_and_return_when_it_is_unmarked(is_balancing: bool) -> None:
+    node = cluster(auto_leader_rebalance_enable=is_balancing)
+    before = leaders(node)
+    mark_to_lead_last(node, 1)
+    node.pass_time(100)
+    assert leaders(node) == [2] * 4
+
+    restart(node, 2)
+    assert leaders(node) == [1] * 4
+    join_isr(node, 2)
+    node.pass_time(node.config.leader_imbalance_check_interval_ms + 100)
+    assert leaders(node) == [2] * 4
+
+    mark_to_lead_last(node, 1, None)
+    node.pass_time(100)
+    assert leaders(node) == before
+
+
+@pytest.mark.parametrize("is_lifted", [False, True])
+def test_a_partial_move_off_a_marked_broker_is_finished_after_a_failover_or_reverted(is_lifted: bool) -> None:
+    node = cluster(auto_leader_rebalance_enable=False)
+    before = leaders(node)
+    node.use_slices_of(1)
+    mark_to_lead_last(node, 1)
+    node.pass_time(1)
+    assert leaders(node).count(1) == 1
+
+    if is_lifted:
+        mark_to_lead_last(node, 1, None)
+    else:
+        node.lose_leadership()
+        node.lead(epoch=3)
+    node.pass_time(200)
+
+    assert leaders(node) == (before if is_lifted else [2] * 4)
