@@ -62,7 +62,8 @@ class _Data:
 
 _KAFKA: Final = _Data(
     "the data of an Apache Kafka node",
-    "go back to Kafka's image, and follow docs/mixed-quorum.md with a new volume",
+    "run or repeat `storage take-over` as in\n"
+    "docs/containers.md#take-over-a-kafka-controller, or go back to Kafka's image",
 )
 _ZOOKEEPER: Final = _Data(
     "the data of an Apache ZooKeeper server",
@@ -93,6 +94,23 @@ _CONTAINER: Final = _Container()
 def enable_search(root: Path) -> None:
     """Declares that this process runs in a container with this root directory."""
     _CONTAINER.root = root
+
+
+def is_kafka_directory(directory: Path) -> bool:
+    """Tells whether a directory has the data of a Kafka node, even if a take-over has retired it."""
+    return _inspect(directory, _metadata_in) is _KAFKA
+
+
+def default_kafka_directory(root: Path) -> Path:
+    """Returns the default directory of the Kafka image whose data this container has, or else the usual one."""
+    directories = [root / path for path in _KAFKA_DIRECTORIES]
+    return next(filter(is_kafka_directory, directories), directories[0])
+
+
+def is_static_voter(directory: Path) -> bool:
+    with contextlib.suppress(OSError):  # the node reports that error
+        return "quorate.static.voters=" in _read(directory / layout.META_PROPERTIES)
+    return False
 
 
 def check_controller_volumes(config: NodeConfig, warn: Warn) -> None:
@@ -175,6 +193,8 @@ def _inspect(directory: Path, data_in: Callable[[Path], _Data | None]) -> _Data 
 
 def _metadata_in(directory: Path) -> _Data | None:
     identity = _read(directory / layout.META_PROPERTIES)
+    if "quorate.format=retired" in identity and _names(directory / "__cluster_metadata-0"):
+        return _KAFKA
     if "quorate.format=" in identity:
         return None if _is_member(identity) else _CONTROLLER
     return _KAFKA if "cluster.id" in identity or _names(directory / "__cluster_metadata-0") else None

@@ -81,8 +81,12 @@ def controller_settings(
     mounted: Mapping[str, Text],
     default_directory: str,
     read_secret: Callable[[str], str],
+    successor_directory: Callable[[str, str], str | None],
 ) -> RawSettings:
     """Returns a controller's settings. The variables override `mounted`, which is Kafka's server.properties.
+
+    `successor_directory` gets the configured directory and the node id. If the node continues a Kafka voter, it
+    returns the directory to use.
 
     Raises:
         InvalidSettings: a variable cannot be honored, and ignoring it would be unsafe.
@@ -109,9 +113,14 @@ def controller_settings(
         texts["log.dir"] = Text(default_directory, DEFAULT)
     if level := plain_value(environment, _LOG_LEVEL).lower():
         texts.setdefault("quorate.log.level", property_text(_LOG_LEVEL, _LEVELS.get(level, level)))
+    configured = texts[next(key for key in _DIRECTORY_KEYS if key in texts)]
+    first = configured.cleaned.partition(",")[0].strip()
+    directory = successor_directory(first, _node_id(texts))
+    if directory is not None and directory != first:
+        texts["metadata.log.dir"] = Text(directory, configured.origin)
     voters = texts.pop("controller.quorum.voters", None)
     if voters is not None and voters.value:
-        texts = _dynamic_quorum(voters, texts) | texts
+        texts = _quorum_defaults(voters, texts, is_successor=directory is not None) | texts
     return _with_cluster_id(environment, texts)
 
 
@@ -153,8 +162,8 @@ def _with_cluster_id(environment: Mapping[str, str], texts: dict[str, Text]) -> 
     return RawSettings(file=ENVIRONMENT, texts=texts, warnings=tuple(warnings))
 
 
-def _dynamic_quorum(voters: Text, texts: Mapping[str, Text]) -> dict[str, Text]:
-    """Returns the defaults that replace Kafka's static voters."""
+def _quorum_defaults(voters: Text, texts: Mapping[str, Text], *, is_successor: bool) -> dict[str, Text]:
+    """Returns the defaults for Kafka's static voters. Only a Kafka voter's successor keeps them static."""
     entries = [entry.strip().rpartition("@") for entry in voters.cleaned.split(",") if entry.strip()]
     addresses = {_canonical(node_id): address for node_id, _, address in entries}
     defaults = {
@@ -163,14 +172,15 @@ def _dynamic_quorum(voters: Text, texts: Mapping[str, Text]) -> dict[str, Text]:
             ",".join(address for _, _, address in entries), voters.origin
         ),
     }
-    own_id = _canonical(_value(texts, "node.id") or _value(texts, "broker.id"))
-    own_address = addresses.get(own_id)
+    own_address = addresses.get(_node_id(texts))
     listener = _value(texts, "controller.listener.names").partition(",")[0].strip()
     if own_address and listener:
         # A container's host name is often random, and changes when the container is replaced.
         defaults["advertised.listeners"] = Text(f"{listener}://{own_address}", voters.origin)
-        # A static voter votes again after it lost its volume, so its replacement should too.
-        defaults["controller.quorum.auto.join.enable"] = Text("true", voters.origin)
+        if is_successor:
+            defaults["controller.quorum.voters"] = defaults.pop("quorate.bootstrap.voters")
+        else:  # a static voter votes again after it lost its volume, so its replacement should too
+            defaults["controller.quorum.auto.join.enable"] = Text("true", voters.origin)
     return defaults
 
 
@@ -179,7 +189,8 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
         yield SettingProblem(
             origin=texts["process.roles"].origin,
             key="process.roles",
-            why="It must be controller. This image stores no messages: run the brokers from Kafka's image.",
+            why="It must be controller. This image stores no messages: run the brokers from Kafka's image. "
+            "For an existing node with both roles, see docs/mixed-quorum.md#nodes-in-combined-mode.",
         )
     known_keys = ControllerConfig.known_keys()
     for name, value in kafka_variables(environment).items():
@@ -203,8 +214,12 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
             )
 
 
+def _node_id(texts: Mapping[str, Text]) -> str:
+    return _canonical(_value(texts, "node.id") or _value(texts, "broker.id"))
+
+
 def _canonical(node_id: str) -> str:
-    return node_id.strip().removeprefix("+").lstrip("0")
+    return node_id.strip().removeprefix("+").lstrip("0") or "0"
 
 
 def _value(texts: Mapping[str, Text], key: str) -> str:

@@ -13,7 +13,14 @@ from typing import Final
 
 from quorate.admin.cli.output import warn
 from quorate.admin.container import zookeeper_variables as zookeeper
-from quorate.admin.container.earlier_data import CONTROLLER_DIRECTORY, MEMBER_DIRECTORY, enable_search
+from quorate.admin.container.earlier_data import (
+    CONTROLLER_DIRECTORY,
+    MEMBER_DIRECTORY,
+    default_kafka_directory,
+    enable_search,
+    is_kafka_directory,
+    is_static_voter,
+)
 from quorate.admin.container.kafka_variables import controller_settings, kafka_variables
 from quorate.admin.container.variables import plain_value, rejected
 from quorate.admin.errors import Refused
@@ -51,7 +58,7 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
     if args == _CONTROLLER_START:
         args = [*args, str(controller_file)]
     if str(controller_file) in args and not os.path.lexists(controller_file) and _describes_controller(root):
-        _configure_controller(root)
+        _configure_controller(root, args)
     elif str(member_file) in args and not os.path.lexists(member_file) and _describes_member(root):
         args[args.index(str(member_file))] = str(_configure_member(root, is_start=args[:2] == _MEMBER_START))
     elif args[:2] == _MEMBER_START and any(arg.startswith(("--directory", "-d")) for arg in args):
@@ -100,15 +107,31 @@ def _describes_member(root: Path) -> bool:
     return bool(zookeeper.zookeeper_variables(os.environ)) or _mounted_zoo_cfg(root) is not None
 
 
-def _configure_controller(root: Path) -> None:
+def _configure_controller(root: Path, args: Sequence[str]) -> None:
     kafka_file = root / _KAFKA_FILE
+    # An operator may format a new directory beside Kafka's data, for `quorum replace-controller`.
+    official = root / "var/lib/kafka/data" if "format" in args else default_kafka_directory(root)
     settings = controller_settings(
         os.environ,
         mounted=files.read_properties(kafka_file) if os.path.lexists(kafka_file) else {},
-        default_directory=str(_data_directory(root / CONTROLLER_DIRECTORY, root / "var/lib/kafka/data")),
+        default_directory=str(_data_directory(root / CONTROLLER_DIRECTORY, official)),
         read_secret=lambda path: files.read_text(root / path.lstrip("/")),
+        successor_directory=lambda directory, node_id: _successor_directory(directory, node_id, args),
     )
     files.substitute(root / CONTROLLER_FILE, settings)
+
+
+def _successor_directory(configured: str, node_id: str, args: Sequence[str]) -> str | None:
+    """Returns the data directory of a controller that continues a Kafka voter, or None for any other.
+
+    With unchanged variables, the configured directory is Kafka's. Only a subdirectory is sure to be on its volume.
+    """
+    if is_kafka_directory(Path(configured)):
+        # `storage format` gets Kafka's directory and refuses it. Otherwise both directories could start.
+        return configured if "format" in args else os.path.join(configured, f"quorate-{node_id}")
+    if is_static_voter(Path(configured)) or "take-over" in args or "check-controller" in args:
+        return configured
+    return None
 
 
 def _mounted_zoo_cfg(root: Path) -> Path | None:

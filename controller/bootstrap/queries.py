@@ -41,7 +41,7 @@ class PeerQueries:
     """
 
     _config: ControllerConfig
-    _security: ClientSecurity
+    security: ClientSecurity
     _timeout_factors: dict[Address, int] = attrs.field(factory=dict, init=False)
 
     async def ask_all(self, addresses: Sequence[Address], query: Query) -> Answers:
@@ -103,7 +103,7 @@ class PeerQueries:
         except OSError:  # it has already reset the connection
             accepted.add(address.host)
         client_id = f"controller-{self._config.node_id}"
-        return await negotiate(stream, address, client_id=client_id, security=self._security)
+        return await negotiate(stream, address, client_id=client_id, security=self.security)
 
 
 async def _call(connection: Connection, request: DescribeBootstrapRequest, timeout_ms: int) -> Report:

@@ -14,6 +14,7 @@ from quorate.controller.advertised_hosts import with_advertised_hosts
 from quorate.controller.audit.file import check_audit_path
 from quorate.controller.bootstrap.queries import PeerQueries
 from quorate.controller.bootstrap.service import NOT_BOOTSTRAPPED, WaitingService
+from quorate.controller.bootstrap.static_quorum import as_static_voter, join_static_quorum
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
 from quorate.metadata.ids import uuid_to_text
@@ -47,14 +48,14 @@ async def bootstrap_directory(
     bound: list[BoundListener],
     metrics: BoundMetrics | None,
     stop: trio.Event,
-) -> bool:
-    """Bootstraps the directory if needed. Returns True when it may be opened, or False if `stop` was set first.
+) -> ControllerConfig | None:
+    """Bootstraps the directory if needed. Returns the configuration to run with, or None if `stop` was set first.
 
     Raises:
         StorageRefused, StorageFailed, InvalidSettings: the controller cannot start.
     """
     if not config.bootstrap_voters:
-        return True
+        return config
     rng = random.SystemRandom()
     directory = BootstrapDirectory(
         files=RealFiles(),
@@ -69,7 +70,7 @@ async def bootstrap_directory(
     if own_report is None:
         if meta is not None and directory.is_unused(meta):
             _explain_unused_directory(meta)
-        return True
+        return as_static_voter(config) if meta is not None and meta.static_voters else config
     check_writable(directory.path)
     check_audit_path(config.audit_log_file)
     certificates.set_advertised((await with_advertised_hosts(config)).advertised_listeners)
@@ -81,9 +82,9 @@ async def bootstrap_directory(
     with DirectoryLock.held(directory.files, directory.path):
         async with _serving(config, certificates, service, bound, metrics, stop), background_tasks() as tasks:
             tasks.start_soon(_cancel_on, stop, tasks.cancel_scope)
-            decision = await _decide(config, bootstrap, service, peers, meta)
+            decision = await _decide(config, bootstrap, service, peers, own_report, meta=meta)
     if stop.is_set():
-        return False
+        return None
     features = {
         name: level
         for name, level in default_features(DEFAULT_METADATA_VERSION).items()
@@ -91,7 +92,7 @@ async def bootstrap_directory(
     }
     directory.format(own_report, decision, format_records(DEFAULT_METADATA_VERSION, features), rng)
     _log_decision(config, own_report, decision)
-    return True
+    return as_static_voter(config) if decision.static_voters else config
 
 
 def _configuration_veto(config: ControllerConfig, own: Report, bound: list[BoundListener]) -> str | None:
@@ -165,6 +166,8 @@ async def _decide(
     bootstrap: Bootstrap,
     service: WaitingService,
     peers: PeerQueries,
+    own: Report,
+    *,
     meta: MetaProperties | None,
 ) -> Format:
     """Runs rounds until there is a decision. `meta` is the identity of a directory that was formatted by hand."""
@@ -178,6 +181,10 @@ async def _decide(
             return Format(quorum_name=meta.cluster_id)  # the operator has formatted it as a standby
         if decision == ASK_AGAIN:
             continue
+        if meta is None:
+            decision = await join_static_quorum(config, peers.security, own, reports) or decision
+            if isinstance(decision, Format):
+                return decision
         message = f"has no log yet, and is waiting: {decision.why}"
         if trio.current_time() >= warn_at:
             warn_at = trio.current_time() + _WARN_EVERY_S
@@ -207,6 +214,8 @@ def _log_decision(config: ControllerConfig, own: Report, decision: Format) -> No
         log.info("bootstrapped a new quorum, because all listed voters are empty")
     elif decision.initial_voters:
         log.info("joins the new quorum as an initial voter")
+    elif decision.static_voters:
+        log.info("rejoins the static quorum with an empty log, and will vote once it has caught up")
     elif config.auto_join:
         log.info("joins the existing quorum as an observer, and will ask to become a voter")
     else:

@@ -111,7 +111,8 @@ class Containers(contextlib.AbstractContextManager):
         return [f"{key}={value}" for key, value in self.services[name]["environment"].items()]
 
     def _in_image(self, name: str, command: Sequence[str]) -> tuple[str, ...]:
-        chroot = ("chroot", f"--userspec={self.config['User']}", str(self._root))
+        user = self.services[name].get("user", self.config["User"])
+        chroot = ("chroot", f"--userspec={user}", str(self._root))
         variables = (*self.config["Env"], *self._variables(name))
         return (*chroot, "/usr/bin/env", "-i", f"--chdir={self.config['WorkingDir']}", *variables, *command)
 
@@ -139,6 +140,7 @@ class Containers(contextlib.AbstractContextManager):
             mount --bind {hosts} /etc/hosts; mount -t tmpfs volumes /var/lib
             mkdir -p {source} {config}/none {volume["target"]}; mount --bind {source} {volume["target"]}
             {java} kafka.docker.KafkaDockerWrapper setup --final-configs-dir {config} \\
-                --default-configs-dir {config}/none --mounted-configs-dir {config}/none
+                --default-configs-dir {config}/none --mounted-configs-dir {config}/none > {config}/setup.log 2>&1 \\
+                || grep -i 'already formatted' {config}/setup.log || {{ cat {config}/setup.log; exit 1; }}
             exec {java} kafka.Kafka {config}/server.properties
         """

@@ -135,6 +135,67 @@ def test_the_kafka_file_serves_messages_and_survives_a_lost_volume(image, class_
 
 
 @in_own_namespace
+def test_a_static_kafka_voter_is_swapped_and_wiped_with_the_same_variables(
+    image, class_path, tmp_path
+) -> None:
+    data, name = "/var/lib/kafka/data", "controller-3"
+    usual = compose_services("kafka.yaml", CLUSTER_ID=CLUSTER_ID, BOOTSTRAP_QUORUM="true")
+    services = {
+        voter: {
+            "image": usual["broker-1"]["image"],
+            "environment": usual[voter]["environment"] | {"KAFKA_LOG_DIRS": data},
+            "volumes": [{"source": voter, "target": data}],
+        }
+        for voter in CONTROLLERS
+    }
+    kafka, own_image = services[name], {"image": usual[name]["image"]}
+    services["run"] = kafka | own_image | {"user": "1000:1000"}
+
+    def run(command: str) -> str:
+        subprocess.run(["chown", "-R", "1000:1000", tmp_path / name], check=True)  # here Kafka runs as root
+        site.start("run", *command.split())
+        assert site.wait("run") == 0, site.log("run")
+        return site.log("run")
+
+    def start_as(service: dict) -> None:
+        services[name] = service
+        site.start(name)
+
+    healthy = "quorum watch --until-healthy --bootstrap controller-1:9093,controller-2:9093"
+    with Containers(image, tmp_path, services, class_path) as site:
+        for voter in CONTROLLERS:
+            site.start(voter)
+        wait_until(site, lambda: len(list(tmp_path.glob("*/*/quorum-state"))) == len(CONTROLLERS))
+        run(healthy)
+        for _ in range(2):
+            advice = run(f"quorum check-controller {CONFIG}")
+            take_over, hand_back = re.findall(r"^  quorate (storage .*)", advice, re.MULTILINE)
+            site.stop(name)
+            start_as(services["run"])
+            assert (site.wait(name), "storage take-over" in site.log(name)) == (1, True)
+            run(take_over)
+            start_as(kafka)
+            assert site.wait(name) == 1
+            start_as(services["run"])
+            run(healthy)
+            assert site.stop(name) == 0
+            run(hand_back)
+            start_as(services["run"])
+            assert (site.wait(name), "retired" in site.log(name)) == (1, True)
+            start_as(kafka)
+            run(healthy)
+
+        site.stop(name)
+        shutil.rmtree(tmp_path / name)
+        services[name] = kafka | own_image
+        for is_empty in (True, False):
+            start(site, [name])
+            assert ("rejoins the static quorum" in site.log(name)) == is_empty
+            output(site, name, f"quorate {healthy}")
+            assert site.stop(name) == 0
+
+
+@in_own_namespace
 def test_the_ensemble_file_serves_one_tree_across_a_restart(image, tmp_path) -> None:
     services = compose_services("ensemble.yaml")
     assert services["zk-1"]["image"] == f"quorate:{quorate.__version__}"

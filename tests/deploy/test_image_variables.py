@@ -192,6 +192,33 @@ def test_earlier_data_stops_only_a_controller_without_a_log(container, capsys, d
     assert container.starts(variables)
 
 
+@pytest.mark.parametrize(("directory", "is_set"), [("mnt/kafka", True), ("tmp/kafka-logs", False)])
+def test_the_successor_of_a_kafka_voter_never_bootstraps_or_formats(container, directory, is_set) -> None:
+    variables = KAFKA | {"CLUSTER_ID": CLUSTER_ID, "KAFKA_LOG_DIRS": str(container.root / directory) * is_set}
+    container.mount(f"{directory}/__cluster_metadata-0/quorum-state")
+    format_args = ("storage", "format", container.default_command[2], f"--cluster-id={CLUSTER_ID}")
+    for identity in (KAFKA_META, "version=retired-by-quorate\nquorate.format=retired\n"):
+        container.mount(f"{directory}/meta.properties", identity)
+
+        config = container.load(variables)
+
+        assert config.metadata_log_dir == container.root / directory / "quorate-2"
+        assert [voter.id for voter in config.static_voters] == [1, 2, 3]
+        assert (config.bootstrap_voters, config.bootstrap_cluster_id, config.auto_join) == ((), None, False)
+        assert not container.starts(variables, *format_args)
+        assert not container.starts(variables)
+    container.mount(f"{directory}/quorate-2/meta.properties", OWN_META)
+    assert container.starts(variables)
+
+
+def test_a_directory_with_static_voters_keeps_them(container) -> None:
+    container.mount("var/lib/quorate/controller/meta.properties", f"{OWN_META}quorate.static.voters=1,2,3\n")
+
+    config = container.load(KAFKA)
+
+    assert (len(config.static_voters), config.bootstrap_voters) == (3, ())
+
+
 @pytest.mark.parametrize(
     ("option", "is_allowed"), [("--standalone", False), ("--no-initial-controllers", True)]
 )

@@ -58,6 +58,8 @@ class Format:
     initial_voters: tuple[InitialVoter, ...] = ()
     """The quorum's initial voters. If it is empty, the controller learns the voters from the leader's log."""
     creates_quorum: bool = False
+    static_voters: tuple[NodeId, ...] = ()
+    """The voters that the leader of a static quorum has reported."""
 
 
 ASK_AGAIN: Final = Wait("it is confirming that all listed voters are empty")
@@ -190,7 +192,7 @@ class Bootstrap:
         """Returns why this peer's report forbids creating a quorum, or None if it does not."""
         own = self._own
         if report.state is State.KAFKA:
-            return "is an Apache Kafka node (to join its quorum, see docs/mixed-quorum.md)"
+            return "is an Apache Kafka node (a static voter waits for a leader; otherwise see docs/mixed-quorum.md)"
         if report.state is State.VETO and report != own:
             is_shared = own.state is State.VETO and report.reason == own.reason
             return "waits for the same reason" if is_shared else report.reason or "is not empty"

@@ -98,6 +98,11 @@ def running_report(meta: MetaProperties, history: VoterHistory, listener: str) -
         directory_id=meta.directory_id,
         quorum_name=quorum_name(meta.cluster_id, meta.recovery_id),
     )
+    if history.is_static:
+        reason = (
+            "is in a static quorum, which an empty voter rejoins once it has a leader (docs/static-quorum.md)"
+        )
+        return attrs.evolve(report, state=State.VETO, reason=reason)
     if not history.sets:
         reason = f"is formatted for cluster {meta.cluster_id}, but has not found that cluster's voters"
         return attrs.evolve(report, state=State.VETO, reason=reason)

@@ -110,6 +110,7 @@ class BootstrapDirectory:
             quorum=Quorum.INITIAL_CONTROLLERS if decision.initial_voters else Quorum.NONE,
             initial=decision.initial_voters,
             first_records=first_records,
+            static_voters=decision.static_voters,
         )
         meta = self.read_meta()
         if meta is None or meta.directory_id != own.directory_id:
@@ -132,7 +133,7 @@ class BootstrapDirectory:
 
     def is_unused(self, meta: MetaProperties) -> bool:
         """Tells whether a formatted directory has no voters, and has never seen a record or an election."""
-        if meta.recovery_id is not None or self._recovery_marker() is not None:
+        if meta.static_voters or meta.recovery_id is not None or self._recovery_marker() is not None:
             return False
         try:
             election = QuorumStateFile(self.files, self.path).read()

@@ -102,6 +102,8 @@ class FormatPlan:
     """The recovery of the quorum that the node is to join."""
     directory_id: uuid.UUID | None = None
     """The id that a bootstrapping controller has reserved."""
+    static_voters: tuple[NodeId, ...] = ()
+    """The voter ids of the static quorum in which the node has lost its disk."""
 
 
 @attrs.frozen(kw_only=True)
@@ -130,6 +132,7 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
         directory_id=directory_id,
         recovery_id=plan.recovery_id,
         format=plan.format,
+        static_voters=plan.static_voters,
     )
     with failing_storage("Formatting the directory", plan.directory):
         files.make_directory(plan.directory)

@@ -1,0 +1,50 @@
+"""An empty controller with bootstrap voters, whose peer leads a static quorum."""
+
+import pytest
+
+from quorate.metadata.ids import ZERO_UUID
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
+from quorate.metadata.raft.bootstrap.reports import State
+from tests.admin.mixed_quorum.described_kafka import DescribedKafka, replica
+from tests.controller.bootstrap.controllers import controllers
+from tests.controller.recorded_kafka import CLUSTER_ID
+from tests.rigs.ports import free_port
+
+
+def list_as_voter(kafka, cluster):
+    kafka.make_static()
+    kafka.voters += [replica(5, ZERO_UUID), replica(6, ZERO_UUID)]
+    kafka.listeners[5] = [("C0", cluster.addresses[5].port)]
+    cluster.addresses[70] = Address("127.0.0.1", kafka.port)
+
+
+async def test_an_empty_voter_rejoins_as_a_static_voter_also_after_a_restart(tmp_path):
+    kafka = DescribedKafka()
+    settings = {"quorate.bootstrap.cluster.id": CLUSTER_ID}
+    async with kafka.serving(), controllers(tmp_path, (5, 6, 70), settings) as cluster:
+        list_as_voter(kafka, cluster)
+        for _ in range(2):
+            cluster.start(5)
+            await cluster.until_listening(5)
+            report = await cluster.call(5, DescribeBootstrapRequest(node_id=6))
+            await cluster.stop(5)
+
+            assert (report.state, "is in a static quorum" in report.reason) == (State.VETO, True)
+        assert (cluster.meta(5).cluster_id, cluster.meta(5).static_voters) == (CLUSTER_ID, (5, 6, 70))
+
+
+@pytest.mark.parametrize("mistake", ["the same list", "this controller requires", "is not at the address"])
+async def test_an_empty_controller_that_may_not_be_the_voter_waits(tmp_path, mistake):
+    kafka = DescribedKafka()
+    voters = (5, 70) if mistake == "the same list" else (5, 6, 70)
+    settings = {"cluster.id": "AbcdefghijklmnopqrstuA"} if "requires" in mistake else {}
+    async with kafka.serving(), controllers(tmp_path, voters, settings) as cluster:
+        list_as_voter(kafka, cluster)
+        if "address" in mistake:
+            kafka.listeners[5] = [("C0", free_port())]
+        cluster.start(5)
+
+        await cluster.logged(5, mistake)
+
+        assert not cluster.is_formatted(5)
