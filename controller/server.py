@@ -27,6 +27,7 @@ from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_log_level_request
 from quorate.controller.mixed.denied_voters import DeniedVoters
+from quorate.controller.mixed.voter_admission import is_hand_back
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -386,7 +387,9 @@ class ControllerServer:
         if call.own_tags or not isinstance(request, brokers.ControllerRegistrationRequest):
             return False
         has_fetched = any(replica.id == request.controller_id for replica in self._kafka.replicas)
-        return request.controller_id in self._node.voters.last.ids and not has_fetched
+        return request.controller_id in self._node.voters.last.ids and not (
+            has_fetched or is_hand_back(request)
+        )
 
     # ---- reads ---------------------------------------------------------------------------------------
 

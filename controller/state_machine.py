@@ -29,7 +29,7 @@ from quorate.controller.engine.events import (
 from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.low_disk import low_disk_rejection
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
-from quorate.controller.mixed.voter_admission import VoterAdmission
+from quorate.controller.mixed.voter_admission import VoterAdmission, is_hand_back
 from quorate.controller.unclean_elections import UncleanElectionLog
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.errors import RequestRejected
@@ -178,6 +178,9 @@ class ControllerMachine(ImageMachine):
             if rejection is not None:
                 pending.token.respond(pending.reject(rejection).response)
                 return
+        if is_hand_back(pending.request) and (rejection := self._admission.on_hand_back(pending.request)):
+            pending.token.respond(pending.reject(rejection).response)
+            return
         self._step(Submitted(pending), self.node.now_ms())
         self.node.request_turn()
 

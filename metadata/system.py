@@ -159,6 +159,20 @@ def try_lock(fd: int, *, shared: bool) -> bool:
     return True
 
 
+def try_descriptor_lock(fd: int) -> bool:
+    """Locks a file like `try_lock`, whose lockf ends as soon as this process closes any descriptor of the file.
+
+    This lock lasts until `fd` is closed, but other processes cannot see the holder's id.
+    """
+    if not (_is_linux() and hasattr(fcntl, "F_OFD_SETLK")):
+        return try_lock(fd, shared=False)
+    try:
+        fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
+    except (BlockingIOError, PermissionError):
+        return False
+    return True
+
+
 def is_file_at(fd: int, path: str | pathlib.Path) -> bool:
     """Whether the path still names this open file. A lock on a deleted or replaced file excludes nobody."""
     try:

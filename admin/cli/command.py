@@ -73,6 +73,15 @@ def cluster_command(
     return make_command(function, CLUSTER_OPTIONS, run)
 
 
+def with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
+    """Makes a command that gets the cluster options instead of a session, because CONFIG supplies their defaults."""
+
+    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
+        function(printer, common, **arguments)
+
+    return make_command(function, CLUSTER_OPTIONS, run, supplied=2)
+
+
 @contextlib.asynccontextmanager
 async def command_session(
     printer: Printer, common: dict[str, Any], defaults: ClientSettings | None = None

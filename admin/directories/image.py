@@ -6,6 +6,7 @@ from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import Batch, CommittedImage
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.image.runs import Run
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
 
@@ -38,7 +39,7 @@ class ImageBuilder:
         """
         self.add_records(batch, () if batch.is_control else batch.records())
 
-    def add_records(self, batch: Batch, records: Sequence[AnyRecord]) -> None:
+    def add_records(self, batch: Batch, records: Sequence[AnyRecord | Run]) -> None:
         """Replays an already decoded batch in Quorate's or Kafka's record format."""
         for _ in self._committed.replay(batch, records):
             pass

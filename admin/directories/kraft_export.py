@@ -108,7 +108,7 @@ def export_dynamic(
         raise Refused("The exported quorum would have no voters.", where=str(into))
     epoch = first_epoch([source.known_epoch])
     opening = [*_new_epoch_batches(source, epoch, voters)]
-    epochs = _epoch_start_offsets(chain(source.batches(), opening))
+    epochs = epoch_start_offsets(chain(source.batches(), opening))
     snapshot = None
     if source.snapshot_id is not None:
         reader = SnapshotReader(_FILES, directory)
@@ -119,7 +119,7 @@ def export_dynamic(
             cluster_id=source.meta.cluster_id,
             node_id=node_id,
             directory_id=directory_id,
-            bootstrap=_bootstrap_checkpoint(source.image),
+            bootstrap=bootstrap_checkpoint(source.image),
             snapshot=snapshot,
             log_start=LOG_START.offset if source.snapshot_id is None else source.snapshot_id.offset,
             log=map(in_kafka_format, chain(source.batches(), opening)),
@@ -181,7 +181,7 @@ def export_static(
             cluster_id=source.meta.cluster_id,
             node_id=node_id,
             directory_id=directory_id,
-            bootstrap=_bootstrap_checkpoint(source.image),
+            bootstrap=bootstrap_checkpoint(source.image),
             snapshot=(snapshot_id, map(in_kafka_format, sealed(snapshot_id, image, None))),
             log_start=snapshot_id.offset,
             log=(),
@@ -240,7 +240,7 @@ def _read_source(directory: pathlib.Path) -> _Source:
     )
 
 
-def _epoch_start_offsets(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
+def epoch_start_offsets(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
     """The first offset of each epoch."""
     start_offsets: dict[Epoch, Offset] = {}
     for batch in batches:
@@ -248,7 +248,7 @@ def _epoch_start_offsets(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, O
     return tuple(start_offsets.items())
 
 
-def _bootstrap_checkpoint(image: MetadataImage) -> bytes:
+def bootstrap_checkpoint(image: MetadataImage) -> bytes:
     level = image.features.metadata_version
     snapshot = first_snapshot(None, features.format_records(level))
     return b"".join(in_kafka_format(batch) for batch in decode_batches(snapshot))

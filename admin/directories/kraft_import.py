@@ -94,10 +94,7 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
             remedy="name directories of the controllers of one cluster",
         )
     chosen = max(candidates, key=lambda candidate: (candidate.end.epoch, candidate.end.offset))
-    try:
-        parse_cluster_id(chosen.cluster_id)
-    except ValueError as error:
-        raise Refused("The cluster id cannot be stored.", where=str(chosen.path), why=str(error)) from None
+    check_cluster_id(chosen.path, chosen.cluster_id)
     if chosen.end.offset == 0:
         raise Refused(
             "There is nothing to import.",
@@ -109,15 +106,26 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
     try:
         image, is_open, time_ms = replay_kraft_directory(chosen)
     except ReplayError as error:
-        raise Refused(
-            "The log cannot be read.",
-            where=str(chosen.path),
-            why=str(error),
-            remedy="if a later release of Kafka wrote this log, use a later release of Quorate",
-        ) from error
+        raise unreadable(chosen.path, error) from error
     check_levels(chosen.path, image)
     return Source(
         chosen=chosen, candidates=candidates, image=image, transaction_open=is_open, append_time_ms=time_ms
+    )
+
+
+def check_cluster_id(path: pathlib.Path, cluster_id: str) -> None:
+    try:
+        parse_cluster_id(cluster_id)
+    except ValueError as error:
+        raise Refused("The cluster id cannot be stored.", where=str(path), why=str(error)) from None
+
+
+def unreadable(path: pathlib.Path, error: Exception) -> Refused:
+    return Refused(
+        "The log cannot be read.",
+        where=str(path),
+        why=str(error),
+        remedy="if a later release of Kafka wrote this log, use a later release of Quorate",
     )
 
 
@@ -231,20 +239,28 @@ def import_kraft(
     )
     files = RealFiles()
     with creating_directory(files, directory, meta), failing_storage("Creating the directory", directory):
-        level = source.image.features.metadata_version
-        replace_file(files, directory / BOOTSTRAP, first_snapshot(None, features.format_records(level)))
         _write_snapshot(files, directory, source.chosen)
-        log, _ = SegmentedLog.open(files, directory)
-        try:
-            for group in _grouped(itertools.chain(_in_quorate_format(source.chosen.log_batches()), opening)):
-                log.append(group, log.summary().start)
-            log.flush()
-            end = log.summary().end
-        finally:
-            log.close()
+        batches = itertools.chain(_in_quorate_format(source.chosen.log_batches()), opening)
+        end = write_log(directory, source.image, batches)
         QuorumStateFile(files, directory).write(ElectionState(epoch, origin=end.offset))
     check_copy(directory, LogFiles.at(directory).image(), source.image, "Kafka's log")
     return Imported(source=source, directory=directory, meta=meta, voters=voters, epoch=epoch, end=end)
+
+
+def write_log(
+    directory: pathlib.Path, image: MetadataImage, batches: Iterable[RecordBatch]
+) -> OffsetAndEpoch:
+    """Writes the bootstrap records, and the log that follows the directory's snapshot. Returns the log's end."""
+    files, level = RealFiles(), image.features.metadata_version
+    replace_file(files, directory / BOOTSTRAP, first_snapshot(None, features.format_records(level)))
+    log, _ = SegmentedLog.open(files, directory)
+    try:
+        for group in _grouped(batches):
+            log.append(group, log.summary().start)
+        log.flush()
+        return log.summary().end
+    finally:
+        log.close()
 
 
 def _check_ids(source: Source, voters: VotersRecord) -> None:

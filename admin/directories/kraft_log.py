@@ -32,7 +32,7 @@ from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.history import quorum_records
-from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.raft.log.identity import MetaProperties, read_swap_mark, refuse_retired
 from quorate.metadata.raft.log.layout import (
     LOCK,
     META_PROPERTIES,
@@ -75,6 +75,8 @@ def log_directory(path: Path) -> Path:
 
 def is_quorate_directory(directory: Path) -> bool:
     """Returns whether meta.properties has `quorate.format`. It searches the text, so that a damaged file works too."""
+    if (directory / PARTITION).is_dir() and read_swap_mark(directory) is not None:
+        return False
     try:
         with (directory / META_PROPERTIES).open(encoding="utf-8-sig", errors="replace") as file:
             return _QUORATE_FORMAT_KEY.search(file.read(_META_CHARACTERS)) is not None
@@ -241,7 +243,7 @@ def running_on(directory: Path) -> str | None:
     try:
         with (node_directory(directory) / LOCK).open("rb") as file:
             holder = system.lock_holder(file.fileno())
-    except FileNotFoundError:
+    except (FileNotFoundError, IsADirectoryError):  # the latter in a retired directory
         return None
     return None if holder is None else str(holder or "(in another container)")
 
@@ -249,6 +251,7 @@ def running_on(directory: Path) -> str | None:
 def read_identity(directory: Path) -> MetaProperties:
     """Reads the cluster, node and directory ids. Raises `StorageRefused` if meta.properties is unusable."""
     path = node_directory(directory) / META_PROPERTIES
+    refuse_retired(path.parent)
     try:
         values = salvage_meta_values(path.parent)
         return MetaProperties(
@@ -318,7 +321,7 @@ def check_votes(directory: Path, info: DirectoryInfo) -> None:
 def describe(directory: Path) -> DirectoryInfo:
     """Checks the whole log, and returns the directory's identity, election state and voters."""
     meta = read_identity(directory)
-    log, history = _check_log(directory)
+    log, history = check_log(directory)
     election, static_voters = read_election(directory)
     return DirectoryInfo(
         meta=meta,
@@ -330,7 +333,7 @@ def describe(directory: Path) -> DirectoryInfo:
     )
 
 
-def _check_log(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
+def check_log(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
     """Checks the newest snapshot and every batch of the log."""
     snapshots = tuple(
         id for name in sorted(os.listdir(directory)) if (id := snapshot_id_of(name)) is not None
@@ -360,7 +363,8 @@ def _check_log(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
         if (why := _why_out_of_order(previous, batch, newest)) is not None:
             raise KraftDamaged(piece.path, f"byte {piece.position}: {why}")
         start, previous, count = min(start, batch.base_offset), batch, count + 1
-        if batch.end_offset > newest.offset:
+        # Kafka discards a diverged log only after it has stored the fetched snapshot.
+        if batch.end_offset > newest.offset and batch.epoch >= newest.epoch:
             end = batch.end
             control += quorum_records(batch) if batch.is_control else ()
     report = RecoveryReport(
@@ -389,6 +393,6 @@ def _why_out_of_order(
             f"offset {batch.base_offset} of epoch {batch.epoch} "
             f"follows offset {previous.end_offset - 1} of epoch {previous.epoch}"
         )
-    if batch.base_offset < snapshot.offset < batch.end_offset:
+    if batch.base_offset < snapshot.offset < batch.end_offset and batch.epoch >= snapshot.epoch:
         return f"snapshot {snapshot} ends inside the batch at offset {batch.base_offset}"
     return None

@@ -27,7 +27,7 @@ from quorate.metadata.raft.core.log_interface import SnapshotNotFound, StorageFa
 from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
 from quorate.metadata.raft.log.errors import StorageRefused, with_ensemble_remedies
 from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, read_meta
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, read_meta, refuse_retired
 from quorate.metadata.raft.log.layout import BOOTSTRAP, segment_base, snapshot_id_of
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
@@ -102,6 +102,7 @@ def is_kafka_log(path: pathlib.Path) -> bool:
 
 def refuse_kafka_directory(directory: pathlib.Path) -> None:
     """Raises `Refused` for a Kafka directory, on behalf of commands that need a Quorate directory."""
+    refuse_retired(directory)
     if is_kafka_log(directory):
         raise Refused(
             "This directory belongs to Apache Kafka.",

@@ -35,7 +35,13 @@ from quorate.metadata.raft.log.directory import DirectoryInfo, pinned_voters
 from quorate.metadata.raft.log.errors import ForeignDirectory, MemberDirectory, StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.history import quorum_records
-from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, FORMAT, MetaProperties, read_meta
+from quorate.metadata.raft.log.identity import (
+    ENSEMBLE_FORMAT,
+    FORMAT,
+    MetaProperties,
+    read_meta,
+    read_swap_mark,
+)
 from quorate.metadata.raft.log.layout import (
     BOOTSTRAP,
     META_PROPERTIES,
@@ -45,6 +51,7 @@ from quorate.metadata.raft.log.layout import (
     snapshot_name,
 )
 from quorate.metadata.raft.log.recovery import DroppedLog, RecoveryReport, TornTail
+from quorate.metadata.raft.log.retired import RETIRED_FORMAT, RetiredDirectory, Stage
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -262,6 +269,12 @@ def _read_identity(files: LogFiles, damage: dict[str, str]) -> MetaProperties | 
         path = (kraft_log.node_directory(files.path) if files.is_kafka else files.path) / META_PROPERTIES
         if not files.segments and not files.snapshots:
             raise
+        if isinstance(error, RetiredDirectory):
+            mark = read_swap_mark(path.parent)
+            if mark is None or mark.stage is not Stage.RETIRED:
+                raise
+            damage[META_PROPERTIES] = _reason(error)  # an old log is still better than none
+            return attrs.evolve(read_meta(RealFiles(), path.parent, RETIRED_FORMAT), format=FORMAT)
         if isinstance(error, ForeignDirectory):
             if _LEGIBLE_FORMAT.search(path.read_bytes()):
                 raise  # a later release wrote the directory

@@ -24,7 +24,7 @@ from quorate.metadata.ids import ZERO_UUID, uuid_to_text
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.errors import DirectoryLocked, HalfSetAside
 from quorate.metadata.raft.log.files import Files, failing_storage, read_whole, replace_file
-from quorate.metadata.raft.log.identity import DirectoryLock
+from quorate.metadata.raft.log.identity import DirectoryLock, refuse_retired
 from quorate.metadata.raft.log.layout import META_PROPERTIES, QUORUM_STATE, SETTING_ASIDE
 from quorate.metadata.raft.log.ownership import copy_access
 
@@ -64,13 +64,13 @@ def set_aside(files: Files, directory: Path) -> Path | None:
         return None
     with failing_storage("Setting the files aside", directory), _lock_directory(files, directory):
         _check_has_no_partitions(directory)
-        names = [name for name in files.names(directory) if _is_node_file(name)]
+        names = [name for name in files.names(directory) if is_node_file(name)]
         if not names and SETTING_ASIDE not in files.names(directory):
             return None
         folder = _begin(files, directory)
         # Neither Kafka nor an earlier release knows the folder, but they refuse a log without meta.properties.
-        _move(files, [name for name in names if name == META_PROPERTIES], directory, folder)
-        _move(files, [name for name in names if name != META_PROPERTIES], directory, folder)
+        move_files(files, [name for name in names if name == META_PROPERTIES], directory, folder)
+        move_files(files, [name for name in names if name != META_PROPERTIES], directory, folder)
         return _commit(files, directory)
 
 
@@ -121,7 +121,7 @@ def _move_kafka_log(files: Files, log: Path) -> Path:
     if QUORUM_STATE in names and (state := read_whole(files, log / QUORUM_STATE)) != _INTERRUPTED:
         replace_file(files, target / QUORUM_STATE, state)
     replace_file(files, log / QUORUM_STATE, _INTERRUPTED)
-    _move(files, [name for name in names if not name.startswith(QUORUM_STATE)], log, target)
+    move_files(files, [name for name in names if not name.startswith(QUORUM_STATE)], log, target)
     return _commit(files, log)
 
 
@@ -129,10 +129,10 @@ def _was_used(files: Files, directory: Path) -> bool:
     """Returns whether a node has used the directory. A member that waits for its peers has only a lock file."""
     with failing_storage("Reading the directory", directory):
         names = files.names(directory)
-    return any(name in (SETTING_ASIDE, layout.LOCK) or _is_node_file(name) for name in names)
+    return any(name in (SETTING_ASIDE, layout.LOCK) or is_node_file(name) for name in names)
 
 
-def _is_node_file(name: str) -> bool:
+def is_node_file(name: str) -> bool:
     name = name.removesuffix(layout.TEMPORARY_SUFFIX)
     return name in _NODE_FILES or _LOG_FILE.fullmatch(name) is not None or is_conversion_file(name)
 
@@ -168,6 +168,7 @@ def _check_has_no_partitions(directory: Path) -> None:
 
 def _lock_directory(files: Files, directory: Path) -> contextlib.ExitStack:
     """Takes the directory lock, which Kafka uses too, so that a service manager cannot start the node meanwhile."""
+    refuse_retired(directory)  # once it is empty, a service could format it as a second voter
     stack = contextlib.ExitStack()
     try:
         stack.enter_context(DirectoryLock.held(files, directory))
@@ -189,7 +190,7 @@ def _begin(files: Files, directory: Path) -> Path:
     return folder
 
 
-def _move(files: Files, names: Iterable[str], source: Path, target: Path) -> None:
+def move_files(files: Files, names: Iterable[str], source: Path, target: Path) -> None:
     """Moves files into `target`, and adds `.later` to a name that exists there.
 
     Such a file was written after an interruption. The first file keeps the name, because it belongs to the log.

@@ -174,7 +174,10 @@ def running(broker: Broker) -> Iterable[Finding]:
     It never takes a lock, because Kafka fails to start if another process holds one even briefly.
     """
     for log_dir in broker.directories:
-        with contextlib.suppress(FileNotFoundError), open(f"{log_dir.path}/{LOCK}", "rb") as file:
+        with (
+            contextlib.suppress(FileNotFoundError, IsADirectoryError),
+            open(f"{log_dir.path}/{LOCK}", "rb") as file,
+        ):
             if (holder := system.lock_holder(file.fileno())) is not None:
                 yield in_use(log_dir.path, holder)
 

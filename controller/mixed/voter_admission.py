@@ -14,6 +14,9 @@ from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
+from quorate.metadata.records.features import RETURNING_TO_KAFKA
+from quorate.metadata.server.voter_kinds import is_returning_to_kafka
 
 _SHORTEST_WAIT_MS: Final = 30_000
 """A request counts for at least this long, so that no new job begins before a refused client has asked again."""
@@ -35,6 +38,13 @@ def kafka_voter_obstacle(image: MetadataImage) -> str | None:
             "`quorate brokers unregister`"
         )
     return None
+
+
+def is_hand_back(request: object) -> bool:
+    """Tells whether this is the registration with which `storage hand-back` announces a Kafka voter."""
+    return isinstance(request, ControllerRegistrationRequest) and any(
+        feature.name == RETURNING_TO_KAFKA for feature in request.features
+    )
 
 
 class VoterAdmission:
@@ -76,6 +86,21 @@ class VoterAdmission:
             self._unchecked.remove(replica)
             return None
         return rejection.message
+
+    def on_hand_back(self, request: ControllerRegistrationRequest) -> RequestRejected | None:
+        """Returns the rejection of the registration that `storage hand-back` sends twice, or None.
+
+        The first makes the quorum mixed, so no further job begins. The second is accepted when no job is left.
+        """
+        image, voter_id = self._active.newest_image, NodeId(request.controller_id)
+        supported = {feature.name: feature.max_supported_version for feature in request.features}
+        for feature, level in sorted(image.features.levels.items()):
+            if level > supported.get(feature, 0):
+                why = f"That Kafka release does not support {feature} {level}."
+                return RequestRejected(ErrorCode.invalid_request, why)
+        if is_returning_to_kafka(image.cluster, voter_id) or kafka_voter_obstacle(image) is not None:
+            return self._rejection(ReplicaKey(voter_id))
+        return None
 
     def joining(self, kafka_replicas: Collection[ReplicaKey], now_ms: int) -> frozenset[NodeId]:
         """Returns the Kafka controllers that Raft may add at any moment."""

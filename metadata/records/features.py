@@ -59,6 +59,10 @@ UNREGISTERED: Final = "quorate.unregistered"
 """A marker feature of a controller registration that counts as removed, for a metadata.version without
 UnregisterControllerRecord. It is never finalized.
 """
+RETURNING_TO_KAFKA: Final = "quorate.returning.to.kafka"
+"""A marker feature of the registration that `storage hand-back` makes for a Kafka controller that has yet to start.
+It has the range 0 to 1, and is never finalized.
+"""
 SNAPSHOT_FORMAT: Final = "quorate.snapshot.format"
 """A marker feature whose highest version is the newest snapshot format that the node reads. Its lowest is 0, which
 Kafka controllers accept for an unknown feature. It is never finalized.
@@ -194,6 +198,21 @@ def default_features(metadata_version: int) -> dict[str, int]:
         for name, level, since in _DEFAULTS_SINCE
         if metadata_version >= since and name in SUPPORTED
     }
+
+
+_PREVIEWS_SINCE: Final = (
+    (KRAFT_VERSION, 21),
+    (ELR_VERSION, ELR_SINCE),
+    (SHARE_VERSION, 27),
+    (STREAMS_VERSION, 27),
+)
+"""The features whose level 1 Kafka supports before it is a default."""
+
+
+def kafka_levels(newest_metadata_version: int) -> dict[str, int]:
+    """Returns the highest level of each feature in the Kafka release that has this newest metadata.version."""
+    previews = {name: 1 for name, since in _PREVIEWS_SINCE if newest_metadata_version >= since}
+    return previews | default_features(newest_metadata_version) | {METADATA_VERSION: newest_metadata_version}
 
 
 def supported_ranges() -> tuple[FeatureRange, ...]:

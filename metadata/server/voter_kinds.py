@@ -14,6 +14,7 @@ import attrs
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.records.features import RETURNING_TO_KAFKA
 
 
 class VoterKind(enum.Enum):
@@ -47,7 +48,7 @@ def voter_kinds(
     def kind_of(voter_id: NodeId) -> VoterKind:
         if voter_id == own_id:
             return VoterKind.QUORATE
-        if voter_id in kafka_ids:
+        if voter_id in kafka_ids or is_returning_to_kafka(cluster, voter_id):
             return VoterKind.KAFKA
         if voter_id in fetching:
             return VoterKind.QUORATE
@@ -61,6 +62,12 @@ def voter_kinds(
 
     kinds = {voter_id: kind_of(voter_id) for voter_id in voters.ids}
     return kinds | dict.fromkeys(fetchers.joining, VoterKind.KAFKA)
+
+
+def is_returning_to_kafka(cluster: ClusterImage, voter_id: NodeId) -> bool:
+    """Tells whether `storage hand-back` has announced a Kafka controller, and no process has registered since."""
+    registration = cluster.registered_controllers.get(voter_id)
+    return registration is not None and RETURNING_TO_KAFKA in registration.features
 
 
 def registered_as_kafka(cluster: ClusterImage, voters: VoterSet) -> list[NodeId]:

@@ -36,7 +36,9 @@ DESTROYS_NOTHING = {
     "it runs a server or a program": """
         demo|dev|lab|console; controller start; broker start; kafka up; migrate rehearse|demo; zookeeper start|lock|demo
     """,
-    "it keeps every record, at most in another place or form": "storage join|set-aside|downgrade|forget-successor",
+    "it keeps every record, at most in another place or form": """
+        storage join|set-aside|downgrade|forget-successor|take-over|hand-back
+    """,
     "it only moves leadership among in-sync replicas": "brokers demote|wait",
     "it removes only a move's new replicas or its throttle": "partitions reassign cancel|verify",
 }

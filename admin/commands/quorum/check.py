@@ -6,16 +6,15 @@ With `--write-from`, it first generates the controller's configuration from that
 import contextlib
 import os
 import pathlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Annotated, Any, Final
 
 import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
+from quorate.admin.cli.command import command_session, with_cluster_options
 from quorate.admin.cli.command_line import with_target
-from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import AcceptOption, ConfigArgument
 from quorate.admin.cli.output import Printer
 from quorate.admin.client.quorum_voters import describe_voters
@@ -85,16 +84,7 @@ WriteOnlyOption = Annotated[
 ]
 
 
-def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Makes a command that gets the cluster options instead of a session, because CONFIG supplies their defaults."""
-
-    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
-        function(printer, common, **arguments)
-
-    return make_command(function, CLUSTER_OPTIONS, run, supplied=2)
-
-
-@_with_cluster_options
+@with_cluster_options
 def check_controller(
     printer: Printer,
     common: dict[str, Any],

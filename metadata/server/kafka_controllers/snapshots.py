@@ -82,9 +82,9 @@ class SnapshotFromKafka:
                     f"a batch has offset {batch.base_offset}, but {self._next_offset} was expected"
                 )
             self._next_offset = batch.end_offset
-            yield self._convert(batch)
+            yield self.convert_batch(batch)
 
-    def _convert(self, batch: RecordBatch) -> RecordBatch:
+    def convert_batch(self, batch: RecordBatch) -> RecordBatch:
         if self._composer is None:
             return self._header(batch)
         if batch.is_control:
