@@ -152,8 +152,8 @@ async def _describe_quorum(session: CommandSession) -> _Quorum:
 
 def _static_settings(response: DescribeQuorumResponse) -> dict[str, str]:
     """Returns controller.quorum.voters for a static quorum, whose log does not tell brokers where to register."""
-    voters = response.topics[0].partitions[0].current_voters
-    if any(voter.replica_directory_id != ZERO_UUID for voter in voters):
+    voters = [voter for topic in response.topics for voter in topic.partitions[0].current_voters]
+    if all(voter.replica_directory_id != ZERO_UUID for voter in voters):
         return {}
     entries = (f"{node.node_id}@{at.host}:{at.port}" for node in response.nodes for at in node.listeners[:1])
     return {"controller.quorum.voters": ",".join(entries)}

@@ -8,7 +8,6 @@ import pytest
 import trio
 
 from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from tests.e2e.mixed.writes import Writes
 from tests.rigs.cluster import Cluster, Layout
@@ -31,8 +30,6 @@ class StaticCluster(Cluster):
 
     async def format(self, node: Node, *options: str) -> None:
         self.new_disk(node)
-        meta = attrs.evolve(read_meta(RealFiles(), node.files.data), static_voters=tuple(self.places))
-        (node.files.data / "meta.properties").write_bytes(meta.encode())
         state = QuorumStateFile(RealFiles(), node.files.data)
         state.write(attrs.evolve(state.read(), was_voter=True))
         self.nodes[node.id] = node

@@ -24,7 +24,7 @@ from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scra
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
-from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -138,6 +138,7 @@ def format_storage(
         initial=initial_voters(initial_controllers),
         first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram)),
         ignore_formatted=ignore_formatted,
+        static_voters=_static_voters(node),
     )
     _check_initial_voter(printer, node, plan)
     formatted = format_directory(plan, random.SystemRandom())
@@ -155,8 +156,8 @@ def format_storage(
     printer.show(document, _formatted_text(node, plan, metadata_version, already=formatted.already))
 
 
-def _is_static_voter(node: NodeConfig) -> bool:
-    return isinstance(node, ControllerConfig) and bool(node.static_voters)
+def _static_voters(node: NodeConfig) -> tuple[NodeId, ...]:
+    return tuple(voter.id for voter in node.static_voters) if isinstance(node, ControllerConfig) else ()
 
 
 def _check_initial_voter(printer: Printer, node: NodeConfig, plan: FormatPlan) -> None:
@@ -189,7 +190,7 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *
         return f"{subject} is already formatted; nothing was changed."
     if not plan.is_controller:
         return f"Formatted {subject}."
-    if _is_static_voter(node):
+    if plan.static_voters:
         return (
             f"Formatted {subject}, to replace a lost disk in a static quorum.\n"
             "It votes only after it has caught up with a leader, so it cannot start a new cluster.\n"
@@ -215,7 +216,7 @@ def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool)
             f"{' and '.join(quorum.value for quorum in selected)} exclude each other.",
             remedy="give one of them",
         )
-    if _is_static_voter(node):
+    if _static_voters(node):
         if standalone or initial is not None:
             raise WrongUsage(
                 f"{selected[0].value} and controller.quorum.voters exclude each other.",
