@@ -1,6 +1,6 @@
 """`quorate demo --kafka RELEASE`: moves a running Kafka cluster to Quorate controllers, and rolls back.
 
-The servers, the client and the tools of the rollback are Kafka's own. The steps are those of docs/mixed-quorum.md.
+The servers and the client are Kafka's own, and the quorum is static. The steps are those of docs/mixed-quorum.md.
 
     broker-N/       Kafka brokers, which never restart
     controller-N/   Kafka controllers
@@ -12,7 +12,6 @@ import random
 import re
 import textwrap
 import time
-import uuid
 from typing import Final
 
 import attrs
@@ -20,8 +19,6 @@ import trio
 import typer
 
 from quorate.admin.cli.output import announce
-from quorate.admin.client.quorum_view import describe_quorum
-from quorate.admin.client.session import open_session
 from quorate.admin.clusters import kafka_distribution, migrating_kafka
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.migrating_kafka import MigratingKafkaCluster, Release, output_of
@@ -29,22 +26,13 @@ from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.demos.ledger import LedgerClient
 from quorate.admin.demos.runs import chapter, run_until_stopped
-from quorate.admin.directories.kraft_log import read_identity as read_kafka_identity
-from quorate.admin.directories.offline_log import locate
-from quorate.admin.directories.quorate_log import read_identity as quorates_identity
 from quorate.admin.ports import HeldPorts
-from quorate.library.reporting import CollectedWarnings
 from quorate.metadata.ids import random_uuid, uuid_to_text
-from quorate.metadata.network.addresses import parse_servers
 
 _RELEASES: Final = re.compile(r"3\.9\.[1-9][0-9]?|4\.[0-4]\.[0-9]{1,2}")
-"""The supported Kafka versions. 3.9.0 is excluded, because it cannot format with --no-initial-controllers."""
 _STORAGE_TOOL: Final = "kafka.tools.StorageTool"
-_QUORUM_TOOL: Final = "org.apache.kafka.tools.MetadataQuorumCommand"
 _QUIET: Final = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 _TIMEOUT_S: Final = 1800.0
-_STEP_WITHIN_S: Final = 120
-_POLL_INTERVAL_S: Final = 0.5
 _EVERY_NODE: Final = {
     "controller.listener.names": "CONTROLLER",
     "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
@@ -116,18 +104,14 @@ class _Demo:
     async def _start_kafka(self) -> None:
         cluster = self._cluster
         chapter(f"1. Start Apache Kafka {self._release.version}")
-        voters = ",".join(
-            f"{controller.id}@{controller.address}:{uuid_to_text(random_uuid(self._rng))}"
-            for controller in cluster.controllers
-        )
         for controller in cluster.controllers:
             self._configure(controller, "controller", "CONTROLLER", {})
-            await self._format_kafka(controller, f"--initial-controllers {voters}")
+            await self._format_kafka(controller)
         for broker in cluster.brokers:
             self._configure(broker, "broker", "PLAINTEXT", _SMALL_BROKER)
-            await self._format_kafka(broker, "--no-initial-controllers")
+            await self._format_kafka(broker)
         await cluster.start_kafka(self._release, [*cluster.controllers, *cluster.brokers])
-        typer.echo(f"  Three controllers and two brokers run in {cluster.directory}.")
+        typer.echo(f"  A static quorum of three controllers, and two brokers, run in {cluster.directory}.")
 
     def _configure(self, server: ServerFiles, role: str, listener: str, more: dict[str, str]) -> None:
         node_settings = {
@@ -135,28 +119,31 @@ class _Demo:
             "node.id": str(server.id),
             "listeners": f"{listener}://{server.address}",
             "log.dirs": str(server.data),
-            "controller.quorum.bootstrap.servers": self._bootstrap,
+            "controller.quorum.voters": ",".join(
+                f"{voter.id}@{voter.address}" for voter in self._cluster.controllers
+            ),
         }
         server.write({**node_settings, **_EVERY_NODE, **more})
 
     async def _swap_and_roll_back(self) -> None:
         controllers = self._cluster.controllers
-        chapter("2. Replace its controllers with Quorate controllers, one at a time")
+        chapter("2. Take over its controllers, one at a time")
         for controller in controllers:
             self._shows_commands = controller == controllers[0]
-            await self._replace(controller)
+            await self._take_over(controller)
             await self._report_writes(f"Voter {controller.id} runs Quorate.")
             await self._quorate(f"quorum watch --until-healthy --bootstrap {self._bootstrap}")
-        chapter("3. Roll back, with Kafka's tools")
+        chapter("3. Hand them back to Kafka")
         for controller in controllers:
             self._shows_commands = controller == controllers[0]
-            await self._roll_back(controller)
+            await self._hand_back(controller)
             await self._report_writes(f"Voter {controller.id} runs Kafka again.")
+            await self._quorate(f"quorum watch --until-healthy --bootstrap {self._bootstrap}")
 
     def _replacement(self, kafka: ServerFiles) -> ServerFiles:
         return attrs.evolve(kafka, config=self._cluster.directory / f"quorate-{kafka.id}/quorate.properties")
 
-    async def _replace(self, kafka: ServerFiles) -> None:
+    async def _take_over(self, kafka: ServerFiles) -> None:
         quorate = self._replacement(kafka)
         quorate.config.parent.mkdir()
         config = self._relative(quorate.config)
@@ -166,44 +153,19 @@ class _Demo:
         )
         self._show(f"Kafka controller {kafka.id} stops.")
         await self._cluster.stop([kafka])
-        await self._quorate(
-            f"storage format {config} --cluster-id {self._cluster_id} --no-initial-controllers"
-        )
+        await self._quorate(f"storage take-over {self._relative(kafka.data)} --config {config}")
         self._show(f"$ quorate controller start {config} &")
         await self._cluster.start_controllers([quorate])
-        await self._wait_for_observer(quorates_identity(quorate.data).directory_id)
-        await self._quorate(
-            f"quorum replace-controller {quorate.id} --bootstrap {self._bootstrap} --timeout {_STEP_WITHIN_S}"
-        )
 
-    async def _roll_back(self, kafka: ServerFiles) -> None:
+    async def _hand_back(self, kafka: ServerFiles) -> None:
         quorate = self._replacement(kafka)
-        self._show(f"Quorate controller {quorate.id} stops, and Kafka's old directory is moved aside.")
+        self._show(f"Quorate controller {quorate.id} stops.")
         await self._cluster.stop([quorate])
-        kafka.data.rename(kafka.data.with_name("data-before-the-swap"))
-        await self._format_kafka(kafka, "--no-initial-controllers")
-        config = self._relative(kafka.config)
-        self._show(f"$ kafka-server-start.sh {config} &")
-        await self._cluster.start_kafka(self._release, [kafka])
-        _, log_directory = locate(kafka.data)
-        await self._wait_for_observer(read_kafka_identity(log_directory).directory_id)
-        old_directory_id = uuid_to_text(quorates_identity(quorate.data).directory_id)
-        await self._quorum_tool(
-            f"remove-controller --controller-id {quorate.id} --controller-directory-id {old_directory_id}"
+        await self._quorate(
+            f"storage hand-back {self._relative(quorate.data)} --into {self._relative(kafka.data)}"
         )
-        await self._quorum_tool(f"--command-config {config} add-controller")
-
-    async def _wait_for_observer(self, directory_id: uuid.UUID) -> None:
-        """Waits until the leader lists that directory as an observer which has the log as it was at this call."""
-        async with open_session(parse_servers(self._bootstrap), reporter=CollectedWarnings()) as session:
-            _, quorum = await describe_quorum(session, _STEP_WITHIN_S * 1000)
-            committed = quorum.high_watermark
-            while not any(
-                observer.replica_directory_id == directory_id and observer.log_end_offset >= committed
-                for observer in quorum.observers
-            ):
-                await trio.sleep(_POLL_INTERVAL_S)
-                _, quorum = await describe_quorum(session, _STEP_WITHIN_S * 1000)
+        self._show(f"$ kafka-server-start.sh {self._relative(kafka.config)} &")
+        await self._cluster.start_kafka(self._release, [kafka])
 
     async def _report_writes(self, state: str) -> None:
         ledger = await self._client.wait_for_writes()
@@ -211,15 +173,9 @@ class _Demo:
             f"  {state} Acknowledged so far: {len(ledger.written):,} orders, {len(ledger.created):,} topics."
         )
 
-    async def _format_kafka(self, server: ServerFiles, voters_option: str) -> None:
-        line = (
-            f"format --config {self._relative(server.config)} --cluster-id {self._cluster_id} {voters_option}"
-        )
+    async def _format_kafka(self, server: ServerFiles) -> None:
+        line = f"format --config {self._relative(server.config)} --cluster-id {self._cluster_id}"
         await self._run("kafka-storage.sh", self._release.command(_QUIET, _STORAGE_TOOL), line)
-
-    async def _quorum_tool(self, args: str) -> None:
-        line = f"--bootstrap-controller {self._bootstrap} {args}"
-        await self._run("kafka-metadata-quorum.sh", self._release.command(_QUIET, _QUORUM_TOOL), line)
 
     async def _quorate(self, line: str) -> None:
         await self._run("quorate", list(QUORATE), line)
