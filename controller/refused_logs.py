@@ -75,7 +75,7 @@ class RefusedLogs:
         elif node.leads and end.epoch > node.election.epoch:
             self._if_still_leading(partial(self._refuse, broker_id, end))
         elif reverted_log.lacks_record(node.log_state, self._authoritative_end(request), end):
-            if self._machine.caught_up_image is None:
+            if self._machine.caught_up_image is None or node.is_suspended:
                 return _UNDECIDED
             if self._was_committed(request, end):
                 self._refuse(broker_id, end)
@@ -109,9 +109,17 @@ class RefusedLogs:
         is_controller = (
             request.replica.id in cluster.controllers and cluster.broker(request.replica.id) is None
         )
-        if is_controller or self._has_kafka_voter():
+        if is_controller or log.voters.is_static or self._has_kafka_voter():
             return False
+        if shared is not None and self._is_from_kafka(Offset(shared.offset - 1)):
+            return False  # a take-over has replaced that leader without a change of the voters
         return reverted_log.has_kept_its_voters(log, end)
+
+    def _is_from_kafka(self, offset: Offset) -> bool:
+        log = self._node.log_state
+        if not log.start <= offset < log.end.offset:
+            return False
+        return any(batch.wraps_kafka_batch for batch in self._node.log.read(offset, log.end.offset, 1, 1))
 
     def _has_kafka_voter(self) -> bool:
         node, machine = self._node, self._machine

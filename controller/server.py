@@ -37,7 +37,7 @@ from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
 from quorate.metadata.raft.bootstrap.reports import Report, State
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -155,7 +155,7 @@ class ControllerServer:
         self._migration_requests = migration_requests
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())
         self._raft = self._quorum.raft
-        self._raft.on_fetch = machine.on_fetch
+        self._raft.on_fetch = self._on_fetch
         self._raft.on_other_cluster = kafka.on_other_cluster = self._on_other_cluster
         self._bootstrap = BootstrapWarnings(config, cluster_id, is_recovered=node.quorum_name != cluster_id)
         self._clashing_controllers = RejectedBrokers()
@@ -261,6 +261,10 @@ class ControllerServer:
     def _on_denied(self, call: Call) -> None:
         if not call.own_tags:
             self._denied.on_denied(call.request, call.principal, call.client_host)
+
+    def _on_fetch(self, fetch: FetchRequest, connected: Callable[[], bool]) -> None:
+        self._kafka.on_quorate_format_fetch(fetch.replica)
+        self._machine.on_fetch(fetch, connected)
 
     def _add_voter(self, call: Call, request: raft.AddRaftVoterRequest) -> None:
         """Passes AddRaftVoter to Raft, after the checks that Raft cannot make: for broker ids and for Kafka

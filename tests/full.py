@@ -87,6 +87,7 @@ def matrix(
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "failover")),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "mixed")),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "drift")),
+        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "static")),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "bootstrap")),
         Run(
             (

@@ -65,12 +65,17 @@ class EntryWatch:
         return self._entry.withheld(self._logged_endpoints(), is_mixed=self._is_mixed())
 
     def findings(self) -> Iterator[HealthProblem]:
+        remedy = (
+            "Give advertised.listeners and controller.quorum.voters the same address."
+            if self._node.voters.is_static
+            else "Correct its advertised.listeners. If they are right and this lasts, "
+            "remove the voter and add it again."
+        )
         for new, old in self.withheld().items():
             yield HealthProblem(
                 new,
                 f"Controller {self._node.id} keeps {old} as its address among the voters, because no other host has "
-                f"reached it at the advertised {new}. Correct its advertised.listeners. If they are right and this "
-                "lasts, remove the voter and add it again.",
+                f"reached it at the advertised {new}. {remedy}",
             )
 
     async def run(self, client_security: ClientSecurity, listeners: Sequence[Listener]) -> None:
@@ -98,8 +103,10 @@ class EntryWatch:
 
     def _is_mixed(self) -> bool:
         """Whether another voter is a Kafka controller. A voter's response overrides its registration, which may be
-        its predecessor's.
+        its predecessor's. In a static quorum, no leader tests addresses either.
         """
+        if self._node.voters.is_static:
+            return True
         kafka_voters = registered_as_kafka(self._machine.image.cluster, self._node.voters.last)
         kinds = dict.fromkeys(kafka_voters, True) | {
             id: response.is_kafka for id, response in self._peers.answers.items()

@@ -147,7 +147,14 @@ def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, in
         )
     if name == METADATA_VERSION and level < current:
         _check_downgrade(update, current)
-    if name == KRAFT_VERSION and level != current:
+    if name == KRAFT_VERSION and level > current:
+        _reject(
+            update,
+            "Only a Kafka controller of release 4.1 or newer can upgrade a static quorum, and the leader runs Quorate. "
+            "If no voter runs Kafka, return one with `quorate storage hand-back`. Restart the leader until a Kafka "
+            "voter leads, and repeat this request (docs/static-quorum.md#upgrade-to-a-dynamic-quorum).",
+        )
+    if name == KRAFT_VERSION and level < current:
         _reject(
             update,
             f"The quorum is at {current}. Formatting sets this level permanently: 1 keeps the voters in the log, 0 in "

@@ -364,6 +364,12 @@ def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
 
 def _check_voters(context: Context, request: BrokerRegistrationRequest) -> None:
     """Rejects a lightweight broker in a mixed quorum. A Kafka leader would neither serve it nor keep it in sync."""
+    if _is_lightweight(request) and context.voters.is_static:
+        reject(
+            ErrorCode.broker_id_not_registered,
+            f"Broker {request.broker_id} is lightweight, and the quorum is static, so any voter may return to Kafka. "
+            "Lightweight brokers need a dynamic quorum (docs/static-quorum.md#upgrade-to-a-dynamic-quorum).",
+        )
     kafka_voters = context.kafka_voter_ids() if _is_lightweight(request) else []
     if kafka_voters:
         reject(
@@ -515,6 +521,12 @@ def unregister_controller(
         reject(
             ErrorCode.controller_id_not_registered if has_record else ErrorCode.unsupported_version,
             f"Controller ID {controller_id} is not currently registered.",
+        )
+    if not has_record and controller_id in context.voters.last.voters and context.voters.is_static:
+        reject(
+            ErrorCode.unsupported_version,
+            f"Controller {controller_id} is a voter of a static quorum, in which a Kafka leader would need its "
+            "registration to check feature levels.",
         )
     if not has_record and controller_id in context.voters.last.voters and context.kafka_voter_ids():
         # A Kafka leader would take the empty registration as that voter's support for every level.

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.lab.sim import minority, options
 from quorate.lab.sim.failover.worlds import generate_failover
-from quorate.lab.sim.mixed.worlds import generate_drift, generate_mixed
+from quorate.lab.sim.mixed.worlds import generate_drift, generate_mixed, generate_static
 from quorate.lab.sim.options import WorldOptions
 
 KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
@@ -26,6 +26,7 @@ KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
     "overload": options.generate_overload,
     "minority": minority.generate_minority,
     "mixed": generate_mixed,
+    "static": generate_static,
     "drift": generate_drift,
 }
 """The option generators that `--kind` selects. The default is "any"."""

@@ -269,7 +269,7 @@ class Nemesis:
 
     def restore(self) -> None:
         """Backs up or restores the disk of a node that has never been a voter."""
-        nodes = [node for node in self._nodes if node.key not in self._members.ever]
+        nodes = [node for node in self._nodes if node.voter_key not in self._members.ever]
         if not nodes:
             return
         node = self._rng.choice(nodes)

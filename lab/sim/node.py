@@ -147,6 +147,11 @@ class SimNode:
         return self.config.replica
 
     @property
+    def voter_key(self) -> ReplicaKey:
+        """The key by which the quorum knows this node. A static quorum has no directory ids."""
+        return ReplicaKey(self.id) if self.options.is_static else self.key
+
+    @property
     def name(self) -> str:
         return f"n{self.id}"
 
@@ -156,7 +161,7 @@ class SimNode:
 
     @property
     def is_voter(self) -> bool:
-        return self.key in self.safety_checks.members.voters
+        return self.voter_key in self.safety_checks.members.voters
 
     @property
     def handover_delay_ms(self) -> int:

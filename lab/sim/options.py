@@ -137,6 +137,10 @@ class WorldOptions:
     """The number of initial voters that behave like Kafka controllers."""
     kafka_has_pre_vote: bool = True
     """Whether the Kafka nodes support pre-vote. Kafka 3.9 does not."""
+    is_static: bool = False
+    swaps: float = 0.0
+    static_wipes: float = 0.0
+    """The fractions of a static voter's restarts in which it changes its kind, and in which it loses its disk."""
     fitness_every_ms: int | None = None
     """A Quorate controller starts or stops declining leadership."""
     has_config_drift: bool = False

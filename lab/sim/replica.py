@@ -146,10 +146,6 @@ class SimReplica(Replica):
         self.stall_ends_ms = 0
         """The simulated time at which the last stalled flush completes."""
 
-    @property
-    def is_suspended(self) -> bool:
-        return self._suspended is not None
-
     def now_ms(self) -> int:
         return self._process.clock_ms
 

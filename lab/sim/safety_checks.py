@@ -59,6 +59,7 @@ class RaftInvariants:
         self._leaders: dict[Epoch, tuple[NodeId, int]] = {}
         self._votes: dict[tuple[ReplicaKey, Epoch], ReplicaKey] = {}
         self._lost_disks: dict[ReplicaKey, Disk] = {}
+        self._is_static = all(key.directory_id is None for key in voters)
         self._voters_seen: dict[SimNode, tuple[object, object]] = {}
         self.images: ImageInvariants | None = None
         """None in a bare quorum."""
@@ -70,6 +71,9 @@ class RaftInvariants:
     def _nodes(self) -> list["SimNode"]:
         """Returns the nodes of this quorum."""
         return [node for node in self._network.nodes.values() if node.safety_checks is self]
+
+    def _voters_of(self, node: "SimNode") -> Voters:
+        return self.members.voters if node.config.static_voters else voters_on(node.disk)[1]
 
     # ---- steps -------------------------------------------------------------------------------------------
 
@@ -99,10 +103,10 @@ class RaftInvariants:
         epoch again.
         """
         self._check_single_leader(node, epoch)
-        voters = voters_on(node.disk)[1]
-        check(may_lead(node.key, node.disk), f"{node.name} leads and is not a voter")
-        self.members.ever.add(node.key)  # it may have to truncate its own records
-        votes = [key for key in voters if key == node.key or self._votes.get((key, epoch)) == node.key]
+        voters, own_key = self._voters_of(node), node.voter_key
+        check(own_key in voters or may_lead(own_key, node.disk), f"{node.name} leads and is not a voter")
+        self.members.ever.add(own_key)  # it may have to truncate its own records
+        votes = [key for key in voters if key == own_key or self._votes.get((key, epoch)) == node.key]
         check(
             len(votes) >= majority_of(voters),
             f"{node.name} leads epoch {epoch} with the votes of {sorted(key.id for key in votes)}, "
@@ -176,7 +180,7 @@ class RaftInvariants:
         self._epoch_at[batch.end_offset] = batch.epoch
         if self.images is not None:
             self.images.on_extended(batch)
-            if not self.kafka_replicas.isdisjoint(self.members.voters):
+            if self._is_static or not self.kafka_replicas.isdisjoint(self.members.voters):
                 check_nothing_is_left_to_repair(self.images.image)
 
     def _possible_voter_sets(self, node: "SimNode", batch: RecordBatch) -> Iterator[Voters]:
@@ -185,17 +189,17 @@ class RaftInvariants:
         A leader uses the last set in its log. A follower may learn of the commit after that leader has
         crashed or changed the set, so the set of any node with the batch is accepted.
         """
-        yield voters_on(node.disk)[1]
+        yield self._voters_of(node)
         if not node.core.leads:
             for other in self._nodes():
                 if self._in_log(other.disk, batch):
-                    yield voters_on(other.disk)[1]
+                    yield self._voters_of(other)
 
     def _on_disk_of(self, key: ReplicaKey, batch: RecordBatch) -> bool:
-        disk = self._lost_disks.get(key)
-        if disk is None:
-            disk = next(node.disk for node in self._nodes() if node.key == key)
-        return batch.end_offset <= disk.log.flushed_end and self._in_log(disk, batch)
+        disks = [disk for lost_key, disk in self._lost_disks.items() if key.matches(lost_key)]
+        if key not in self._lost_disks:
+            disks.append(next(node.disk for node in self._nodes() if node.voter_key == key))
+        return any(batch.end_offset <= disk.log.flushed_end and self._in_log(disk, batch) for disk in disks)
 
     def on_applied(self, node: "SimNode", high_watermark: Offset | None) -> None:
         """Checks that equal offsets give equal states. `images` does this for metadata images.
@@ -234,7 +238,7 @@ class RaftInvariants:
             return
         request = call.request
         if isinstance(request, VoteRequest) and not request.pre_vote:
-            first = self._votes.setdefault((node.key, request.epoch), request.candidate)
+            first = self._votes.setdefault((node.voter_key, request.epoch), request.candidate)
             check(
                 first == request.candidate,
                 f"{node.name} votes for {request.candidate.id} in epoch {request.epoch}, as it did for {first.id}",
@@ -254,7 +258,7 @@ class RaftInvariants:
         if last_checked is None or last_checked[0] is not node.core.voters or last_checked[1] != control:
             self._voters_seen[node] = (node.core.voters, control)
             believed = frozenset(node.core.voters.keys.values())
-            on_disk = voters_on(node.disk)[1]
+            on_disk = self._voters_of(node)
             check(
                 believed == on_disk,
                 f"{node.name} uses {sorted(key.id for key in believed)} as the voters, its log says "

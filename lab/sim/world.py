@@ -20,6 +20,7 @@ from quorate.lab.sim.disk import Disk, SimLog
 from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.machine import Machine, SimMachine, Values
 from quorate.lab.sim.minority import LastingFault
+from quorate.lab.sim.mixed.static_quorum import StaticFaults
 from quorate.lab.sim.mixed.unfit import change_fitness
 from quorate.lab.sim.moves import Moves
 from quorate.lab.sim.nemesis import Nemesis
@@ -35,6 +36,7 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import FIRST_OFFSET, Endpoint, NodeId, Offset, ReplicaKey, random_uuid
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.state import QuorumConfig
+from quorate.metadata.raft.core.voters import VoterSet, voter_entry
 from quorate.metadata.records import KRaftVersionRecord, VersionRange, Voter, VotersRecord
 from quorate.metadata.records.features import ELR_SINCE, ELR_VERSION, format_records
 
@@ -101,7 +103,7 @@ class World:
         self._bootstrap = tuple(
             _endpoint(node_id) for node_id in (*(key.id for key in self.first_voters), *spares)
         )
-        self.safety_checks = RaftInvariants(self.first_voters, self.network, self.marks)
+        self.safety_checks = RaftInvariants(self._voter_keys(), self.network, self.marks)
         self.clients = Clients(self.schedule, self.values, self.marks, self._fork_rng())
         self.sessions: Sessions | None = None
         if self.options.is_whole:
@@ -139,6 +141,9 @@ class World:
         )
         self._begin()
 
+    def _voter_keys(self) -> list[ReplicaKey]:
+        return [ReplicaKey(key.id) if self.options.is_static else key for key in self.first_voters]
+
     def _availability_phase(self) -> "AvailabilityPhase":
         from quorate.lab.sim.availability import AvailabilityPhase
 
@@ -147,6 +152,8 @@ class World:
     def _begin(self) -> None:
         self._availability = self._availability_phase() if self.options.has_config_drift else None
         self.failover = self._failover() if self.options.has_early_fencing else None
+        if self.options.is_static:
+            StaticFaults(self, self._wipe)
         self._slow_links()
         self._narrow_links()
         for node in self.nodes:
@@ -240,7 +247,7 @@ class World:
         return self._new_node(node.config, node.disk, self.safety_checks, self._machine, self.marks, rng)
 
     def _moves(self) -> Moves:
-        voters = [node for node in self.nodes if node.key in self.safety_checks.members.voters]
+        voters = [node for node in self.nodes if node.is_voter]
         observers = [node for node in self.nodes if node not in voters]
         moves = Moves(
             voters,
@@ -322,8 +329,10 @@ class World:
             self.safety_checks.kafka_replicas.add(node.key)
 
     def _config(self, key: ReplicaKey, *, durable: bool) -> QuorumConfig:
+        entries = (voter_entry(voter, (_endpoint(voter.id),), (0, 1)) for voter in self._voter_keys())
         return QuorumConfig(
             replica=key,
+            static_voters=VoterSet.of(entries) if self.options.is_static else None,
             cluster_id=CLUSTER_ID,
             bootstrap=tuple(endpoint for endpoint in self._bootstrap if endpoint.port != FIRST_PORT + key.id),
             durable=durable,
@@ -356,6 +365,8 @@ class World:
     def _disk(self, with_initial_voters: bool) -> Disk:
         """Builds a disk as `storage format` does. A voter's bootstrap snapshot lists the voters."""
         log = SimLog(self.options.segment_bytes)
+        if self.options.is_static:
+            return Disk(attrs.evolve(ElectionState.primordial(), was_voter=with_initial_voters), log)
         if with_initial_voters:
             log.format(KRaftVersionRecord(k_raft_version=1), self._voters)
         return Disk(

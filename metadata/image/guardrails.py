@@ -19,12 +19,14 @@ PREFIX: Final = "quorate.guard."
 ON: Final = "true"
 """The value of a guardrail for a topic, a prefix or a broker."""
 MAX_SHUTDOWN_DELAY_MS: Final = 120_000
-INTERNAL_TOPICS: Final = frozenset({
-    "__consumer_offsets",
-    "__transaction_state",
-    "__share_group_state",
-    "__remote_log_metadata",
-})
+INTERNAL_TOPICS: Final = frozenset(
+    {
+        "__consumer_offsets",
+        "__transaction_state",
+        "__share_group_state",
+        "__remote_log_metadata",
+    }
+)
 """The topics that brokers create on demand. No limit or mark may block them."""
 _MAX_INT32: Final = 2**31 - 1
 _NUMBER: Final = re.compile(r"0|[1-9][0-9]{0,9}")

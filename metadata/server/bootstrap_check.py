@@ -5,6 +5,7 @@ their own quorum would otherwise never notice each other. A server of another cl
 this node's fetches, so the node cannot join it by mistake.
 """
 
+from collections.abc import Sequence
 from typing import Final, Protocol
 
 import structlog
@@ -59,10 +60,17 @@ async def check_bootstrap_servers(config: NodeConfig, security: ClientSecurity) 
     servers = config.bootstrap_servers
     if len(servers) < 2:
         return None
+    return describe_conflict(group_by_quorum(await describe_quorums(config, security, servers)))
+
+
+async def describe_quorums(
+    config: NodeConfig, security: ClientSecurity, servers: Sequence[Address]
+) -> dict[Address, DescribeQuorumResponse]:
+    """Returns the DescribeQuorum responses of those servers that are up and belong to this node's cluster."""
     try:
         cluster_id = read_meta(RealFiles(), config.metadata_log_dir).cluster_id
     except StorageRefused:
-        return None  # opening the directory reports this, with the remedy for the node's role
+        return {}  # opening the directory reports this, with the remedy for the node's role
     responses: dict[Address, DescribeQuorumResponse] = {}
 
     async def ask(client: ClusterClient, address: Address) -> None:
@@ -85,8 +93,7 @@ async def check_bootstrap_servers(config: NodeConfig, security: ClientSecurity) 
     ):
         for address in servers:
             nursery.start_soon(ask, client, address)
-    in_order = {address: responses[address] for address in servers if address in responses}
-    return describe_conflict(group_by_quorum(in_order))
+    return {address: responses[address] for address in servers if address in responses}
 
 
 async def identify(

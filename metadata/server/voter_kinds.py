@@ -1,8 +1,8 @@
 """Determines whether each voter is an Apache Kafka controller or a Quorate controller, and so whether the quorum
 may be *mixed*, with voters of both kinds (pure).
 
-The record format in which a replica fetches is the best evidence, because it belongs to one directory. A
-registration belongs to a node id, so it describes a replaced voter until the new one has registered.
+The record format in which a replica last fetched is the best evidence, because it comes from the running process. A
+registration describes a replaced voter until the new one has registered.
 """
 
 import enum

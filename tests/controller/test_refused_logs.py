@@ -17,9 +17,11 @@ from tests.controller.cluster_state import ClusterState
 from tests.metadata.raft.log.building import point, voters
 
 
-def leader(directory, *, kafkas=(), log_start=0):
+def leader(directory, *, kafkas=(), log_start=0, is_static=False, kafka_offsets=()):
     """It leads epoch 2, which began at offset 20. A majority no longer confirms that."""
     history, image = VoterHistory.of([(2, voters(1, 2, 3))]), ClusterState().image
+    if is_static:
+        history = VoterHistory(static=history.last)
     epochs = EpochHistory.of([EpochStart(1, 0), EpochStart(2, 20)]).from_start(log_start, 99)
     log = LogState(
         start=log_start, end=point(99, 2), epochs=epochs, snapshots=(), voters=history, flushed_end=99
@@ -29,6 +31,10 @@ def leader(directory, *, kafkas=(), log_start=0):
         leads=True,
         election=ElectionState(2),
         log_state=log,
+        is_suspended=False,
+        log=SimpleNamespace(
+            read=lambda offset, *_: [SimpleNamespace(wraps_kafka_batch=offset in kafka_offsets)]
+        ),
         voters=history,
         now_ms=lambda: 0,
         confirm_read=lambda done, needs_state: done(False),
@@ -58,6 +64,11 @@ def test_only_an_end_that_may_be_uncommitted_is_cut(tmp_path, kafkas, high_water
     why = leader(tmp_path, kafkas=kafkas).check_fetch(fetch(high_watermark=high_watermark))
 
     assert (why is not None) is is_refused
+
+
+@pytest.mark.parametrize("quorum", [{"is_static": True}, {"kafka_offsets": range(20)}])
+def test_an_end_from_a_kafka_leader_is_cut_after_all_voters_were_taken_over(tmp_path, quorum):
+    assert leader(tmp_path, **quorum).check_fetch(fetch()) is None
 
 
 def test_a_refusal_outlasts_a_restart_and_the_retention_of_its_evidence(tmp_path):

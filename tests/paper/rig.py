@@ -32,7 +32,7 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.state import QuorumConfig
-from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET
+from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterSet, voter_entry
 from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VersionRange, Voter, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
 
@@ -64,6 +64,7 @@ class CoreRig:
         epochs: tuple[EpochStart, ...] | None = None,
         snapshots: tuple[OffsetAndEpoch, ...] = (),
         formatted: bool = False,
+        is_static: bool = False,
         endpoints: tuple[Endpoint, ...] = (),
         incarnation_id: uuid.UUID | None = None,
     ) -> None:
@@ -87,7 +88,8 @@ class CoreRig:
         start = snapshots[0].offset if snapshots else Offset(0)
         if epochs is None:
             epochs = (EpochStart(log.epoch, start),) if log.offset else ()
-        summary = LogSummary(start, log, epochs, snapshots, control)
+        summary = LogSummary(start, log, epochs, snapshots, () if is_static else control)
+        configured = (voter_entry(ReplicaKey(NodeId(n)), (endpoint(n),), (0, 1)) for n in voters)
         self.now_ms = 1_000
         self.core = RaftCore(
             QuorumConfig(
@@ -95,6 +97,7 @@ class CoreRig:
                 cluster_id="c",
                 recovery_id=recovery_id,
                 bootstrap=(endpoint(2), endpoint(3)),
+                static_voters=VoterSet.of(configured) if is_static else None,
                 endpoints=endpoints,
                 incarnation_id=incarnation_id,
             ),

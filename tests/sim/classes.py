@@ -333,6 +333,8 @@ CLASSES: Final = (
             "mixed_quorum_works_in_slices",
             "kafka_is_told_of_any_leader",
             "missing_pre_vote_blocks_the_election",
+            "swap_drops_the_vote",
+            "empty_static_voter_votes",
         ),
     ),
     BugClass(

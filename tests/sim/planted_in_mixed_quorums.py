@@ -7,10 +7,12 @@ import attrs
 from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.state_machine import ControllerMachine
 from quorate.lab.sim import options
+from quorate.lab.sim.mixed import static_quorum as static_faults
 from quorate.lab.sim.mixed.worlds import generate_drift
-from quorate.metadata.raft.core import elections, handover
+from quorate.metadata.raft.core import elections, handover, static_quorum
 from quorate.metadata.raft.core.events import Fitness, FitnessChanged, PeerFailure
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.server.voter_kinds import Fetchers
 from tests.sim.planted_bugs import planted
 
@@ -124,4 +126,42 @@ def denied_vote_makes_voter_unfit():
 )
 def drifted_voter_never_yields():
     with patch.object(LeaderPreference, "_decide", lambda self: FitnessChanged(Fitness.FIT)):
+        yield
+
+
+_STATIC = options.WorldOptions(is_mixed=True, is_static=True, crash_every_ms=200, down_ms=(1, 5))
+
+
+def swaps_during_elections(seed):
+    return attrs.evolve(
+        _STATIC,
+        swaps=1.0,
+        kafka_has_pre_vote=False,
+        propose_every_ms=None,
+        delay_ms=(1, 150),
+        ordered=False,
+        crash_all=0.3,
+    )
+
+
+@planted("A take-over or a hand-back drops the vote.", within=10, worlds=swaps_during_elections)
+def swap_drops_the_vote():
+    keep = static_faults.after_swap
+    with patch.object(static_faults, "after_swap", lambda election: attrs.evolve(keep(election), voted=None)):
+        yield
+
+
+def wipes_beside_paused_voters(seed):
+    return attrs.evolve(
+        _STATIC, static_wipes=0.5, crash_every_ms=1000, pause_every_ms=1000, propose_every_ms=200
+    )
+
+
+@planted("A static voter votes on an empty disk.", within=10, worlds=wipes_beside_paused_voters)
+def empty_static_voter_votes():
+    may_vote = property(lambda core: not core.duplicate.is_passive)
+    with (
+        patch.object(CoreState, "may_vote", may_vote),
+        patch.object(static_quorum, "lacks_epoch", lambda core: False),
+    ):
         yield

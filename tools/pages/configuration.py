@@ -241,6 +241,10 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
         "Whether a controller that was formatted with `--no-initial-controllers` adds itself to the voters."
     ),
     "controller.quorum.bootstrap.servers": "Addresses of some controllers, through which the quorum is found.",
+    "controller.quorum.voters": (
+        "The voters of a static quorum that Kafka has created, as `id@host:port`. They are also the default bootstrap "
+        "servers (docs/static-quorum.md)."
+    ),
     "controller.quorum.election.backoff.max.ms": "Longest wait after a lost election.",
     "controller.quorum.election.timeout.ms": (
         "A voter without a leader starts an election after one to two times this. "

@@ -1,5 +1,5 @@
-"""Generates, from a seed, the cluster and fault options for two kinds of simulation: quorums that mix Quorate and
-Kafka controllers, and quorums whose voters have different configurations.
+"""Generates, from a seed, the cluster and fault options for three kinds of simulation: quorums that mix Quorate and
+Kafka controllers, static quorums, and quorums whose voters have different configurations.
 """
 
 import random
@@ -41,6 +41,38 @@ def generate_mixed(seed: int) -> WorldOptions:
     if seed % 3 == 1:
         return attrs.evolve(mixed, kafka_voters=rng.randint(0, 1), spares=2, members_every_ms=500)
     return mixed
+
+
+def generate_static(seed: int) -> WorldOptions:
+    """Generates a static quorum with swaps and lost disks. A third are whole clusters; the rest has more elections."""
+    rng = random.Random(f"static {seed}")
+    if seed % 3 == 0:
+        base_options = generate_mixed(seed // 3)
+    else:
+        base_options = attrs.evolve(
+            options.generate_bare(seed),
+            voters=rng.choice([3, 3, 3, 4, 5]),
+            observers=0,
+            crash_every_ms=rng.choice([200, 500, 1500]),
+            down_ms=(1, rng.choice([5, 300, 2000])),
+            kafka_has_pre_vote=rng.random() < 0.5,
+        )
+    return attrs.evolve(
+        base_options,
+        is_mixed=True,
+        is_static=True,
+        kafka_voters=rng.randint(0, base_options.voters),
+        swaps=rng.choice([0.2, 0.5, 1.0]),
+        static_wipes=0.0 if base_options.lasting_fault else rng.choice([0.0, 0.2, 0.6]),
+        spares=0,
+        rivals=0,
+        members_every_ms=None,
+        move_every_ms=None,
+        clone_every_ms=None,
+        space_every_ms=None,
+        wipe_every_ms=None,
+        rot_every_ms=None,
+    )
 
 
 def generate_drift(seed: int) -> WorldOptions:

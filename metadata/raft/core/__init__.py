@@ -19,5 +19,6 @@ Differences from KRaft, each explained in its module:
   A higher high watermark also completes waiting fetches (KIP-1166).
 - `membership`: a new voter must have reached the log end within one fetch timeout (KRaft: one hour). The client sets
   the timeout of a change. A voter whose removal is not committed may still be elected (`CoreState.is_electable`).
-- `joining`, `addresses`, `duplicates`, `recovery_ids`, `read_index`, `snapshots`: see their docstrings.
+- `joining`, `addresses`, `duplicates`, `recovery_ids`, `read_index`, `snapshots`, `static_quorum`: see their
+  docstrings.
 """

@@ -96,8 +96,15 @@ def any_server(core: CoreState) -> Peer | None:
 
 
 def known_addresses(core: CoreState, replica: ReplicaKey) -> KnownAddresses:
-    """The known addresses of a replica; another directory id of the same node is another replica."""
+    """The known addresses of a replica; another directory id of the same node is another replica.
+
+    A static voter stays the same replica on a new disk.
+    """
     addresses = core.addresses.get(replica.id)
+    if core.log.voters.is_static:
+        replica = ReplicaKey(replica.id)
+        if addresses is not None and addresses.replica != replica:
+            addresses = None
     if addresses is None or not addresses.replica.matches(replica):
         addresses = core.addresses[replica.id] = KnownAddresses(replica)
     elif addresses.replica.directory_id is None and replica.directory_id is not None:

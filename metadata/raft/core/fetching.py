@@ -33,6 +33,7 @@ from quorate.metadata.raft.core import (
     replication,
     reverted_log,
     snapshots,
+    static_quorum,
 )
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.events import PeerFailure, ResponseArriving
@@ -59,7 +60,8 @@ def may_fetch(core: CoreState) -> bool:
     a leader that lacks a committed record.
     """
     role = core.role
-    if not isinstance(role, Follower) and (core.is_voter or not isinstance(role, Unattached)):
+    is_searching = isinstance(role, Unattached) and (not core.is_voter or static_quorum.lacks_epoch(core))
+    if not isinstance(role, Follower) and not is_searching:
         return False
     if (
         core.installing is not None
@@ -75,6 +77,9 @@ def may_fetch(core: CoreState) -> bool:
 
 
 def _fetch(core: CoreState, now_ms: int) -> None:
+    if static_quorum.lacks_epoch(core):
+        static_quorum.request_epoch(core, now_ms)
+        return
     role = core.role
     peer = _fetch_peer(core, now_ms)
     if peer is None:
@@ -146,6 +151,9 @@ def on_fetch_response(
         return
     if recovery_ids.is_from_another_log(core, response):
         recovery_ids.on_other_log(core, peer, response, now_ms)
+        return
+    if static_quorum.lacks_epoch(core):
+        static_quorum.on_epoch_response(core, peer, response, now_ms)
         return
     if response.error is not ErrorCode.none and reverted_log.handle_rejection(core, peer, response, now_ms):
         return

@@ -244,7 +244,10 @@ def _cannot_change_now(core: CoreState, own: VoterChange | None = None) -> Rejec
         why = "This leader has not committed a record of its epoch yet. Try again."
         return ErrorCode.request_timed_out, why
     if core.log.voters.kraft_version < 1:
-        why = "The voters are static (kraft.version 0): they are listed in controller.quorum.voters of each node."
+        why = (
+            "The voters are static (kraft.version 0): they are listed in controller.quorum.voters of each node. "
+            "To change them, upgrade the quorum first (docs/static-quorum.md#upgrade-to-a-dynamic-quorum)."
+        )
         return ErrorCode.unsupported_version, why
     if core.log.voters.last_offset >= (core.high_watermark or 0):
         return ErrorCode.request_timed_out, "The last change of the voters is not committed yet. Try again."
@@ -386,7 +389,7 @@ def poll(core: CoreState, now_ms: int) -> None:
             ):
                 entry = attrs.evolve(entry, endpoints=core.voters.voters[core.id].endpoints)
             _replace_entry(core, entry, now_ms)
-    elif isinstance(role, Follower) and role.update_at_ms <= now_ms and core.entry_is_old:
+    elif isinstance(role, Follower) and role.update_at_ms <= now_ms and _needs_update(core, role):
         _ask_for_update(core, role, now_ms)
 
 
@@ -396,9 +399,17 @@ def deadline(core: CoreState) -> int | None:
     if isinstance(role, Leader):
         expiry_times = [duplicates.until_ms for duplicates in role.duplicates.values()]
         return min([*expiry_times, *([] if role.change is None else [role.change.deadline_ms])], default=None)
-    if isinstance(role, Follower) and core.entry_is_old:
+    if isinstance(role, Follower) and _needs_update(core, role):
         return role.update_at_ms
     return None
+
+
+def _needs_update(core: CoreState, role: Follower) -> bool:
+    """Whether the leader lacks this voter's entry. A Kafka leader upgrades kraft.version only if it has them all."""
+    if core.log.voters.is_static:
+        is_due = core.is_voter and role.has_fetched and not role.has_updated_entry
+        return is_due and bool(core.own_entry().endpoints)
+    return core.entry_is_old
 
 
 def _ask_for_update(core: CoreState, role: Follower, now_ms: int) -> None:
@@ -416,8 +427,10 @@ def _ask_for_update(core: CoreState, role: Follower, now_ms: int) -> None:
 
 
 def on_update_response(core: CoreState, response: Response) -> None:
-    is_accepted = isinstance(response, UpdateVoterResponse) and response.error is ErrorCode.none
-    if is_accepted and isinstance(core.role, Follower):
+    # UNSUPPORTED_VERSION comes from a leader that cannot upgrade a static quorum.
+    final_codes = (ErrorCode.none, ErrorCode.unsupported_version)
+    is_done = isinstance(response, UpdateVoterResponse) and response.error in final_codes
+    if is_done and isinstance(core.role, Follower):
         core.role.has_updated_entry = True
 
 

@@ -342,7 +342,7 @@ class NodeConfig:
     def check_deployment(cls, reader: Reader, host_name: str | None) -> None:
         """Checks the role, the quorum, the directory and the listeners."""
         node_checks.check_role(reader, cls.ROLE)
-        node_checks.check_quorum(reader)
+        node_checks.check_quorum(reader, cls.ROLE)
         node_checks.check_directory(reader)
         node_checks.check_listeners(reader, cls.ROLE, host_name)
 

@@ -87,6 +87,8 @@ class KafkaBrokerService:
         """Is called for each fetch that does not name this cluster."""
         self.replicas: set[ReplicaKey] = set()
         """The replicas that fetch in Kafka's record format: Kafka brokers and Kafka controllers."""
+        self._checked_voters: set[int] = set()
+        """The voters that have not been added to `replicas` since they last fetched in Quorate's format."""
 
     async def run(self) -> None:
         """Runs until cancelled: converts batches and snapshots, and sends the delayed responses."""
@@ -228,6 +230,14 @@ class KafkaBrokerService:
             # Live brokers return with their next Fetch.
             self.replicas = set(filter(self._node.voters.last.contains, self.replicas))
         self.replicas.add(replica)
+        self._checked_voters.discard(replica.id)
+
+    def on_quorate_format_fetch(self, replica: ReplicaKey) -> None:
+        """Forgets that a voter ran Kafka. It keeps its key in a take-over, and a static one also on a new disk."""
+        voters = self._node.voters.last
+        if replica.id not in self._checked_voters and voters.contains(replica):
+            self._checked_voters.add(replica.id)
+            self.replicas -= {key for key in self.replicas if key.id == replica.id and voters.contains(key)}
 
     def _check_not_refused(self, call: Call, request: FetchRequest | FetchSnapshotRequest) -> None:
         """Rejects a broker that must not get the log now.
