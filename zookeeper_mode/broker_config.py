@@ -17,9 +17,10 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.settings import (
     INTER_BROKER_KEYS,
     ClientSettings,
-    SecurityValues,
     broker_client_settings,
 )
+from quorate.metadata.network.security.values import SecurityValues
+from quorate.metadata.server.config import jaas_file
 from quorate.metadata.server.config.node import directory
 from quorate.metadata.server.config.settings import Reader, plugin_setting, setting
 from quorate.metadata.zookeeper.client.connect_settings import KEYS, SECRET, SET_ACL, connect_settings
@@ -87,7 +88,11 @@ class ZooKeeperBrokerConfig(BrokerConfig):
         protocol = zookeeper.inter_broker_protocol(reader.values)
         if protocol is not None:
             texts = {key: text.value for key, text in reader.raw.texts.items()}
-            values = SecurityValues(texts, lambda key, why: reader.problem(key, why, hide="jaas" in key))
+            values = SecurityValues(
+                texts,
+                lambda key, why: reader.problem(key, why, hide="jaas" in key),
+                jaas_file=jaas_file.read_entry,
+            )
             fields["between_brokers"] = broker_client_settings(values, *protocol)
         hosts = reader.values.get(zookeeper.CONNECT, "")
         texts = {key: text.value.strip() for key, text in reader.raw.texts.items()}

@@ -17,6 +17,7 @@ from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.configs.keys import BROKER_KEYS
+from quorate.metadata.server.config import jaas_file
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.node_checks import process_roles
@@ -83,10 +84,14 @@ def _roles(file: str, overrides: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(role for role in roles if role in ("broker", "controller"))
 
 
-def warn_of_jvm_flags() -> None:
-    """Warns about ignored JVM flags. Call it before validation, which an ignored JAAS file may cause to fail."""
-    remedy = "If it is meant for this node, use the keys in docs/security.md, such as sasl.jaas.config"
-    warn(unused_jvm_flags(os.environ, remedy))
+def warn_of_jvm_flags(*, uses_zookeeper: bool = False) -> None:
+    """Warns about ignored JVM flags. Call it before validation, which an ignored flag may cause to fail."""
+    remedy = "If it is meant for this node, see docs/security.md for the setting that replaces it"
+    for flag in unused_jvm_flags(os.environ, remedy):
+        if not jaas_file.is_applied(flag, os.environ):
+            warn([flag])
+        elif uses_zookeeper and flag.key == jaas_file.JAAS_PROPERTY:
+            warn([f"{flag.origin}: {flag.key}: it is ignored for ZooKeeper; use quorate.zookeeper.sasl.*"])
 
 
 def _validated(kind: type[Kind], raw: RawSettings) -> Kind:

@@ -41,7 +41,7 @@ def _start_in_zookeeper_mode(raw: RawSettings, stop_at_eof: bool) -> None:
     # Imports the controller's code and kazoo.
     from quorate.zookeeper_mode.node import load_zookeeper_node, run_zookeeper_node
 
-    warn_of_jvm_flags()
+    warn_of_jvm_flags(uses_zookeeper=True)
     node, warnings = load_zookeeper_node(raw, os.environ, socket.gethostname())
     warn(warnings)
     configure_logs(node.broker)

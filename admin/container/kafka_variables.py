@@ -22,6 +22,7 @@ from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.configs.keys import base_name
 from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY
 from quorate.metadata.raft.log.errors import new_cluster_advice
+from quorate.metadata.server.config import jaas_file
 from quorate.metadata.server.config.node_checks import process_roles
 from quorate.metadata.server.config.settings import (
     InvalidSettings,
@@ -206,6 +207,8 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
         elif _SECURITY_VARIABLE.search(name) and not key.startswith(("config.providers.", "authorizer.")):
             yield rejected(name, f"There is no security setting {key}. See docs/security.md, and unset it.")
     for flag in unused_jvm_flags(environment, remedy=""):
+        if jaas_file.is_applied(flag, environment):
+            continue
         if flag.key != "jute.maxbuffer":  # all others configure security, or may hide such a flag
             yield rejected(
                 flag.origin,

@@ -25,7 +25,7 @@ from quorate.admin.container.kafka_variables import controller_settings, kafka_v
 from quorate.admin.container.variables import plain_value, rejected
 from quorate.admin.errors import Refused
 from quorate.metadata.raft.log.files import failing_storage
-from quorate.metadata.server.config import files
+from quorate.metadata.server.config import files, jaas_file
 from quorate.metadata.server.config.settings import InvalidSettings, Text
 from quorate.metadata.system import mount_point
 
@@ -47,6 +47,9 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
         InvalidSettings, Refused: the variables or the volumes do not allow a safe start.
     """
     enable_search(root)
+    krb5_conf = jaas_file.jvm_properties(os.environ).get(jaas_file.KRB5_PROPERTY)
+    if krb5_conf and _describes_controller(root):
+        os.environ.setdefault("KRB5_CONFIG", krb5_conf)
     args = list(arguments)
     controller_file, member_file = root / CONTROLLER_FILE, root / MEMBER_FILE
     if "--help" in args or "-h" in args:

@@ -27,7 +27,7 @@ from quorate.admin.mixed_quorum.nodes import (
     unchecked_node_findings,
 )
 from quorate.admin.mixed_quorum.spellings import spelling_findings
-from quorate.admin.mixed_quorum.stores import settings_with_stores
+from quorate.admin.mixed_quorum.stores import kerberos_findings, settings_with_stores
 from quorate.admin.mixed_quorum.take_over_check import directory_findings, voter_list_findings
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image, try_fetch
 from quorate.controller.config import ControllerConfig
@@ -147,7 +147,7 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
             client_security=certificates.client_security(),
             warnings=tuple(map(str, warnings)),
             settings=settings,
-            certificate_findings=tuple(_certificate_findings(certificates, settings)),
+            certificate_findings=(*_certificate_findings(certificates, settings), *kerberos_findings(config)),
         )
     findings = [
         Incompatibility(

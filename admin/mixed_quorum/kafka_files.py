@@ -26,8 +26,9 @@ from quorate.metadata.configs.java_values import listener_name, split_list, spli
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import Address, is_wildcard, parse_server, servers_of_voters
+from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.settings import listener_prefix
-from quorate.metadata.server.config import providers
+from quorate.metadata.server.config import jaas_file, providers
 from quorate.metadata.server.config.files import read_as_kafka
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, Reader, settings_of
 from quorate.metadata.server.config.unused_keys import check_unused
@@ -339,6 +340,8 @@ def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:
         client_auth = listener.values.get(CLIENT_AUTH)
         if client_auth != copied.listeners[name].values.get(CLIENT_AUTH):
             keys[listener_prefix(name) + CLIENT_AUTH] = client_auth
+        if listener.protocol.startswith("SASL") and (path := jaas_file.jaas_path(None)):
+            keys[jaas.FILE_KEY] = os.path.abspath(path)  # The new service may lack Kafka's environment.
     return {key: value for key, value in keys.items() if value}
 
 

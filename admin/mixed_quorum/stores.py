@@ -1,31 +1,26 @@
-"""Reads the trusted CAs and the certificate issuer from a controller's truststores and keystores, including JKS
-files, so that the TLS settings of Kafka and Quorate controllers can be compared.
+"""Reads the trusted CAs and the certificate issuer from a controller's truststores and keystores, including JCEKS
+files, so that the TLS settings of Kafka and Quorate controllers can be compared. Also checks its Kerberos principals.
 """
 
 import hashlib
-import io
-import ssl
+from collections.abc import Iterator
 from typing import Final
 
 import attrs
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.compared_settings import AUTHORITIES, ISSUER, ComparedSettings, Texts, in_effect
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.metadata.network.security.certificates import Certificate, parse_certificates
-from quorate.metadata.network.security.settings import (
-    SecurityValues,
-    TlsSettings,
-    listener_prefix,
-    with_stores,
-)
+from quorate.metadata.network.security.jks import JavaStore
+from quorate.metadata.network.security.kerberos.quorum_port import full_name
+from quorate.metadata.network.security.settings import TlsSettings, listener_prefix, with_stores
+from quorate.metadata.network.security.store_formats import UnusableStore, is_jceks, is_jks
 from quorate.metadata.network.security.tls import Store, TlsConfigError, Truststore, read_stores
+from quorate.metadata.network.security.values import SecurityValues
 
-_JAVA_STORES: Final = (b"\xfe\xed\xfe\xed\0\0\0\2", b"\xce\xce\xce\xce\0\0\0\2")
-"""The magic bytes of JKS and JCEKS, version 2."""
-_KEY_ENTRY: Final = 1
-_CERTIFICATE_ENTRY: Final = 2
-_TIMESTAMP_BYTES: Final = 8
 _KEY_DIGITS: Final = 16
 
 
@@ -51,6 +46,31 @@ def settings_with_stores(node_id: int, texts: Texts, *, is_kafka: bool) -> Compa
     return attrs.evolve(settings, listeners=listeners)
 
 
+def kerberos_findings(config: ControllerConfig) -> Iterator[Incompatibility]:
+    """Warns of a listener whose principal is not the one for which other nodes get their tickets.
+
+    A trial fetch cannot show that. It only warns, because the DNS and the KDC may have aliases.
+    """
+    client = config.controller_security.sasl
+    for endpoint in config.advertised_listeners:
+        sasl = config.listener_security[endpoint.name].sasl
+        if sasl is None or sasl.kerberos is None:
+            continue
+        service, _, host = sasl.kerberos.principal.partition("@")[0].partition("/")
+        expected = service
+        if endpoint.name == config.controller_listener_names[0] and client and client.server_principal:
+            expected = client.server_principal.partition("/")[0]
+        has_host = host in ("_HOST", endpoint.host.lower()) or host == full_name(endpoint.host)
+        if service != expected or not has_host:
+            yield Incompatibility(
+                "kerberos-principal",
+                VoterSeverity.WARNING,
+                f"The listener {endpoint.name} has the Kerberos principal {sasl.kerberos.principal}.",
+                why=f"other nodes get their tickets for {expected}/{endpoint.host}, which it may not accept",
+                remedy="put the principal and the keytab of this host into its JAAS entry",
+            )
+
+
 def _authority(certificate: Certificate) -> str:
     """Identifies a certificate authority by its name and key, which stay the same when its certificate is renewed."""
     key = x509.load_pem_x509_certificate(certificate.pem.encode()).public_key()
@@ -65,43 +85,15 @@ def _certificates(one_store: TlsSettings) -> list[Certificate]:
         store = stores.truststore or stores.keystore
         if store is None:
             return []
-        parsed = parse_certificates(_java_pem(store) if store.content.startswith(_JAVA_STORES) else store.pem)
-    except (TlsConfigError, ValueError):
+        parsed = parse_certificates(_pem(store))
+    except (TlsConfigError, UnusableStore, ValueError):
         return []
     readable = [certificate for certificate in parsed if certificate is not None]
     return readable if len(readable) == len(parsed) else []
 
 
-def _java_pem(store: Store) -> bytes:
-    """Returns the certificates that Java uses of a JKS or JCEKS store. They are not encrypted.
-
-    Raises:
-        ValueError: the store is truncated, or has a secret key.
-    """
-    stream = io.BytesIO(store.content[len(_JAVA_STORES[0]) :])
-
-    def number(size: int) -> int:
-        digits = stream.read(size)
-        if len(digits) < size:
-            raise ValueError("the store is truncated")
-        return int.from_bytes(digits)
-
-    def certificate() -> str:
-        stream.read(number(2))  # its type
-        return ssl.DER_cert_to_PEM_cert(stream.read(number(4)))
-
-    trusted: list[str] = []
-    first_chain: list[str] = []
-    for _ in range(number(4)):
-        entry = number(4)
-        stream.read(number(2) + _TIMESTAMP_BYTES)  # its alias and its date
-        if entry == _CERTIFICATE_ENTRY:
-            trusted.append(certificate())
-        elif entry == _KEY_ENTRY:
-            stream.read(number(4))
-            chain = [certificate() for _ in range(number(4))]
-            trusted += chain[:1]
-            first_chain = first_chain or chain
-        else:
-            raise ValueError("the store has a secret key")
-    return "".join(trusted if isinstance(store, Truststore) else first_chain).encode()
+def _pem(store: Store) -> bytes:
+    """Returns a store's certificates. Those of JKS and JCEKS need no password, which may be hidden."""
+    if is_jks(store.content) or is_jceks(store.content):
+        return JavaStore(store.content, store.source).certificates(of_key=not isinstance(store, Truststore))
+    return store.pem

@@ -74,7 +74,6 @@ _ANONYMOUS: Final = "User:ANONYMOUS"
 _MASTER_KEY: Final = "delegation.token.master.key"
 _PLACEHOLDER: Final = re.compile(r"\$\{[\w.-]+:[^{}]*\}")
 _MASKED_SLASH: Final = "\uffff"
-_JAVA_STORES: Final = ("JKS", "JCEKS")
 _WHERE: Final = "the controllers' files"
 _GIVE_FILE: Final = "Add --server-properties with a copy of a broker's file, or --controller-set KEY=VALUE"
 
@@ -175,14 +174,14 @@ def controller_settings(
 def check_stores(
     settings: Configs,
     choices: ControllerChoices,
-    is_java_store: Callable[[str], bool | None],
+    is_jceks: Callable[[str], bool | None],
     issues: FindingCollector,
 ) -> None:
-    """Adds a blocker for each JKS or JCEKS keystore or truststore, which Quorate controllers cannot load.
+    """Adds a blocker for each JCEKS keystore or truststore, which Quorate controllers cannot load.
 
-    `is_java_store` examines a file, and returns None if the file is not available.
+    `is_jceks` examines a file, and returns None if the file is not available.
 
-    Java reads PKCS12 under the type JKS too, so the type and the name count only without the file.
+    The content decides the format, so the type and the name count only without the file.
     """
     prefix, protocol = _listener(settings)
     for store in ("ssl.keystore", "ssl.truststore") if "SSL" in protocol else ():
@@ -191,16 +190,14 @@ def check_stores(
             for key in (f"{store}.location", f"{store}.type")
         )
         path, kind = settings.get(path_key), (settings.get(type_key) or "").upper()
-        if not path or (type_key in choices.settings and kind not in _JAVA_STORES):
+        if not path or (type_key in choices.settings and kind != "JCEKS"):
             continue  # the operator puts a store of that type on the controllers' hosts
-        is_java = is_java_store(path)
+        is_java = is_jceks(path)
         if is_java is None:
             by_name = path.rpartition(".")[2].upper()
-            is_java = (by_name if path_key in choices.settings else kind or by_name) in _JAVA_STORES
+            is_java = (by_name if path_key in choices.settings else kind or by_name) == "JCEKS"
         if is_java:
-            message = (
-                f"{path_key} is {path}, a JKS or JCEKS store, with which Quorate controllers do not start"
-            )
+            message = f"{path_key} is {path}, a JCEKS store, with which Quorate controllers do not start"
             remedy = (
                 "Convert it with `keytool -importkeystore -deststoretype PKCS12`, and add "
                 f"--controller-set {path_key}=FILE --controller-set {type_key}=PKCS12"
@@ -386,7 +383,6 @@ def _add_listener_security(
             "The files name a broker's keystore and truststore. "
             "Each controller needs them at those paths, with a key for its own host"
         )
-        message += ", as PKCS12 or PEM" * (controllers_of is ControllersOf.QUORATE)
         issues.warn(
             Category.CLUSTER, _WHERE, "controller-tls", message, "Or set other paths with --controller-set"
         )
@@ -409,7 +405,15 @@ def _has_users(mechanism: str) -> bool:
 
 def _check_credentials(broker: Configs, prefix: str, mechanism: str, issues: FindingCollector) -> None:
     handler = f"{prefix}{mechanism.lower()}.sasl.server.callback.handler.class"
-    if not _has_users(mechanism):
+    if mechanism == "GSSAPI" and broker.get(handler, "") == "":
+        message = (
+            "Each controller needs the Kerberos principal and the keytab of its own host, not a broker's"
+        )
+        issues.warn(
+            Category.CLUSTER, _WHERE, "controller-jaas", message, "Correct the JAAS entry in its file"
+        )
+        return
+    if mechanism != "GSSAPI" and not _has_users(mechanism):
         how = mechanism
     elif broker.get(handler, "") != "":
         how = f"a Java class ({handler})"

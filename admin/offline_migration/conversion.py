@@ -95,8 +95,8 @@ class ConversionRequest:
     files: Sequence[Mapping[str, str]] = attrs.field(default=(), repr=False)
     """The available server.properties files. They supply the secrets, which inventories omit."""
     choices: ControllerChoices = attrs.field(factory=ControllerChoices)
-    is_java_store: Callable[[str], bool | None] = lambda _: None
-    """Tells whether a file is a JKS or JCEKS keystore, or returns None if the file is unavailable."""
+    is_jceks: Callable[[str], bool | None] = lambda _: None
+    """Tells whether a file is a JCEKS keystore, or returns None if the file is unavailable."""
 
 
 @attrs.frozen(kw_only=True)
@@ -144,7 +144,7 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
         has_tokens=surveyed.has_tokens,
     )
     if request.controllers_of is ControllersOf.QUORATE:
-        check_stores(of_controllers, request.choices, request.is_java_store, issues)
+        check_stores(of_controllers, request.choices, request.is_jceks, issues)
     ordered = in_order(dict.fromkeys(map(_downgrade_config_blocker, issues.findings)))
     if any(issue.severity is Severity.BLOCKER for issue in ordered):
         return Conversion(issues=ordered)

@@ -55,6 +55,7 @@ PLAIN_USERS: Final = "sasl.jaas.config"
 SECRETS: Final = (TOKEN_SECRET, PLAIN_USERS)
 CLIENT_AUTH: Final = "ssl.client.auth"
 MAPPING_RULES: Final = "ssl.principal.mapping.rules"
+KERBEROS_RULES: Final = "sasl.kerberos.principal.to.local.rules"
 FORMER_SPELLING: Final = FORMER_SPELLING_KEY
 TLS_VERSIONS: Final = "ssl.enabled.protocols"
 HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
@@ -367,7 +368,9 @@ def _sasl_values(prefix: str, texts: Texts, *, is_kafka: bool) -> Texts:
             # Without the mechanism in the key, Kafka reads the users from the JAAS file of its JVM.
             values[PLAIN_USERS] = _first(texts, PLAIN_USERS, own_prefix) or None
         elif mechanism == "plain":
-            values[PLAIN_USERS] = _first(texts, PLAIN_USERS, own_prefix, prefix, "")
+            values[PLAIN_USERS] = _first(texts, PLAIN_USERS, own_prefix, prefix, "") or None
+        elif mechanism == "gssapi":
+            values[KERBEROS_RULES] = _first(texts, KERBEROS_RULES, prefix, "")
     return values
 
 
@@ -410,6 +413,8 @@ def _canonical(key: str, text: str | None) -> str | None:
         return ConnectString.parse(text).chroot or "/"
     if key == PLAIN_USERS:
         return _users(text)
+    if key == KERBEROS_RULES:
+        return ",".join(split_list(text))
     if key == MAPPING_RULES:
         return _mapping_rules(text)
     parsed = _parsed_text(BROKER_KEYS.by_name, key, text)

@@ -117,11 +117,14 @@ _RULES: Final[Mapping[str, Rule]] = {
     ),
     keys.MECHANISMS: _ONLY_ONE_ADMITS._replace(
         code="sasl-mechanism",
-        remedy="enable the same mechanisms. Quorate has only PLAIN and SCRAM",
+        remedy="enable the same mechanisms. Quorate has GSSAPI, PLAIN and SCRAM, but not OAUTHBEARER",
         allows_more=_has_further_member,
     ),
     keys.MAPPING_RULES: Rule(
         "a certificate could have another principal at each of them", _always, ADMISSION
+    ),
+    keys.KERBEROS_RULES: Rule(
+        "a Kerberos principal could be another user at each of them", _always, ADMISSION
     ),
     keys.FORMER_SPELLING: Rule(
         "a certificate would have the rights of a second principal", _is_on, remedy="remove it"

@@ -130,7 +130,7 @@ def _read_store(keys: KeyReader, store: str) -> StoreSource | None:
     if keys.is_given(password_file_key) and keys.is_given(password_key):
         keys.ignore(password_key, f"{password_file_key} is set too")
     if keys.read(f"{store}.type", str.upper, "PEM") not in ("PEM", "PKCS12", "JKS"):
-        keys.problem(f"{store}.type", "It must be PEM or PKCS12.")
+        keys.problem(f"{store}.type", "It must be JKS, PEM or PKCS12.")
     if path is None:
         return None
     password_file = keys.read_text(password_file_key)

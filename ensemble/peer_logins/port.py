@@ -23,7 +23,6 @@ from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
-from quorate.metadata.records.mechanism_names import GSSAPI
 
 NO_USERS: Final = CredentialStore(image=lambda: MetadataImage.EMPTY, wall_ms=wall_ms)
 """An empty credential store. A member has none of the users of a controller's configuration and metadata."""
@@ -54,7 +53,6 @@ class QuorumPortSecurity:
             wall_ms=wall_ms,
             extra_mechanisms={settings.admission.mechanism: partial(settings.admission.begin, hosts)},
             # Kerberos reads the keytab, and locks the replay cache.
-            checks_in_thread=settings.admission.mechanism == GSSAPI,
         )
 
     async def authenticate(

@@ -16,8 +16,10 @@ from quorate.library.reporting import Warn, ignore
 from quorate.metadata.configs.codes import ConfigType, ResourceType
 from quorate.metadata.configs.keys import ConfigKey, is_sensitive
 from quorate.metadata.network.addresses import SecurityProtocol, parse_servers
+from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.settings import REFUSED, client_settings
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
+from quorate.metadata.server.config import jaas_file
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.settings import RawSettings, Reader, Setting, at_least
@@ -43,7 +45,7 @@ _FIELDS: Final = {
         _field("client.id", ConfigType.STRING),
     )
 }
-_USED: Final = frozenset({*_FIELDS, "sasl.mechanism", "security.protocol"})
+_USED: Final = frozenset({*_FIELDS, "sasl.mechanism", "security.protocol", jaas.FILE_KEY})
 _IGNORED: Final = frozenset({
     # of all clients
     "auto.include.jmx.reporter", "client.dns.lookup", "connections.max.idle.ms", "enable.metrics.push",
@@ -97,7 +99,10 @@ def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> Client
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     dropped: dict[str, str] = {}
     security = client_settings(
-        texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)), dropped.__setitem__
+        texts,
+        lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)),
+        dropped.__setitem__,
+        jaas_file.read_entry,
     )
     for key in raw.texts:
         _check_unused(reader, key, security.protocol)
@@ -135,7 +140,9 @@ def _check_unused(reader: Reader, key: str, protocol: SecurityProtocol) -> None:
 
 def _forbids_quotes(key: str) -> bool:
     """Whether ` #` or quotation marks in a key's value must be a mistake; in passwords they may be intended."""
-    return (key in _USED and key != "client.id") or (key in SECURITY_KEYS and not _may_be_secret(key))
+    if key == "client.id" or key.startswith("sasl.kerberos."):
+        return False
+    return key in _USED or (key in SECURITY_KEYS and not _may_be_secret(key))
 
 
 def _may_be_secret(key: str) -> bool:

@@ -30,7 +30,7 @@ class Reauthentication(Protocol):
         """Adds the APIs of authentication to what the service advertises."""
         ...
 
-    def step(self, call: Call) -> str | None:
+    async def step(self, call: Call) -> str | None:
         """Responds to a SASL request; returns why the connection must then be closed, or None."""
         ...
 

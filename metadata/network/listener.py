@@ -373,6 +373,7 @@ class _Connection:
 
     async def _exchange(self) -> None:
         async with trio.open_nursery() as nursery:
+            self._nursery = nursery
             nursery.start_soon(self._write)
             with self._reading:
                 await self._read()
@@ -535,16 +536,27 @@ class _Connection:
         """Handles a reauthentication request, and returns whether it was one. Others need an unexpired session."""
         if call.api_key in renewals.keys:
             self._pending.append(call)
-            failure = renewals.step(call)
-            if failure is not None:
-                self._protocol_error = failure
-                self.finish()
+            self._blocking_call = call
+            self._nursery.start_soon(self._reauthenticate, call, renewals)
             return True
         if self.active_ms > renewals.ends_ms:
             raise RemoteProtocolError(
                 "the client's session has expired, and it did not reauthenticate in time"
             )
         return False
+
+    async def _reauthenticate(self, call: Call, renewals: Reauthentication) -> None:
+        """Runs one step of a reauthentication, which may wait for a thread. Later requests wait for it."""
+        try:
+            with trio.fail_after(self._limits.authentication_ms / 1000):
+                self._protocol_error = await renewals.step(call) or self._protocol_error
+        except (RemoteProtocolError, trio.TooSlowError) as error:
+            self._protocol_error = str(error) or "reauthentication timed out"
+            self.close()
+        if self._protocol_error is not None:
+            self.finish()
+        self._blocking_call = None
+        self._reader_waits.unpark()
 
     def _respond_to_api_versions(self, call: Call) -> None:
         call.own_tags = self._own_tags = self._own_tags or call.request.is_from_quorate

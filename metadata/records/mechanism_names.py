@@ -12,4 +12,6 @@ SCRAM: Final[Mapping[str, int]] = {name: number for number, name in SCRAM_MECHAN
 """The names of SCRAM's mechanisms, with Kafka's numbers for them."""
 MECHANISMS: Final = (PLAIN, *SCRAM)
 GSSAPI: Final = "GSSAPI"
-"""Kerberos. Of all nodes, only the members of a ZooKeeper ensemble offer it."""
+"""Kerberos."""
+OAUTHBEARER: Final = "OAUTHBEARER"
+"""Only commands and other clients support it."""

@@ -20,11 +20,11 @@ from quorate.metadata.ids import Endpoint
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import SecurityProtocol
-from quorate.metadata.network.security.client_authentication import ClientAuthenticator
+from quorate.metadata.network.security.client_authentication import Account, ClientAuthenticator
+from quorate.metadata.network.security.sasl_server import Mechanisms
 from quorate.metadata.network.security.settings import (
     STORE_KEYS,
     ClientSettings,
-    SecurityValues,
     StoreSource,
     TlsSettings,
     TlsUse,
@@ -33,6 +33,8 @@ from quorate.metadata.network.security.settings import (
 )
 from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import READ_EVERY_MS, TlsContexts
+from quorate.metadata.network.security.values import SecurityValues
+from quorate.metadata.records.mechanism_names import GSSAPI
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.settings import InvalidSettings
 
@@ -50,7 +52,7 @@ _log = structlog.get_logger("tls")
 
 
 class NodeCertificates:
-    """All TLS contexts of a node, by listener."""
+    """All TLS contexts and Kerberos keys of a node, by listener."""
 
     def __init__(
         self,
@@ -65,7 +67,7 @@ class NodeCertificates:
         TLS settings for connections to the ensemble.
 
         Raises:
-            TlsConfigError: a keystore or truststore cannot be loaded.
+            TlsConfigError: a keystore, truststore or keytab cannot be loaded.
         """
         self._config = config
         self._controller_listener = next(iter(config.controller_listener_names), "")
@@ -92,6 +94,24 @@ class NodeCertificates:
         self._announced: dict[tuple[str, str], tuple[Certificate, int]] = {}
         self._needs_restart: list[str] = []
         self._ignored: dict[int, dict[str, str]] = {}
+        self.kerberos: dict[str, Mechanisms] = {}
+        """The mechanism GSSAPI of each listener that offers it."""
+        self._accounts: dict[str, Account] = {}
+        self._load_keytabs()
+
+    def _load_keytabs(self) -> None:
+        """Sets up Kerberos, and imports it only where it is used."""
+        for name, listener in self._config.listener_security.items():
+            if listener.sasl is not None and listener.sasl.kerberos is not None:
+                from quorate.metadata.network.security.kerberos.nodes import listener_mechanisms
+
+                self.kerberos[name] = listener_mechanisms(name, listener.sasl.kerberos)
+        for name, client in self._clients.items():
+            if client.sasl is not None and client.sasl.mechanism == GSSAPI:
+                from quorate.metadata.network.security.kerberos.nodes import node_account
+
+                servers = self._config.bootstrap_servers if name == self._controller_listener else ()
+                self._accounts[name] = node_account(name, client.sasl, [server.host for server in servers])
 
     def set_advertised(self, endpoints: Iterable[Endpoint]) -> None:
         """Sets the hosts for which the listeners' certificates must be valid."""
@@ -102,7 +122,9 @@ class NodeCertificates:
     def client_security(self, listener: str | None = None) -> ClientAuthenticator:
         """Returns the client security for a listener of other nodes, by default that of the controllers."""
         name = self._controller_listener if listener is None else listener
-        return ClientAuthenticator(self._clients[name], self.by_listener.get(name))
+        return ClientAuthenticator(
+            self._clients[name], self.by_listener.get(name), account=self._accounts.get(name)
+        )
 
     def expiring(self, now_s: float) -> "Iterator[tuple[str, str, Certificate]]":
         """Yields each listener and store, with the certificate whose expiry makes that store stop working."""

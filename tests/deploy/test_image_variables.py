@@ -68,6 +68,21 @@ def container(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Container:
     return Container(tmp_path, monkeypatch)
 
 
+def test_kafka_opts_name_the_jaas_file_and_the_kerberos_configuration(container, capsys) -> None:
+    entry = 'com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/k" principal="kafka/b";'
+    container.mount("jaas", f"KafkaServer {{ {entry} }};")
+    variables = {
+        "KAFKA_OPTS": f"-Djava.security.auth.login.config={container.root}/jaas -Djava.security.krb5.conf=/krb",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:SASL_PLAINTEXT",
+        "KAFKA_SASL_KERBEROS_SERVICE_NAME": "kafka",
+    }
+
+    config = container.load(KAFKA | variables)
+
+    assert (config.controller_security.sasl.login.principal, os.environ["KRB5_CONFIG"]) == ("kafka/b", "/krb")
+    assert "KAFKA_OPTS" not in capsys.readouterr().err
+
+
 def test_underscores_follow_the_rule_of_kafkas_image() -> None:
     assert key_of("KAFKA_A_B__C___D____E") == "a.b_c-d-.e"
 
@@ -133,7 +148,7 @@ def test_variables_override_server_properties_and_name_secret_files(container) -
         (KAFKA, "KAFKA_PROCESS_ROLES", "broker"),
         (KAFKA, "KAFKA_NODE_ID", "two"),
         (KAFKA, "KAFKA_PRINCIPAL_BUILDER_CLASS", "org.example.Builder"),
-        (KAFKA, "KAFKA_OPTS", "-Djava.security.auth.login.config=/hunter2"),
+        (KAFKA, "KAFKA_OPTS", "-Djavax.net.ssl.keyStorePassword=/hunter2"),
         (KAFKA, "KAFKA_CONTROLLER_PASSWORD", "hunter2"),
         (KAFKA, "KAFKA_SSL_KEY_PASSWORD", "hunter2\\u"),
         (KAFKA, "KAFKA_SSL_KEY_CREDENTIALS", "hunter2"),

@@ -96,6 +96,13 @@ class Realm:
             run("kadmin.local", given=f"addprinc -randkey {principal}\nktadd -k {path} {principal}\n")
         return path
 
+    def jaas_entry(self, principal: str) -> str:
+        """Returns a value for `sasl.jaas.config`."""
+        return (
+            "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true "
+            f'keyTab="{self.keytab(principal)}" principal="{principal}@{REALM}";'
+        )
+
     def jaas_file(self, section: str, principal: str, keytab: pathlib.Path | None = None) -> pathlib.Path:
         """Writes a JAAS file as Ambari does."""
         path = self.directory / f"{section}.jaas"

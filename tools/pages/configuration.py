@@ -72,7 +72,8 @@ A node refuses to start if its configuration has errors. All errors are reported
 | a misspelt security key or `quorate.` key | the key that the error proposes |
 | `ssl.cipher.suites`, or your own Java class for TLS, SASL or principals | nothing: it is not supported |
 
-Passwords, `sasl.jaas.config`, `broker.rack` and `ssl.principal.mapping.rules` are taken literally, with every `#` and
+Passwords, `sasl.jaas.config`, `sasl.kerberos.*`, `broker.rack` and `ssl.principal.mapping.rules` are taken
+literally, with every `#` and
 quotation mark. A path that contains ` #` is written with `\\#`, or in TOML.
 """
 
@@ -208,13 +209,16 @@ _OF_ZOOKEEPER: Final = (
         "zookeeper.ssl.keystore.location",
         _TEXT,
         None,
-        "PKCS12 or PEM file with the client's certificate and key.",
+        "JKS, PKCS12 or PEM file with the client's certificate and key.",
     ),
     _own("zookeeper.ssl.keystore.password", _PASSWORD, None, "Password of that store or key."),
     _own(
-        "zookeeper.ssl.truststore.location", _TEXT, None, "PKCS12 or PEM file with the trusted authorities."
+        "zookeeper.ssl.truststore.location",
+        _TEXT,
+        None,
+        "JKS, PKCS12 or PEM file with the trusted authorities.",
     ),
-    _own("zookeeper.ssl.truststore.password", _PASSWORD, None, "Password of a PKCS12 truststore."),
+    _own("zookeeper.ssl.truststore.password", _PASSWORD, None, "Password of a JKS or PKCS12 truststore."),
 )
 _OF_SECURITY: Final = tuple(Setting(key=key) for key in sorted(SECURITY_KEYS))
 _OF_TOPICS_AND_GROUPS: Final = tuple(Setting(key=key) for key in sorted(inherited_keys()))
@@ -296,8 +300,10 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     "node.id": "The id of the node, unique among controllers and brokers. It never changes.",
     "num.partitions": "Default partition count. A broker's value applies to topics that it auto-creates.",
     "remote.log.storage.system.enable": "Whether topics may use tiered storage; the same as on the brokers.",
-    "sasl.enabled.mechanisms": "`PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512`; Kafka's default is not supported.",
+    "sasl.enabled.mechanisms": "Any of `GSSAPI`, `PLAIN`, `SCRAM-SHA-256` and `SCRAM-SHA-512`.",
     "sasl.jaas.config": "The node's credentials, and the PLAIN users.",
+    "sasl.kerberos.principal.to.local.rules": "Rules that map a Kerberos principal to a user.",
+    "sasl.kerberos.service.name": "The first part of the other nodes' Kerberos principals.",
     "sasl.mechanism.controller.protocol": "The SASL mechanism for authenticating to controllers.",
     "sasl.mechanism.inter.broker.protocol": "The SASL mechanism for inter-broker authentication.",
     "sasl.server.max.receive.size": "Maximum request size until a client has authenticated.",
@@ -309,14 +315,14 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     "ssl.key.password": "Password of the private key.",
     "ssl.keystore.certificate.chain": "Certificate chain in PEM, in place of a file.",
     "ssl.keystore.key": "Private key in PEM, in place of a file.",
-    "ssl.keystore.location": "PKCS12 or PEM file with the node's certificate, its chain and its key.",
-    "ssl.keystore.password": "Password of a PKCS12 keystore.",
-    "ssl.keystore.type": "`PKCS12` or `PEM`, detected from the content. A JKS file must be converted.",
+    "ssl.keystore.location": "JKS, PKCS12 or PEM file with the node's certificate, its chain and its key.",
+    "ssl.keystore.password": "Password of a JKS or PKCS12 keystore.",
+    "ssl.keystore.type": "`JKS`, `PKCS12` or `PEM`, detected from the content.",
     "ssl.principal.mapping.rules": "Rules that map a certificate's subject to a principal.",
     "ssl.protocol": "Accepted without effect; `ssl.enabled.protocols` decides.",
     "ssl.truststore.certificates": "Trusted certificates in PEM, in place of a file.",
-    "ssl.truststore.location": "PKCS12 or PEM file with the trusted authorities.",
-    "ssl.truststore.password": "Password of a PKCS12 truststore.",
+    "ssl.truststore.location": "JKS, PKCS12 or PEM file with the trusted authorities.",
+    "ssl.truststore.password": "Password of a JKS or PKCS12 truststore.",
     "ssl.truststore.type": "As `ssl.keystore.type`.",
     "unclean.leader.election.interval.ms": "Interval of the check for partitions that need an unclean leader election.",
 }

@@ -162,11 +162,11 @@ SECTIONS: Final[Mapping[str, tuple[Row, ...]]] = {
         Row("sslQuorum", "mutual TLS between members; it uses the keys under `ssl.quorum.`", "`false`"),
         Row(
             "ssl.keyStore.location ssl.quorum.keyStore.location",
-            "the member's certificate and key, as PEM or PKCS12; reloaded when changed",
+            "the member's certificate and key, as JKS, PKCS12 or PEM; reloaded when changed",
         ),
         Row(
             "ssl.trustStore.location ssl.quorum.trustStore.location",
-            "the trusted authorities, as PEM or PKCS12; reloaded when changed",
+            "the trusted authorities, as JKS, PKCS12 or PEM; reloaded when changed",
         ),
         Row(_of_stores("password"), "the store's password"),
         Row(

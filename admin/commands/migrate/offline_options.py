@@ -85,9 +85,9 @@ def controller_choices(security: Protocol | None, pairs: Sequence[str] | None) -
     return ControllerChoices(security=security, settings=settings)
 
 
-def is_java_store(path: str) -> bool | None:
+def is_jceks(path: str) -> bool | None:
     """Tells whether the file is a Java key store. Returns None if it cannot be read on this host."""
     with contextlib.suppress(OSError, ValueError, Unreadable):
         if content := read_small(path):
-            return store_formats.is_java_store(content)
+            return store_formats.is_jceks(content)
     return None

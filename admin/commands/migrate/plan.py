@@ -25,7 +25,7 @@ from quorate.admin.commands.migrate.offline_options import (
     LostBrokerOption,
     SourceOption,
     controller_choices,
-    is_java_store,
+    is_jceks,
     old_release,
 )
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
@@ -303,7 +303,7 @@ def _predict_issues(
         brokers, target, controllers_of, choices, controllers or 3, issues, has_tokens=surveyed.has_tokens
     )
     if controllers_of is ControllersOf.QUORATE:
-        check_stores(settings, choices, is_java_store, issues)
+        check_stores(settings, choices, is_jceks, issues)
     if not files:
         message = "No broker configuration was checked: plugins and values can block the migration after the shutdown"
         issues.note(

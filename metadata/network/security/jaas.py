@@ -1,9 +1,10 @@
-"""Parses JAAS login entries, from Kafka's `sasl.jaas.config` and from the sections of ZooKeeper's JAAS files
+"""Parses JAAS login entries, from Kafka's `sasl.jaas.config` and from the sections of JAAS files
 (pure). An entry has a login module, a flag and options:
 
 org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";
 """
 
+import itertools
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
@@ -15,6 +16,7 @@ SCRAM: Final = "org.apache.kafka.common.security.scram.ScramLoginModule"
 DIGEST: Final = "org.apache.zookeeper.server.auth.DigestLoginModule"
 KERBEROS: Final = "com.sun.security.auth.module.Krb5LoginModule"
 MODULES: Final = (PLAIN, SCRAM)
+FILE_KEY: Final = "quorate.sasl.jaas.file"
 _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
 
 _TOKEN = re.compile(
@@ -30,7 +32,7 @@ _ESCAPE = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
 _CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _PLACEHOLDER = re.compile(r"\$\{(?:\{.*?(?:\}\}|\Z)|(?P<name>[^}]*+)\}|.*)", re.DOTALL)
 """Only `${name}` is replaced. Java keeps `${{text}}`, and all that follows a brace which is not closed."""
-_USED_OPTION = re.compile(r"user_.*|username|password|useKeyTab|keyTab|principal", re.DOTALL)
+_USED_OPTION = re.compile(r"user_.*|username|password|useKeyTab|keyTab|principal|serviceName", re.DOTALL)
 """Matches the options that have an effect. The others may refer to properties that only a JVM has."""
 
 Properties = Callable[[str], str | None]
@@ -128,16 +130,45 @@ def section_entry(text: str, name: str, properties: Properties) -> LoginEntry | 
     Raises:
         ValueError: with the reason.
     """
-    tokens = _file_tokens(text)
-    begin = _section_begin(tokens, name)
-    if begin is None or ("}", False) not in tokens[begin:]:
+    section = _section(text, name)
+    if section is None:
         return None
-    section = tokens[begin + 2 : tokens.index(("}", False), begin)]
     if len(section) < 3 or section[-1] != (";", True) or section.count((";", True)) > 1:
         raise ValueError(f"The section {name} must have one login entry, which ends with a semicolon")
     (module, _), (flag, _), *rest = section[:-1]
     if module not in (DIGEST, PLAIN, KERBEROS) or flag.lower() not in _FLAGS:
         raise ValueError(f"The section {name} must begin with {DIGEST} required, or with {KERBEROS} required")
+    return _file_entry(name, module, rest, properties)
+
+
+def kafka_entry(text: str, names: Sequence[str], module: str, properties: Properties) -> LoginEntry:
+    """Returns a module's entry in the first of these sections that exists. Kafka's have one for each mechanism.
+
+    Raises:
+        ValueError: with the reason.
+    """
+    name = next((name for name in names if has_section(text, name)), None)
+    if name is None:
+        raise ValueError(f"It has no section {' or '.join(names)}")
+    section = _section(text, name)
+    if not section or section[-1] != (";", True):
+        raise ValueError(f"The section {name} must end with a semicolon and a closing brace")
+    entries = [list(tokens) for _, tokens in itertools.groupby(section, lambda token: token == (";", True))]
+    own = [entry for entry in entries if entry[0][0] == module]
+    if len(own) != 1 or len(own[0]) < 2 or own[0][1][0].lower() not in _FLAGS:
+        raise ValueError(f"The section {name} must have one entry that begins with {module} required")
+    return _file_entry(name, module, own[0][2:], properties)
+
+
+def _section(text: str, name: str) -> list[tuple[str, bool]] | None:
+    tokens = _file_tokens(text)
+    begin = _section_begin(tokens, name)
+    if begin is None or ("}", False) not in tokens[begin:]:
+        return None
+    return tokens[begin + 2 : tokens.index(("}", False), begin)]
+
+
+def _file_entry(name: str, module: str, rest: list[tuple[str, bool]], properties: Properties) -> LoginEntry:
     options = {}
     for option, value in _options(rest).items():
         try:

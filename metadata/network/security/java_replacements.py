@@ -13,14 +13,18 @@ _NUMBER: Final = re.compile(r"\$([1-9][0-9]*)")
 _PART: Final = re.compile(r"\\(.)|([^\\$]+)|\$([0-9]{1,9})(?![0-9])|\$\{(\w+)\}|.", re.DOTALL)
 
 
-def parse_replacement(text: str, java: JavaPattern, pattern: str) -> Replacement:
+def parse_replacement(text: str, java: JavaPattern, pattern: str, *, is_strict: bool = False) -> Replacement:
     """Splits a replacement into literal texts and group numbers. `pattern` is the source of `java`, for errors.
+
+    Unless `is_strict`, a reference to a missing group is literal text, as in Kafka's rules for certificates.
 
     Raises:
         ValueError: Java would fail on every name that matches, or a group has another value there.
     """
     groups = java.compiled.groups
-    parts = tuple(_parts(_escaped(text, groups) if groups else text, java.compiled, pattern))
+    parts = tuple(
+        _parts(_escaped(text, groups) if groups and not is_strict else text, java.compiled, pattern)
+    )
     if unsure := java.unsure_groups.intersection(parts):
         raise ValueError(
             f"The replacement uses group {min(unsure)} of {pattern!r}, whose value in Java depends on failed "

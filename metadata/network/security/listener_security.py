@@ -66,12 +66,8 @@ class ListenerSecurity:
         wall_ms: Callable[[], int],
         tls: TlsContexts | None = None,
         extra_mechanisms: Mechanisms | None = None,
-        checks_in_thread: bool = False,
     ) -> None:
         """Uses the node's contexts in `tls`, if given, and offers `extra_mechanisms` beside the configured ones.
-
-        `checks_in_thread` runs the SASL steps in a thread, for a mechanism that may wait for a disk. It does not apply
-        to reauthentication.
 
         Raises:
             TlsConfigError: its certificates are unusable.
@@ -79,7 +75,7 @@ class ListenerSecurity:
         self._settings = settings
         self._credentials = credentials
         self._extra_mechanisms = extra_mechanisms or {}
-        self._thread = QueueThread() if checks_in_thread else None
+        self._thread = QueueThread()
         self._wall_ms = wall_ms
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name=settings.name, serves=True))
@@ -154,7 +150,7 @@ class ListenerSecurity:
         while exchange.session is None:
             frame = await _next_frame(stream, frames)
             if exchange.takes_bare_tokens:
-                response = await self._run_sasl_step(partial(exchange.bare_token, frame))
+                response = await _run_step(self._thread, exchange, partial(exchange.bare_token, frame))
                 data = b"" if response is None else framed(response)
             else:
                 data = await self._respond(frame, exchange, service)
@@ -168,7 +164,7 @@ class ListenerSecurity:
         return AuthenticatedStream(
             stream,
             exchange.session.identity.principal,
-            _SaslReauthentication(partial(self._sasl_server, settings), exchange.session),
+            _SaslReauthentication(partial(self._sasl_server, settings), exchange.session, self._thread),
             by_token=exchange.session.identity.by_token,
         )
 
@@ -187,12 +183,6 @@ class ListenerSecurity:
             limits_ms.append(max(1, identity.expires_ms - self._wall_ms()))
         return min((limit_ms for limit_ms in limits_ms if limit_ms > 0), default=0)
 
-    async def _run_sasl_step(self, step: Callable[[], _Response]) -> _Response:
-        """Runs one SASL step, in the thread if there is one. That step is abandoned if authentication times out."""
-        if self._thread is None:
-            return step()
-        return await self._thread.run(step)
-
     async def _respond(self, frame: bytes, exchange: SaslServer, service: Service) -> bytes:
         """The response to a request before authentication: only those for authentication are allowed."""
         try:
@@ -207,7 +197,7 @@ class ListenerSecurity:
                 advertised(service, self._settings.name, request.body, authenticated=False)
             )
         elif request.api_key in SASL_KEYS:
-            response = await self._run_sasl_step(partial(_step, exchange, request))
+            response = await _run_step(self._thread, exchange, partial(_step, exchange, request))
         else:
             raise NotAuthenticated(f"the client sent {APIS[request.api_key].name} before it authenticated")
         return encode_response(
@@ -218,7 +208,10 @@ class ListenerSecurity:
 class _SaslReauthentication:
     """Reauthentication on an open connection (KIP-368). The old session lasts until its own expiry."""
 
-    def __init__(self, begin: Callable[[SaslSession], SaslServer], session: SaslSession) -> None:
+    def __init__(
+        self, begin: Callable[[SaslSession], SaslServer], session: SaslSession, thread: QueueThread
+    ) -> None:
+        self._thread = thread
         self._begin = begin
         self._session = session
         self._sasl_server: SaslServer | None = None
@@ -231,7 +224,7 @@ class _SaslReauthentication:
     def extend(self, response: ApiVersionsResponse) -> ApiVersionsResponse:
         return offering_sasl(response)
 
-    def step(self, call: Call) -> str | None:
+    async def step(self, call: Call) -> str | None:
         if self._sasl_server is None:
             if self._session.lifetime_ms == 0:
                 call.reject(ErrorCode.illegal_sasl_state)
@@ -242,13 +235,18 @@ class _SaslReauthentication:
             raise RemoteProtocolError(
                 "the client tried to reauthenticate with SaslHandshake v0, which is not supported"
             )
-        response = _step(self._sasl_server, call)
+        response = await _run_step(self._thread, self._sasl_server, partial(_step, self._sasl_server, call))
         call.respond(response)
         failure = self._sasl_server.failure
         if self._sasl_server.session is not None:
             self._session, self._sasl_server = self._sasl_server.session, None
             self.ends_ms = self._expiry_ms(self._session)
         return failure
+
+
+async def _run_step(thread: QueueThread, exchange: SaslServer, step: Callable[[], _Response]) -> _Response:
+    """Runs one SASL step, in the thread if it may block. Such a step is abandoned if authentication times out."""
+    return await thread.run(step) if exchange.may_block else step()
 
 
 def _step(exchange: SaslServer, request: RequestFrame | Call) -> Any:

@@ -22,6 +22,7 @@ from quorate.metadata.protocol.sasl import (
     SaslHandshakeRequest,
     SaslHandshakeResponse,
 )
+from quorate.metadata.records.mechanism_names import GSSAPI
 
 SASL_KEYS: Final = frozenset({SaslHandshakeRequest.api_key, SaslAuthenticateRequest.api_key})
 
@@ -67,6 +68,11 @@ class SaslServer:
         """Whether the next frame is a SASL token without a request header."""
         return self._state is _State.BARE_TOKENS
 
+    @property
+    def may_block(self) -> bool:
+        """Whether the next step may wait for a disk: Kerberos reads its keytab and writes its replay cache."""
+        return self._name == GSSAPI
+
     def handshake(self, request: SaslHandshakeRequest, version: int) -> SaslHandshakeResponse:
         names = tuple(self._mechanisms)
         if self._state is not _State.BEGINNING:
@@ -105,11 +111,12 @@ class SaslServer:
         return SaslAuthenticateResponse(auth_bytes=response, session_lifetime_ms=lifetime)
 
     def bare_token(self, token: bytes) -> bytes | None:
-        """The response to a bare token; None: authentication failed."""
+        """The response to a bare token; None: authentication failed, or it was GSSAPI's last, which gets none."""
         try:
-            return self._respond(token)
+            response = self._respond(token)
         except SaslAuthenticationError:
             return None
+        return None if self._name == GSSAPI and self.session is not None else response
 
     def _respond(self, token: bytes) -> bytes:
         if self._mechanism is None or self._state not in (_State.TOKENS, _State.BARE_TOKENS):

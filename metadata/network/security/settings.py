@@ -6,27 +6,26 @@ Kafka's keys keep Kafka's meaning. A listener's own value overrides the node's:
     listener.name.<listener>.<mechanism>.sasl.jaas.config     before     listener.name.<listener>.sasl.jaas.config
     listener.name.<listener>.ssl.keystore.location            before     ssl.keystore.location
 
-Certificates are read from PKCS12 or PEM files, or from the configuration itself. The content of a store decides its
-format. A value may also come from a file or the environment (`config.providers`, KIP-297).
+Certificates are read from JKS, PKCS12 or PEM files, or from the configuration itself. The content of a store decides
+its format. A value may also come from a file or the environment (`config.providers`, KIP-297).
 """
 
 import pathlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import attrs
 
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
-from quorate.metadata.configs.keys import BROKER_KEYS, InvalidConfigValue
-from quorate.metadata.configs.validators import ConfigValue
 from quorate.metadata.network.addresses import SecurityProtocol
-from quorate.metadata.network.security.file_names import parse_path
+from quorate.metadata.network.security.jaas import FILE_KEY, MODULES, LoginEntry, parse_login_entry
 from quorate.metadata.network.security.jaas import KERBEROS as KERBEROS_MODULE
-from quorate.metadata.network.security.jaas import MODULES, LoginEntry, parse_login_entry
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import SCRAM as SCRAM_MODULE
+from quorate.metadata.network.security.kerberos.names import Rules, parse_kafka_rules
 from quorate.metadata.network.security.principals import PrincipalRules, parse_rules
-from quorate.metadata.records.mechanism_names import GSSAPI, MECHANISMS, PLAIN, SCRAM
+from quorate.metadata.network.security.values import JaasFile, OnProblem, SecurityValues
+from quorate.metadata.records.mechanism_names import GSSAPI, MECHANISMS, OAUTHBEARER, PLAIN, SCRAM
 
 TLS_PROTOCOLS: Final = frozenset({SecurityProtocol.SSL, SecurityProtocol.SASL_SSL})
 SASL_PROTOCOLS: Final = frozenset({SecurityProtocol.SASL_PLAINTEXT, SecurityProtocol.SASL_SSL})
@@ -36,9 +35,9 @@ _OLD_VERSIONS: Final = ("SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1")
 """Obsolete protocol versions. A configuration may list them, but they are never negotiated, as in Java."""
 _STORE_TYPES: Final = ("PKCS12", "PEM", "JKS", "JCEKS")
 """The accepted store types. JKS is Kafka's default, under which Java reads PKCS12 too."""
-
-OnProblem = Callable[[str, str], None]
-"""Receives a key and what is wrong with it. The reason never includes the value, which may be a secret."""
+_NODE_MECHANISMS: Final = (*MECHANISMS, GSSAPI)
+KERBEROS_RULES: Final = "sasl.kerberos.principal.to.local.rules"
+KERBEROS_SERVICE: Final = "sasl.kerberos.service.name"
 
 
 @attrs.frozen(kw_only=True)
@@ -104,10 +103,21 @@ class TlsUse:
 
 
 @attrs.frozen(kw_only=True)
+class KerberosServerSettings:
+    """A listener's Kerberos key, and the rules for its clients' principals."""
+
+    keytab: str
+    principal: str
+    rules: Rules
+
+
+@attrs.frozen(kw_only=True)
 class SaslServerSettings:
     """The SASL settings of a listener."""
 
     mechanisms: tuple[str, ...]
+    """The enabled mechanisms that use passwords."""
+    kerberos: KerberosServerSettings | None = None
     plain_users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     max_session_ms: Mapping[str, int] = attrs.field(factory=dict)
     """By mechanism: the session lifetime before a client must reauthenticate; 0: no expiry."""
@@ -182,7 +192,7 @@ _NODE_KEYS: Final = (
     "sasl.mechanism.controller.protocol",
     "connection.failed.authentication.delay.ms",
 )
-USED: Final = frozenset((*_TLS_KEYS, *_SASL_KEYS, *_NODE_KEYS))
+USED: Final = frozenset((*_TLS_KEYS, *_SASL_KEYS, *_NODE_KEYS, KERBEROS_RULES, KERBEROS_SERVICE))
 """Kafka's keys that are supported."""
 INTER_BROKER_KEYS: Final = frozenset(
     {"inter.broker.listener.name", "security.inter.broker.protocol", "sasl.mechanism.inter.broker.protocol"}
@@ -192,7 +202,7 @@ INTER_BROKER_KEYS: Final = frozenset(
 REFUSED: Final[Mapping[str, str]] = {
     "ssl.cipher.suites": "OpenSSL chooses the cipher suites. Remove this key, and restrict them in the system-wide "
     "policy of OpenSSL.",
-    "ssl.engine.factory.class": "Java classes cannot be loaded. Remove this key, and use PKCS12 or PEM files.",
+    "ssl.engine.factory.class": "Java classes cannot be loaded. Remove this key, and use JKS, PKCS12 or PEM files.",
     "principal.builder.class": "Java classes cannot be loaded. Remove this key; ssl.principal.mapping.rules maps "
     "certificates to principals.",
     "sasl.server.callback.handler.class": "Java classes cannot be loaded. Remove this key; PLAIN takes its users from "
@@ -214,62 +224,6 @@ def uses(protocol: SecurityProtocol, key: str) -> bool:
 def listener_prefix(name: str) -> str:
     """The prefix of a listener's own keys."""
     return f"listener.name.{name.lower()}."
-
-
-class SecurityValues:
-    """Looks up security settings, preferring keys with a listener's prefix, and reports their problems."""
-
-    def __init__(
-        self, texts: Mapping[str, str], problem: OnProblem, *prefixes: str, warn: OnProblem | None = None
-    ) -> None:
-        """Wraps `texts`. `warn` receives keys without effect, if ignoring them changes neither trust nor identity."""
-        self._texts = texts
-        self._problem = problem
-        self._warn = warn
-        self._prefixes = (*prefixes, "")
-
-    def within(self, prefix: str) -> "SecurityValues":
-        """Returns a view in which the keys under a further prefix take precedence."""
-        prefixes = (self._prefixes[0] + prefix, *self._prefixes[:-1])
-        return SecurityValues(self._texts, self._problem, *prefixes, warn=self._warn)
-
-    def key_of(self, key: str) -> str:
-        """Returns the most specific prefixed form of `key` that is set, or else `key` itself."""
-        return next((prefix + key for prefix in self._prefixes if prefix + key in self._texts), key)
-
-    def has(self, key: str) -> bool:
-        """Whether the key is set, even to an empty value."""
-        return self.key_of(key) in self._texts
-
-    def text(self, key: str) -> str | None:
-        """Returns the key's value without surrounding blanks, or None if it is missing or empty."""
-        return self._texts.get(self.key_of(key), "").strip() or None
-
-    def path(self, key: str) -> pathlib.Path | None:
-        """Returns the key's value as an absolute path, or None if it is missing or invalid."""
-        text = self.text(key)
-        try:
-            return None if text is None else parse_path(text).absolute()
-        except ValueError as error:
-            self.problem(key, f"{error}.")
-            return None
-
-    def value(self, key: str) -> ConfigValue:
-        """Parses the key's value with Kafka's type and default. An invalid value is reported, and gives None."""
-        effective_key = self.key_of(key)
-        definition = BROKER_KEYS.by_name[key]
-        try:
-            return definition.parse(self._texts.get(effective_key, definition.default))
-        except InvalidConfigValue:
-            self.problem(key, f"It must be {definition.allowed}.")
-            return None
-
-    def problem(self, key: str, why: str) -> None:
-        self._problem(self.key_of(key), why)
-
-    def warn(self, key: str, why: str) -> None:
-        if self._warn is not None:
-            self._warn(self.key_of(key), why)
 
 
 def listener_settings(config: SecurityValues, name: str, protocol: SecurityProtocol) -> ListenerSettings:
@@ -312,11 +266,11 @@ def _node_client_settings(
     config = config.within(listener_prefix(listener))
     sasl = None
     if protocol in SASL_PROTOCOLS:
-        mechanism = config.text(key)
-        if mechanism not in MECHANISMS:
+        mechanism = config.text(key) or _default_mechanism(config)
+        if mechanism not in _NODE_MECHANISMS:
+            choices = ", ".join(_NODE_MECHANISMS)
             config.problem(
-                key,
-                f"The listener {listener} requires SASL: set one of {', '.join(MECHANISMS)}; others are not supported.",
+                key, f"The listener {listener} requires SASL: set one of {choices}; others are not supported."
             )
         elif refuse_scram is not None and mechanism in SCRAM:
             config.problem(key, refuse_scram)
@@ -328,10 +282,13 @@ def _node_client_settings(
 
 
 def client_settings(
-    texts: Mapping[str, str], problem: OnProblem, warn: OnProblem | None = None
+    texts: Mapping[str, str],
+    problem: OnProblem,
+    warn: OnProblem | None = None,
+    jaas_file: JaasFile | None = None,
 ) -> ClientSettings:
     """Reads a client's security settings: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config` and `ssl.*`."""
-    config = SecurityValues(texts, problem, warn=warn)
+    config = SecurityValues(texts, problem, warn=warn, jaas_file=jaas_file)
     protocol_name = texts.get("security.protocol", "PLAINTEXT").strip()
     protocol = SecurityProtocol.named(protocol_name)
     if protocol is None:
@@ -342,13 +299,12 @@ def client_settings(
             config.warn(key, f"it has no effect: security.protocol is {protocol.name}")
     sasl = None
     if protocol in SASL_PROTOCOLS:
-        mechanism = texts.get("sasl.mechanism", "").strip()
-        if mechanism == GSSAPI:
-            sasl = _kerberos_client(config)
-        elif mechanism and mechanism not in MECHANISMS:
-            problem("sasl.mechanism", f"This mechanism is not supported. Use one of {', '.join(MECHANISMS)}.")
-        elif not mechanism:
-            problem("sasl.mechanism", f"{protocol_name} needs a mechanism: {', '.join(MECHANISMS)}.")
+        mechanism = config.text("sasl.mechanism") or _default_mechanism(config)
+        choices = _NODE_MECHANISMS
+        if not mechanism:
+            problem("sasl.mechanism", f"{protocol_name} needs a mechanism: {', '.join(choices)}.")
+        elif mechanism not in choices:
+            problem("sasl.mechanism", f"This mechanism is not supported. Use one of {', '.join(choices)}.")
         else:
             sasl = _sasl_client(config, mechanism)
     tls = _tls(config, serves=False) if protocol in TLS_PROTOCOLS else None
@@ -363,7 +319,7 @@ def _tls(config: SecurityValues, *, serves: bool) -> TlsSettings:
     if serves and identity is None:
         config.problem(
             "ssl.keystore.location",
-            "It is missing: a TLS listener needs a certificate with its key. Set it to a PKCS12 or PEM file.",
+            "It is missing: a TLS listener needs a certificate with its key. Set it to a JKS, PKCS12 or PEM file.",
         )
     client_auth = config.value("ssl.client.auth")
     trusted = _truststore_source(config)
@@ -371,7 +327,7 @@ def _tls(config: SecurityValues, *, serves: bool) -> TlsSettings:
         config.problem(
             "ssl.truststore.location",
             "It is missing: client certificates are verified against the authorities in a truststore. Set it to a "
-            "PKCS12 or PEM file.",
+            "JKS, PKCS12 or PEM file.",
         )
     for key in ("ssl.truststore.location", "ssl.truststore.certificates"):
         if not serves and trusted is None and config.has(key):
@@ -460,7 +416,7 @@ def _check_store(config: SecurityValues, store: str, *inline_names: str) -> None
             "empty value with the listener's prefix.",
         )
     if kind not in ("", *_STORE_TYPES):
-        config.problem(type_key, "It must be PKCS12 or PEM. Java's security providers cannot be loaded.")
+        config.problem(type_key, "It must be JKS, PKCS12 or PEM. Java's security providers cannot be loaded.")
     elif inline and kind not in ("", "PEM"):
         config.warn(type_key, f"it has no effect: {inline[0]} is PEM")
     if config.text(password) and (inline or kind == "PEM"):
@@ -501,22 +457,41 @@ def _rules(config: SecurityValues, node: SecurityValues) -> PrincipalRules:
 # ---- SASL
 
 
+def _default_mechanism(config: SecurityValues) -> str:
+    """Returns Kafka's default, GSSAPI, if Kerberos is configured. Otherwise the mechanism was forgotten."""
+    if config.text(KERBEROS_SERVICE) or KERBEROS_MODULE in (
+        config.within("gssapi.").text("sasl.jaas.config") or ""
+    ):
+        return GSSAPI
+    try:
+        return GSSAPI if config.file_entry(KERBEROS_MODULE) else ""
+    except ValueError:
+        return "" if config.text("sasl.jaas.config") else GSSAPI  # whose entry then reports the problem
+
+
+def _listed(config: SecurityValues, key: str) -> Sequence[str]:
+    value = config.value(key)
+    return value if isinstance(value, tuple | list) else ()
+
+
 def _sasl_server(config: SecurityValues, node: SecurityValues) -> SaslServerSettings:
-    enabled = config.value("sasl.enabled.mechanisms")
-    names: Iterable[str] = enabled if isinstance(enabled, tuple | list) else ()
-    mechanisms = tuple(dict.fromkeys(names))
-    unsupported = [name for name in mechanisms if name not in MECHANISMS]
+    key = "sasl.enabled.mechanisms"
+    mechanisms = (
+        tuple(dict.fromkeys(_listed(config, key))) if config.has(key) or _default_mechanism(config) else ()
+    )
+    unsupported = [name for name in mechanisms if name not in _NODE_MECHANISMS]
     if unsupported or not mechanisms:
-        config.problem(
-            "sasl.enabled.mechanisms",
-            f"It must be one or more of {', '.join(MECHANISMS)}"
-            + (f"; {', '.join(unsupported)} is not supported." if unsupported else "."),
-        )
+        why = f"It must be one or more of {', '.join(_NODE_MECHANISMS)}"
+        why += f"; {', '.join(unsupported)} is not supported." if unsupported else "."
+        if OAUTHBEARER in unsupported:
+            why += " Quorate's listeners cannot validate tokens. Kafka brokers can still offer it to their clients."
+        config.problem(key, why)
     sessions = {name: _max_session(config, name) for name in mechanisms}
     size = node.value("sasl.server.max.receive.size")
     return SaslServerSettings(
         mechanisms=tuple(name for name in mechanisms if name in MECHANISMS),
         plain_users=_plain_users(config) if PLAIN in mechanisms else {},
+        kerberos=_kerberos_server(config) if GSSAPI in mechanisms else None,
         max_session_ms=sessions,
         max_token_bytes=size if isinstance(size, int) else 524_288,
     )
@@ -539,6 +514,8 @@ def _plain_users(config: SecurityValues) -> Mapping[str, str]:
 
 
 def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings | None:
+    if mechanism == GSSAPI:
+        return _kerberos_client(config)
     mechanism_config = config.within(f"{mechanism.lower()}.")
     entry = _read_jaas_entry(mechanism_config, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
     if entry is None:
@@ -549,14 +526,32 @@ def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings |
     return SaslClientSettings(mechanism=mechanism, login=entry)
 
 
+def _kerberos_server(config: SecurityValues) -> KerberosServerSettings | None:
+    entry = _read_jaas_entry(config.within("gssapi."), KERBEROS_MODULE)
+    try:
+        rules = parse_kafka_rules(_listed(config, KERBEROS_RULES))
+    except ValueError as error:
+        config.problem(KERBEROS_RULES, f"{error}.")
+        return None
+    if entry is None:
+        return None
+    if entry.keytab is None or entry.principal is None:
+        why = 'A listener\'s Kerberos entry must contain useKeyTab=true, keyTab="..." and principal="...".'
+        config.within("gssapi.").problem("sasl.jaas.config", why)
+        return None
+    return KerberosServerSettings(keytab=entry.keytab, principal=entry.principal, rules=rules)
+
+
 def _kerberos_client(config: SecurityValues) -> SaslClientSettings | None:
-    key = "sasl.kerberos.service.name"
+    service, config = config.text(KERBEROS_SERVICE), config.within("gssapi.")
     entry = _read_jaas_entry(config, KERBEROS_MODULE)
-    service = config.text(key)
+    if service is None and entry is not None:
+        service = entry.options.get("serviceName") or None
     if service is None:
-        config.problem(
-            key, "It is missing. GSSAPI needs the first part of the server's principal, such as zkquorum."
+        why = (
+            "It is missing. GSSAPI needs the first part of the server's principal, such as kafka or zkquorum."
         )
+        config.problem(KERBEROS_SERVICE, why)
     if entry is None or service is None:
         return None
     if entry.keytab is not None and entry.principal is None:
@@ -569,17 +564,21 @@ def _kerberos_client(config: SecurityValues) -> SaslClientSettings | None:
 def _read_jaas_entry(config: SecurityValues, module: str) -> LoginEntry | None:
     key = "sasl.jaas.config"
     text = config.text(key)
-    if text is None:
+    try:
+        # A key without the mechanism's prefix may be meant for another mechanism.
+        is_for_other = module not in (text or "") and not config.has_own(key)
+        entry = config.file_entry(module) if text is None or is_for_other else None
+        if entry is None and text is not None:
+            entry = parse_login_entry(text, MODULES if module in MODULES else (module,))
+    except ValueError as error:
+        config.problem(key, f"{error}.")
+        return None
+    if entry is None:
         config.problem(
             key,
             f'It is missing. It must be: {module} required option="value" ...; '
-            "A JAAS file of the JVM (java.security.auth.login.config) is not read: copy its entry into this key.",
+            f"Or name a JAAS file in {FILE_KEY}, or with -Djava.security.auth.login.config in KAFKA_OPTS.",
         )
-        return None
-    try:
-        entry = parse_login_entry(text, MODULES if module in MODULES else (module,))
-    except ValueError as error:
-        config.problem(key, f"{error}.")
         return None
     if entry.module != module:
         config.problem(key, f"This mechanism needs the login module {module}, not {entry.module}.")

@@ -15,7 +15,6 @@ import attrs
 
 from quorate.metadata.explained import ExplainedError, Kind
 
-_JAVA_FORMATS: Final = {b"\xfe\xed\xfe\xed": "JKS", b"\xce\xce\xce\xce": "JCEKS"}
 _SEQUENCE: Final = rb"\x30(?:[\x00-\x80]|\x81.|\x82..|\x83...|\x84....)"
 _PKCS12: Final = re.compile(_SEQUENCE + rb"\x02\x01\x03\x30", re.DOTALL)
 """A sequence that begins with the version 3 (RFC 7292, section 4)."""
@@ -79,8 +78,12 @@ def is_pkcs12(content: bytes) -> bool:
     return _PKCS12.match(content) is not None
 
 
-def is_java_store(content: bytes) -> bool:
-    return content[:4] in _JAVA_FORMATS
+def is_jks(content: bytes) -> bool:
+    return content.startswith(b"\xfe\xed\xfe\xed")
+
+
+def is_jceks(content: bytes) -> bool:
+    return content.startswith(b"\xce\xce\xce\xce")
 
 
 def read_pem(content: bytes, file: str, *, with_key: bool) -> list[Block]:
@@ -89,11 +92,11 @@ def read_pem(content: bytes, file: str, *, with_key: bool) -> list[Block]:
     Raises:
         UnusableStore: it has another format, is damaged, or lacks one of them.
     """
-    if kind := _JAVA_FORMATS.get(content[:4]):
+    if is_jceks(content):
         raise UnusableStore(
-            f"it is a {kind} store, which only Java reads",
+            "it is a JCEKS store, which only Java reads",
             f"convert it to PKCS12, and use the new file: keytool -importkeystore -srckeystore {shlex.quote(file)} "
-            f"-destkeystore {shlex.quote(file.removesuffix('.jks') + '.p12')} -deststoretype PKCS12",
+            f"-destkeystore {shlex.quote(file.removesuffix('.jceks') + '.p12')} -deststoretype PKCS12",
         )
     bodies = list(_bodies(_text(content)))
     if not bodies:
@@ -171,7 +174,7 @@ def _block(label: str, body: str, number: int) -> Block:
 
 
 def _not_pem(content: bytes, file: str) -> UnusableStore:
-    formats = "use a PKCS12 store, or PEM with -----BEGIN CERTIFICATE----- blocks"
+    formats = "use a JKS or PKCS12 store, or PEM with -----BEGIN CERTIFICATE----- blocks"
     if not content.strip():
         return UnusableStore("it is empty", formats)
     if _DER.match(content):
@@ -184,4 +187,4 @@ def _not_pem(content: bytes, file: str) -> UnusableStore:
             "it is base64 without -----BEGIN lines, as in the manifest of a Kubernetes secret",
             "decode it with base64 -d",
         )
-    return UnusableStore("it is neither PEM nor PKCS12", formats)
+    return UnusableStore("it is neither PEM nor PKCS12 nor JKS", formats)

@@ -16,12 +16,14 @@ import attrs
 
 from quorate.metadata import system
 from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.network.security.jks import JavaStore
 from quorate.metadata.network.security.peer_verification import VerifyingContext
 from quorate.metadata.network.security.settings import StoreSource, TlsSettings
 from quorate.metadata.network.security.store_formats import (
     Block,
     UnusableStore,
     check_layout,
+    is_jks,
     is_pkcs12,
     read_pem,
 )
@@ -66,6 +68,8 @@ class Store:
         try:
             if is_pkcs12(self.content):
                 return self._from_pkcs12()
+            if is_jks(self.content):
+                return JavaStore(self.content, self.source).pem(with_key=isinstance(self, Keystore))
             blocks = self.blocks()
             if isinstance(self, Truststore):
                 check_layout(self.content, blocks, as_zookeeper=self.source.as_zookeeper)
@@ -74,8 +78,9 @@ class Store:
             raise self.error(fault) from None
 
     def blocks(self) -> list[Block]:
-        """Returns the blocks of a PEM store. Raises UnusableStore."""
-        return read_pem(self.content, str(self.source.path or "FILE"), with_key=isinstance(self, Keystore))
+        """Returns the blocks of a PEM or JKS store. Raises UnusableStore."""
+        content = self.pem if is_jks(self.content) else self.content
+        return read_pem(content, str(self.source.path or "FILE"), with_key=isinstance(self, Keystore))
 
     def error(self, fault: UnusableStore) -> TlsConfigError:
         kind = "keystore" if isinstance(self, Keystore) else "truststore"

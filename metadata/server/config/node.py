@@ -32,12 +32,15 @@ from quorate.metadata.configs.validators import OneOf
 from quorate.metadata.ids import Endpoint, NodeId, parse_cluster_id
 from quorate.metadata.network import addresses
 from quorate.metadata.network.addresses import Address, SecurityProtocol
+from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.file_names import parse_path
-from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.network.security.settings import (
+    KERBEROS_RULES,
+    KERBEROS_SERVICE,
     ClientSettings,
     ListenerSettings,
 )
+from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.access.authorizer import (
     Authorizer,
     is_python_class,
@@ -245,6 +248,13 @@ class NodeConfig:
         "false",
         "Whether every client may access a resource without ACLs.",
     )
+    jaas_file: str | None = own_setting(
+        jaas.FILE_KEY.removeprefix(OWN_PREFIX),
+        ConfigType.STRING,
+        None,
+        "A JAAS file, whose section KafkaServer applies where sasl.jaas.config is not set. By default, the file that "
+        "-Djava.security.auth.login.config names in KAFKA_OPTS.",
+    )
     former_spelling_grants: bool = own_setting(
         FORMER_SPELLING_KEY.removeprefix(OWN_PREFIX),
         ConfigType.BOOLEAN,
@@ -416,7 +426,9 @@ def inherited_keys() -> frozenset[str]:
     return frozenset(inherited | bounds)
 
 
-_FREE_TEXTS: Final = frozenset({"broker.rack", "ssl.principal.mapping.rules"})
+_FREE_TEXTS: Final = frozenset(
+    {"broker.rack", "ssl.principal.mapping.rules", KERBEROS_RULES, KERBEROS_SERVICE}
+)
 _SYNONYMS_OF_FIELDS: Final = frozenset(
     {"process.roles", "broker.id", "log.dirs", "log.dir", "config.providers"}
 )

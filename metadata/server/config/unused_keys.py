@@ -24,6 +24,8 @@ BUILT_IN_CLASSES: Final = frozenset(
         "authenticator.DefaultKafkaPrincipalBuilder",
         "authenticator.DefaultLogin",
         "authenticator.SaslClientCallbackHandler",
+        "kerberos.KerberosClientCallbackHandler",
+        "kerberos.KerberosLogin",
         "plain.internals.PlainServerCallbackHandler",
         "scram.internals.ScramServerCallbackHandler",
         "ssl.DefaultSslEngineFactory",

@@ -1,6 +1,6 @@
 """Connection settings for an ensemble, from Kafka's configs such as `zookeeper.ssl.client.enable` (pure).
 
-Stores are PKCS12 or PEM files. Credentials that Kafka takes from a JAAS file have their own configs here:
+Stores are JKS, PKCS12 or PEM files. Credentials that Kafka takes from a JAAS file have their own configs here:
 `quorate.zookeeper.digest`, and `quorate.zookeeper.sasl.` with `mechanism`, `username` and `password`. The
 mechanism GSSAPI is Kerberos, and has `keytab`, `principal` and `server.principal` instead.
 """

@@ -6,12 +6,16 @@ from quorate.admin.cli.node_files import load_either
 from quorate.metadata.server.config.settings import InvalidSettings
 
 
-def test_an_ignored_jaas_file_is_reported_even_if_the_node_is_refused(tmp_path, monkeypatch, capsys):
-    monkeypatch.setenv("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf")
+def test_an_ignored_flag_is_reported_even_if_the_node_is_refused(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv(
+        "KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf -Djava.security.krb5.conf=k"
+    )
     path = tmp_path / "controller.properties"
     path.write_text("process.roles=controller\n")
 
     with pytest.raises(InvalidSettings):
         load_either(path)
 
-    assert "KAFKA_OPTS: java.security.auth.login.config: it is ignored" in capsys.readouterr().err
+    printed = capsys.readouterr().err
+    assert "KAFKA_OPTS: java.security.krb5.conf: it is ignored" in printed
+    assert "login.config" not in printed

@@ -236,3 +236,19 @@ def test_the_controllers_get_the_token_secret_that_the_release_used(source, secr
     done = converting(None, first, broker(2), files=[file], source=source)
 
     assert done.of_controllers["delegation.token.secret.key"] == secret
+
+
+def test_the_controllers_get_the_brokers_kerberos_settings(load):
+    login = 'com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/k" principal="kafka/b1";'
+    file = {
+        "listener.security.protocol.map": "IN:SASL_PLAINTEXT",
+        "inter.broker.listener.name": "IN",
+        "sasl.kerberos.service.name": "kafka",
+        "sasl.kerberos.principal.to.local.rules": "RULE:[1:$1]/L,DEFAULT",
+        "listener.name.in.gssapi.sasl.jaas.config": login,
+    }
+
+    done = converted(file)
+
+    kerberos = load(done).listener_security["CONTROLLER"].sasl.kerberos
+    assert (kerberos.principal, len(kerberos.rules), warned(done)) == ("kafka/b1", 2, {"controller-jaas"})

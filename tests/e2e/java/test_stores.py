@@ -6,9 +6,7 @@ import subprocess
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
-from quorate.metadata.network.security.tls import TlsConfigError
 from tests.e2e.conftest import WITHIN_S, needs, started
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS
 from tests.e2e.java.jvm import Jvm
@@ -55,16 +53,11 @@ def properties(path, settings):
 
 def test_quorum_and_java_client_use_the_stores_of_keytool(stores, tmp_path):
     needs("mvn")
-    jks = {"security.protocol": "SSL", "ssl.truststore.location": stores / "trust.jks"}
-    with pytest.raises(TlsConfigError) as refusal:
-        load_client_settings(properties(tmp_path / "jks.properties", jks)).client_security()
-    conversion = refusal.value.remedy.partition(": keytool ")[2]
-    keytool(stores, f"{conversion} -srcstorepass {PASSWORD} -deststorepass {PASSWORD}")
     tls = {
         "ssl.keystore.location": str(stores / "node.p12"),
         "ssl.keystore.password": PASSWORD,
         "ssl.key.password": PASSWORD,
-        "ssl.truststore.location": str(stores / "trust.p12"),
+        "ssl.truststore.location": str(stores / "trust.jks"),
         "ssl.truststore.password": PASSWORD,
         "ssl.enabled.protocols": "TLSv1.2,TLSv1.1,TLSv1",
     }

@@ -29,7 +29,7 @@ from quorate.admin.commands.migrate.offline_options import (
     LostBrokerOption,
     SourceOption,
     controller_choices,
-    is_java_store,
+    is_jceks,
     old_release,
 )
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
@@ -142,7 +142,7 @@ def convert(
         zookeeper=zookeeper,
         secrets=_secrets(printer, zookeeper_config, files),
         files=list(files.values()),
-        is_java_store=is_java_store,
+        is_jceks=is_jceks,
         choices=controller_choices(controller_security, controller_settings),
     )
     settings = load_zookeeper_settings(zookeeper, zookeeper_config, timeout, warn=printer.warn)

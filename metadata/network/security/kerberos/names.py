@@ -1,14 +1,16 @@
-"""Maps a Kerberos principal to its `sasl` identity, as ZooKeeper's KerberosName and callback handler do (pure).
+"""Maps a Kerberos principal to a user, as ZooKeeper's KerberosName or Kafka's KerberosShortNamer does (pure).
 
 A principal is `NAME@REALM` or `NAME/HOST@REALM`. The first rule of `auth_to_local` that applies gives its short name:
 
     DEFAULT                                     NAME, if REALM is the default realm
     RULE:[2:$1@$0](nn@CORP.COM)s/.*/hdfs/       for two components: write NAME@REALM, match it, and substitute in it
 
-The host and the realm are then appended again, unless the settings remove them.
+ZooKeeper then appends the host and the realm again, unless the settings remove them. Kafka does not, and its rules may
+end with /L or /U for lower or upper case.
 """
 
 import re
+from collections.abc import Callable, Iterable
 from typing import Final
 
 import attrs
@@ -23,6 +25,8 @@ _RULE: Final = re.compile(
     r"(?:s/(?P<pattern>[^/]*)/(?P<replacement>[^/]*)/(?P<everywhere>g)?)?)",
     re.ASCII,
 )
+_KAFKA_RULE: Final = re.compile(_RULE.pattern + r"(?(components)/?(?P<case>[LU])?)", re.ASCII)
+_CASES: Final[dict[str | None, Callable[[str], str]]] = {None: str, "L": str.lower, "U": str.upper}
 _PARAMETER: Final = re.compile(r"\$([0-9]*)")
 
 
@@ -63,6 +67,7 @@ class _TemplateRule:
     """`$0` stands for the realm, `$1` for the name, and `$2` for the host."""
     filter: JavaPattern | None
     substitution: _Substitution | None
+    case: str | None
 
     def short_name(self, components: list[str], realm: str, default_realm: str) -> str | None:
         if len(components) != self.components:
@@ -71,7 +76,7 @@ class _TemplateRule:
         text = _PARAMETER.sub(lambda match: parameters[int(match[1])], self.template)
         if self.filter is not None and not _as_in_java(self.filter, text).fullmatch(text):
             return None
-        return text if self.substitution is None else self.substitution.apply(text)
+        return _CASES[self.case](text if self.substitution is None else self.substitution.apply(text))
 
 
 @attrs.frozen
@@ -125,6 +130,41 @@ class NameMapping:
         return None
 
 
+@attrs.frozen
+class KafkaNames:
+    """The rules that map a Kerberos principal to a Kafka user."""
+
+    default_realm: str
+    rules: Rules
+
+    def identity(self, principal: str) -> str:
+        """Returns the short name. Unlike ZooKeeper, Kafka rejects a principal that has none: that raises ValueError."""
+        names = NameMapping(
+            default_realm=self.default_realm, rules=self.rules, removes_host=True, removes_realm=True
+        )
+        name = names.identity(principal)
+        if "@" in name:
+            raise ValueError(
+                f"sasl.kerberos.principal.to.local.rules give {principal!r:.200} no name without / and @; "
+                f"the default realm is {self.default_realm or 'not set'}"
+            )
+        return name
+
+
+def parse_kafka_rules(texts: Iterable[str]) -> Rules:
+    """Parses the list `sasl.kerberos.principal.to.local.rules`. Raises ValueError with the reason."""
+    rules: list[_TemplateRule | _DefaultRule] = []
+    for text in texts:
+        match = _KAFKA_RULE.fullmatch(text)
+        if match is None:
+            raise ValueError(
+                f"{text[:80]!r} is not a rule. Every comma separates two rules. A rule is DEFAULT, or has the form "
+                "RULE:[2:$1@$0](FILTER)s/PATTERN/REPLACEMENT/L"
+            )
+        rules.append(_DefaultRule() if match["components"] is None else _template_rule(match))
+    return tuple(rules)
+
+
 def parse_rules(text: str) -> Rules:
     """Parses the value of `zookeeper.security.auth_to_local`. Blanks between its rules are optional.
 
@@ -153,10 +193,14 @@ def _template_rule(parts: re.Match[str]) -> _TemplateRule:
     substitution = None
     if parts["pattern"] is not None:
         pattern = _compile(parts["pattern"])
-        replacement = parse_replacement(parts["replacement"], pattern, parts["pattern"])
+        replacement = parse_replacement(
+            parts["replacement"], pattern, parts["pattern"], is_strict=parts.re is _KAFKA_RULE
+        )
         substitution = _Substitution(pattern, replacement, is_global=parts["everywhere"] is not None)
     name_filter = None if parts["filter"] is None else _compile(parts["filter"])
-    return _TemplateRule(components, parts["template"], name_filter, substitution)
+    return _TemplateRule(
+        components, parts["template"], name_filter, substitution, parts.groupdict().get("case")
+    )
 
 
 def _compile(pattern: str) -> JavaPattern:

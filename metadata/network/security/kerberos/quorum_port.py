@@ -1,9 +1,12 @@
-"""Implements the client and the server of SASL/GSSAPI for the quorum port, on which the servers (members) of a
-ZooKeeper ensemble speak the Kafka protocol (shell). Admin commands use the same client.
+"""Implements the client and the server of SASL/GSSAPI in the Kafka protocol (shell). Controllers, brokers and
+commands speak it, and so do the members of a ZooKeeper ensemble on their quorum port.
 
 The tokens are those of `sasl`. A client may wait for the KDC, so it gets its ticket in a thread.
 """
 
+import contextlib
+import re
+import socket
 from collections.abc import Set
 from functools import partial
 from typing import Final
@@ -11,11 +14,11 @@ from typing import Final
 import trio
 
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import AuthenticationFailed
+from quorate.metadata.network.connection import AuthenticationFailed, Disconnected
 from quorate.metadata.network.security.client_authentication import Account, AuthenticationAdvice
 from quorate.metadata.network.security.kerberos import sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey
-from quorate.metadata.network.security.kerberos.names import NameMapping
+from quorate.metadata.network.security.kerberos.names import KafkaNames, NameMapping
 from quorate.metadata.network.security.sasl_mechanisms import Identity, SaslAuthenticationError
 from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.network.workers import run_blocking
@@ -27,7 +30,7 @@ _COMMAND_WAIT_S: Final = 10.0
 _WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
 """Without a rule, the identity of a principal is its whole name."""
 _CHECK_KDC: Final = "Check that the KDC runs, and its address in krb5.conf"
-_CLIENT_ADVICE: Final = AuthenticationAdvice(
+CLIENT_ADVICE: Final = AuthenticationAdvice(
     closed="The listener may not use SASL. Check the port and security.protocol",
     unsupported="Change sasl.mechanism",
     rejected="Check the principal and the keytab in sasl.jaas.config, and sasl.kerberos.service.name",
@@ -35,12 +38,17 @@ _CLIENT_ADVICE: Final = AuthenticationAdvice(
 
 
 class KerberosServer:
-    """An ensemble member's `ServerMechanism`. As in ZooKeeper, it accepts any principal whose host is a member's."""
+    """The `ServerMechanism` of one Kerberos exchange. Its first step reads the keytab."""
 
-    def __init__(self, context: sasl.SecurityContext, hosts: Set[str]) -> None:
-        """`hosts` are the hosts of the `server.N` settings, in lower case."""
+    def __init__(
+        self,
+        context: sasl.SecurityContext,
+        hosts: Set[str] | None,
+        names: NameMapping | KafkaNames = _WHOLE_NAMES,
+    ) -> None:
+        """An ensemble member accepts only principals of `hosts`: those of the `server.N` settings, in lower case."""
         self.identity: Identity | None = None
-        self._gssapi = sasl.GssapiServer(context, _WHOLE_NAMES)
+        self._gssapi = sasl.GssapiServer(context, names)
         self._hosts = hosts
 
     def respond(self, token: bytes) -> bytes:
@@ -58,7 +66,7 @@ class KerberosServer:
         """Requires the principal's host to be a member's. The KDC gives a ticket to any user of the realm."""
         name, _, _realm = principal.partition("@")
         _service, _, host = name.partition("/")
-        if host.lower() not in self._hosts:
+        if self._hosts is not None and host.lower() not in self._hosts:
             raise SaslAuthenticationError(
                 f"the principal {principal:.200} is not NAME/HOST@REALM with the host of a server line"
             )
@@ -84,25 +92,59 @@ class _KerberosClient:
 
 
 def kerberos_account(
-    key: ClientKey, advice: AuthenticationAdvice, patience_s: float, threads: int = THREADS
+    key: ClientKey,
+    advice: AuthenticationAdvice,
+    patience_s: float,
+    threads: int = THREADS,
+    *,
+    tries_full_name: bool = False,
+    is_retried: bool = False,
 ) -> Account:
-    """Returns the account that authenticates with this key. A ticket that arrives too late serves the next attempt."""
+    """Returns the account that authenticates with this key. A ticket that arrives too late serves the next attempt.
+
+    With `tries_full_name`, a host that the KDC does not know is looked up in the DNS. With `is_retried`, a KDC that
+    does not respond counts as a lost connection.
+    """
     limiter = trio.CapacityLimiter(threads)
+    full_names: dict[str, str] = {}
+
+    def get_ticket(host: str) -> _KerberosClient:
+        tried = full_names.get(host, host)
+        try:
+            return _KerberosClient(key, tried, patience_s)
+        except sasl.KerberosError as error:
+            if not tries_full_name or isinstance(error, sasl.KdcUnreachable):
+                raise
+            other = full_name(host) if tried == host else host
+            with contextlib.suppress(sasl.KerberosError):
+                if other != tried:
+                    client = _KerberosClient(key, other, patience_s)
+                    full_names[host] = other
+                    return client
+            raise
 
     async def begin(address: Address) -> _KerberosClient:
-        get_ticket = partial(_KerberosClient, key, address.host, patience_s)
         try:
-            return await run_blocking(get_ticket, limiter=limiter, abandon_on_cancel=True)
+            return await run_blocking(
+                partial(get_ticket, address.host), limiter=limiter, abandon_on_cancel=True
+            )
         except sasl.KerberosError as error:
-            remedy = _CHECK_KDC if isinstance(error, sasl.KdcUnreachable) else advice.rejected
-            raise AuthenticationFailed(
-                f"cannot authenticate to {address}", why=str(error), remedy=remedy
-            ) from None
+            is_outage = isinstance(error, sasl.KdcUnreachable)
+            failure = Disconnected if is_outage and is_retried else AuthenticationFailed
+            remedy = _CHECK_KDC if is_outage else advice.rejected
+            raise failure(f"cannot authenticate to {address}", why=str(error), remedy=remedy) from None
 
     user = key.principal or "of the ticket cache"
     return Account(
         mechanism=sasl.MECHANISM, user=user, begin=begin, advice=advice, on_rejected=key.drop_server_tickets
     )
+
+
+def full_name(host: str) -> str:
+    """Returns the host as Kafka puts it into a principal: the name of an IP address, or a short name's full one."""
+    name = socket.getfqdn(host).lower()
+    is_address = re.fullmatch(r"[0-9.]+|.*:.*", host) is not None
+    return name if is_address or name.startswith(f"{host.lower()}.") else host
 
 
 def client_account(settings: SaslClientSettings) -> Account:
@@ -111,4 +153,4 @@ def client_account(settings: SaslClientSettings) -> Account:
     key = ClientKey(
         keytab=jaas_entry.keytab, principal=jaas_entry.principal, server_principal=settings.server_principal
     )
-    return kerberos_account(key, _CLIENT_ADVICE, _COMMAND_WAIT_S)
+    return kerberos_account(key, CLIENT_ADVICE, _COMMAND_WAIT_S, tries_full_name=True)

@@ -15,7 +15,7 @@ a `SecurityContext`, which the shell provides.
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from quorate.metadata.network.security.kerberos.names import NameMapping
+from quorate.metadata.network.security.kerberos.names import KafkaNames, NameMapping
 
 MECHANISM: Final = "GSSAPI"
 _NO_LAYER: Final = 1
@@ -55,7 +55,7 @@ class SecurityContext(Protocol):
 class GssapiServer:
     """The server's side of one GSSAPI authentication. Call `respond` with each token, until `user` is known."""
 
-    def __init__(self, context: SecurityContext, names: NameMapping) -> None:
+    def __init__(self, context: SecurityContext, names: NameMapping | KafkaNames) -> None:
         self.user: str | None = None
         self._context = context
         self._names = names

@@ -484,7 +484,7 @@ def test_plan_blocks_on_a_store_that_only_java_reads(run, tmp_path, store):
     settings = (
         f"log.dirs=/data\nlisteners=SSL://:9093\nsecurity.inter.broker.protocol=SSL\n{store}.location=store\n"
     )
-    (tmp_path / "file").write_text(f"{settings}{store}.type=JKS\n")
+    (tmp_path / "file").write_text(f"{settings}{store}.type=JCEKS\n")
     plan = "migrate plan --dump dump --to 4.4 --server-properties file"
 
     blocked = run(plan)
@@ -495,7 +495,9 @@ def test_plan_blocks_on_a_store_that_only_java_reads(run, tmp_path, store):
     (tmp_path / "store").write_bytes(b"\x30\x82\x01\x00")  # PKCS12
     assert run(plan).code == 0
     (tmp_path / "file").write_text(settings)
-    (tmp_path / "store").write_bytes(b"\xfe\xed\xfe\xed")
+    (tmp_path / "store").write_bytes(b"\xfe\xed\xfe\xed")  # JKS
+    assert run(plan).code == 0
+    (tmp_path / "store").write_bytes(b"\xce\xce\xce\xce")
     assert run(plan).code == 10
 
 

@@ -15,9 +15,10 @@ from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.network.addresses import SecurityProtocol
 from quorate.metadata.network.security.host_names import caller_mismatch
 from quorate.metadata.network.security.principals import PrincipalRules
-from quorate.metadata.network.security.settings import SecurityValues, client_settings, listener_settings
+from quorate.metadata.network.security.settings import client_settings, listener_settings
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.security.tls_stream import client_name
+from quorate.metadata.network.security.values import SecurityValues
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client.connect_settings import connect_settings
 from quorate.metadata.zookeeper.client.tls_settings import tls_settings

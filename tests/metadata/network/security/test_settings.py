@@ -151,16 +151,16 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
             "https",
         ),
         (
-            SASL | {"sasl.enabled.mechanisms": "GSSAPI,PLAIN"},
+            SASL | {"sasl.enabled.mechanisms": "OAUTHBEARER,PLAIN"},
             "sasl.enabled.mechanisms",
-            "GSSAPI is not supported",
+            "OAUTHBEARER is not supported. Quorate's listeners cannot validate",
         ),
         (
-            SASL | {"sasl.mechanism.controller.protocol": "GSSAPI"},
+            SASL | {"sasl.mechanism.controller.protocol": "OAUTHBEARER"},
             "sasl.mechanism.controller.protocol",
             "one of PLAIN",
         ),
-        (SASL | {"sasl.jaas.config": ""}, "sasl.jaas.config", "A JAAS file of the JVM"),
+        (SASL | {"sasl.jaas.config": ""}, "sasl.jaas.config", "Or name a JAAS file"),
         (SASL | {"sasl.jaas.config": ""}, "sasl.jaas.config", "It is missing"),
         (
             SASL | {"sasl.jaas.config": f'{MODULE} required username="n" password="hush";'},

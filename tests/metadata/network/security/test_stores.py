@@ -1,8 +1,10 @@
 """Keystores and truststores in the forms that Kafka takes, and the cause that an unusable one is rejected with."""
 
 import base64
+import contextlib
 import ssl
 
+import attrs
 import pytest
 import structlog.testing
 from cryptography.hazmat.primitives import serialization
@@ -12,11 +14,12 @@ from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata import system
 from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.network.security.settings import TlsUse
-from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
+from quorate.metadata.network.security.tls import Keystore, TlsConfigError, make_context, read_stores
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client.tls_settings import tls_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
+from tests.rigs.jks_stores import jks
 from tests.rigs.pkcs12_stores import CIPHERS, certificate_bag, key_bag, truststore
 from tests.rigs.pkcs12_stores import store as pkcs12
 from tests.rigs.pki import NOW, authority, handshake, issue, p12, presented_by
@@ -102,7 +105,15 @@ def test_truststore_with_a_certificate_that_kafka_skips_is_refused(tmp_path, cas
 
 
 STORE_PASSWORD, KEY_PASSWORD = f"ssl.keystore.password={SECRET}", f"ssl.key.password={SECRET}"
+ENTRIES = {"ca": ROOT.pem, "node": NODE.keystore(ISSUING)}
 KEYSTORES = {
+    "JKS": (jks(ENTRIES), STORE_PASSWORD),
+    "JKS as PKCS12": (jks(ENTRIES), f"{STORE_PASSWORD}\nssl.keystore.type=PKCS12"),
+    "JKS with a key password": (
+        jks(ENTRIES, key_password="é"),
+        f"{STORE_PASSWORD}\nssl.key.password=\\u00e9",
+    ),
+    "JKS with a line end": (jks(ENTRIES) + b"\n", STORE_PASSWORD),
     "PEM": (CHAIN + NODE.key(), "ssl.keystore.type=pem"),
     "PEM under the default type": (NODE.key() + CHAIN, ""),
     "PEM from Windows": ("\ufeff" + (CHAIN + NODE.key()).replace("\n", "\r\n"), ""),
@@ -221,8 +232,16 @@ def block(label, body="AAAA"):
 
 KEYTOOL = "keytool -importkeystore -srckeystore {0} -destkeystore {0}.p12 -deststoretype PKCS12"
 UNUSABLE = [  # the store, its content, further settings, words of the error
-    ("keystore", b"\xfe\xed\xfe\xed\0\0\0\2", "", KEYTOOL),
+    ("keystore", b"\xce\xce\xce\xce\0\0\0\2", "", KEYTOOL),
     ("truststore", b"\xce\xce\xce\xce\0\0\0\2", "", "a JCEKS store"),
+    ("keystore", jks(ENTRIES), "", "JKS store needs a password"),
+    ("keystore", jks(ENTRIES, "other"), STORE_PASSWORD, "not the password of this JKS store"),
+    ("keystore", jks(ENTRIES, key_password="other"), STORE_PASSWORD, "set ssl.key.password to the key's"),
+    ("keystore", jks({"ca": ROOT.pem}), STORE_PASSWORD, "JKS store has no private key"),
+    ("keystore", jks({"node": CHAIN + OTHER.key()}), STORE_PASSWORD, "does not belong to the"),
+    ("truststore", jks(ENTRIES), "ssl.truststore.password=other", "truststore.password is not the password"),
+    ("truststore", jks(ENTRIES)[:-1], "", "damaged: it is truncated"),
+    ("truststore", jks({}), "", "has no trusted certificate"),
     ("keystore", b" \n", "", "it is empty"),
     ("keystore", b"junk\xff", "", "neither PEM nor PKCS12"),
     ("truststore", ROOT.certificate.public_bytes(Encoding.DER), "", "openssl x509 -inform DER -in {0}"),
@@ -285,11 +304,14 @@ def test_unusable_inline_store_is_named_by_its_key(tmp_path):
         context(tls, serves=False)
 
 
-def test_pkcs12_keystore_is_renewed_once_and_junk_leaves_it_in_use(tmp_path):
-    tls = settings(tmp_path, STORE_PASSWORD, keystore=p12(NODE, ISSUING))
+@pytest.mark.parametrize(
+    "store", [p12, lambda own, issuer: jks({"own": own.keystore(issuer)})], ids=["p12", "jks"]
+)
+def test_keystore_is_renewed_once_and_junk_leaves_it_in_use(tmp_path, store):
+    tls = settings(tmp_path, STORE_PASSWORD, keystore=store(NODE, ISSUING))
     contexts = TlsContexts(tls, TlsUse(name="X", serves=True), reread=lambda: tls)
 
-    (tmp_path / "keystore").write_bytes(p12(OTHER, ISSUING))
+    (tmp_path / "keystore").write_bytes(store(OTHER, ISSUING))
     assert [contexts.renew(NOW), contexts.renew(NOW)] == [True, False]
     (tmp_path / "keystore").write_text("junk")
     with structlog.testing.capture_logs() as logs:
@@ -322,3 +344,19 @@ def test_old_protocols_in_a_list_are_ignored(tmp_path, listed, version):
 def test_list_without_a_supported_protocol_or_with_an_unknown_one_is_rejected(tmp_path, listed, why):
     with pytest.raises(InvalidSettings, match=why):
         settings(tmp_path, f"ssl.enabled.protocols={listed}")
+
+
+def test_jks_truststore_needs_no_password_and_trusts_no_issuer_of_a_key(tmp_path):
+    tls = settings(tmp_path, truststore=jks({"a": STRANGER.pem, "b": ISSUING.keystore(ROOT)}))
+
+    assert trusted(tls) == {"stranger", "issuing"}
+    assert trusted(attrs.evolve(tls, trusted=attrs.evolve(tls.trusted, as_zookeeper=True))) == {"stranger"}
+
+
+def test_damaged_jks_store_gives_an_error_or_the_right_key(tmp_path):
+    content = jks({"node": NODE.keystore()})
+    source = settings(tmp_path, KEY_PASSWORD, keystore=content).identity
+    for position in range(len(content)):
+        for rest in (b"", b"\xff" + content[position + 1 :], b"\0" + content[position + 1 :]):
+            with contextlib.suppress(TlsConfigError):
+                assert Keystore(source, content[:position] + rest).pem.endswith(NODE.key().encode())
