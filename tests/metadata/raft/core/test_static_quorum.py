@@ -7,7 +7,7 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import LOG_START, ReplicaKey
-from quorate.metadata.raft.core import addresses, fetching
+from quorate.metadata.raft.core import addresses, fetching, static_quorum
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import ResponseReceived, SnapshotInstalled, TimePassed
 from quorate.metadata.raft.core.log_interface import LogSummary
@@ -63,7 +63,7 @@ def announce(rig, leader_id, epoch):
 def report_epochs(rig, epochs):
     """Answers the anonymous Fetches; a voter that is not in `epochs` is empty too. Returns whether they have ended."""
     for _ in range(50):
-        if rig.role == "unattached" and not fetching.may_fetch(rig.core) and not rig.core.outstanding:
+        if rig.role == "unattached" and not static_quorum.lacks_epoch(rig.core):
             return True
         correlation, pending = open_request(rig)
         if pending.request.replica.id >= 0:
@@ -156,7 +156,8 @@ def test_an_empty_voter_leaves_a_deposed_leader_and_waits_for_an_announcement():
     assert report_epochs(rig, {2: 6, 3: 5})
     announce(rig, 3, 5)
 
-    assert (rig.role, rig.epoch, rig.core.outstanding) == ("unattached", 6, {})
+    assert (rig.role, rig.epoch, rig.sent(FetchRequest)) == ("unattached", 6, [])
+    assert not fetching.may_fetch(rig.core)
 
 
 def test_a_leader_forgets_what_a_lost_disk_has_acknowledged():
