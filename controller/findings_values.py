@@ -15,7 +15,8 @@ from quorate.metadata.configs.releases import (
     KafkaRelease,
 )
 from quorate.metadata.configs.validation import is_invalid_alone
-from quorate.metadata.image.configs import TOPIC, ConfigsImage, Resource
+from quorate.metadata.image.configs import CLUSTER, TOPIC, ConfigsImage, Resource
+from quorate.metadata.image.guardrails import PREFIX
 from quorate.metadata.image.settings import QuotasImage
 from quorate.metadata.memo import Memo, small_entry
 
@@ -60,7 +61,10 @@ class InvalidValues:
             for key, text in values.items():
                 case = (kind, "" if kind == TOPIC else name, key, text)  # many topics have equal values
                 is_new = case not in verdicts
-                if verdicts[case]:
+                is_ignored = key.startswith(PREFIX) and (
+                    resource != CLUSTER or key in configs.guardrails.ignored
+                )
+                if verdicts[case] or is_ignored:
                     invalid.add(resource)
                     yield _of_config(resource, key)
                 elif is_new:
@@ -75,9 +79,10 @@ def _of_config(resource: Resource, key: str) -> HealthProblem:
     """
     kind = ResourceType(resource[0]).name.lower().replace("_", " ")
     subject = f"{one_line(key)} of {kind} '{one_line(resource[1]) or '<default>'}'"
+    harm = "This guardrail is ignored." if key.startswith(PREFIX) else _HARM
     return HealthProblem(
         subject,
-        f"The stored {subject} is invalid. {_HARM} "
+        f"The stored {subject} is invalid. {harm} "
         "Correct or delete it; an attempt to set the same value shows why.",
     )
 

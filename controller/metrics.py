@@ -28,6 +28,7 @@ EARLY_FENCING: Final = gauge(
     "Registered brokers by the availability of early fencing; 0 unless this controller is active.",
     labels=("state",),
 )
+GUARDRAILS: Final = gauge("controller_guardrails", "Valid guardrails that are set.")
 
 COUNTERS: Final[Mapping[str, Family]] = {
     "operations_started": counter(
@@ -53,6 +54,10 @@ COUNTERS: Final[Mapping[str, Family]] = {
         "controller_requests_turned_away", "Requests rejected because the queue was full."
     ),
     "requests_rejected": counter("controller_requests_rejected", "Requests rejected as invalid."),
+    "guardrail_refusals": counter(
+        "controller_guardrail_refusals",
+        "Changes of a topic, partition or broker that a guardrail refused, without dry runs.",
+    ),
     "faults": counter(
         "controller_faults",
         "Unexpected errors; any value above 0 is a bug.",
@@ -96,6 +101,7 @@ def controller_samples(active: ActiveController) -> Iterator[Sample]:
     yield ACTIVE.of(active.active_epoch is not None)
     yield QUEUE.of(active.queue_length)
     yield PARKED.of(active.parked_responses)
+    yield GUARDRAILS.of(len(active.committed_image.configs.guardrails))
     brokers = Counter(active.early_fencing().values())
     for state in Availability:
         if state is not Availability.SMALL_ISR:

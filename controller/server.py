@@ -9,6 +9,7 @@ reads                            from the committed image: the active controller
                                  responses are never stale; those of followers may be
 """
 
+import json
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -32,6 +33,7 @@ from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId, ReplicaKey
+from quorate.metadata.image.guardrails import OBSERVED_REFUSALS
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
@@ -339,6 +341,7 @@ class ControllerServer:
     def _observed(self) -> dict[str, str]:
         """This node's observations: the speed of its disk and, on the leader, ids that two processes try to use."""
         observations = self._quorum.observed_disk() | self._observed_elsewhere()
+        observations[OBSERVED_REFUSALS] = json.dumps([*self._machine.latest_refusals])
         if self._node.leads:
             observations[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
             observations[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)

@@ -4,6 +4,7 @@ It passes the node's events to `ActiveController.step` and executes the effects:
 publications to the followers of the committed image, a resignation to the node, a long request to a thread.
 """
 
+from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Final, Protocol
@@ -22,6 +23,7 @@ from quorate.controller.engine.events import (
     LeaderChanged,
     Observation,
     Probe,
+    Refusal,
     SnapshotLoaded,
     Submitted,
     Turn,
@@ -38,6 +40,7 @@ from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.supervision import survive
 from quorate.metadata.network.workers import Worker
+from quorate.metadata.protocol.table import APIS
 from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.status.quorum import UNKNOWN, QuorumStatus
@@ -126,6 +129,8 @@ class ControllerMachine(ImageMachine):
         self._caught_up = False
         self._unclean = UncleanElectionLog()
         self._audit = audit
+        self.latest_refusals: deque[dict[str, object]] = deque(maxlen=20)
+        """What guardrails have refused here, for the console. Only the audit log names principals."""
         self.get_kafka_replicas: Callable[[], Collection[ReplicaKey]] = tuple
         """Returns the replicas that have fetched from this node in Kafka's record format."""
         self.start_probe: Callable[[Probe], None] = lambda probe: None
@@ -268,12 +273,24 @@ class ControllerMachine(ImageMachine):
 
         Worker.WRITES.submit(request.run, lambda _: self.node.request_turn(), failed)
 
+    def _report_refusal(self, refusal: Refusal) -> None:
+        self.latest_refusals.append({
+            "time_ms": self._wall_ms(),
+            "operation": APIS[refusal.pending.request.api_key].name,
+            "key": refusal.violations[0].key,
+            "count": len(refusal.violations),
+        })  # fmt: skip
+        if self._audit is not None:
+            self._audit.on_refused(refusal)
+
     def _step(self, event: ControllerEvent, now_ms: int) -> ControllerEffects:
         effects = self.active.step(event, now_ms)
         if effects is NOTHING:
             return effects
         if self._audit is not None:
             self._audit.on_appended(effects.writes)
+        for refusal in effects.refusals:
+            self._report_refusal(refusal)
         for fault in effects.faults:
             self._log.error("unexpected error", operation=fault.what, exc_info=fault.error)
         for note in effects.notes:

@@ -41,7 +41,7 @@ async def show_impact(
 
 
 def show_dry_run(printer: Printer, impact: Impact) -> None:
-    """Prints the result of a dry run, and fails if an item is missing."""
+    """Prints the result of a dry run, and fails if an item is missing or protected."""
     printer.warn(map(printable, impact.warnings))
     printer.show(
         {
@@ -49,8 +49,12 @@ def show_dry_run(printer: Printer, impact: Impact) -> None:
             "would": [*impact.targets],
             "warnings": [*impact.warnings],
             "missing": [error.item for error in impact.missing],
+            **(
+                {"refused": {error.item: error.message for error in impact.refused}} if impact.refused else {}
+            ),
         },
         *(f"Would {printable(target)}." for target in impact.targets),
-        "Nothing was changed." if impact.targets else "There is nothing to change.",
+        "Nothing was changed." if impact.targets or impact.refused else "There is nothing to change.",
     )
-    check_items("found", impact.missing, len(impact.targets) + len(impact.missing))
+    errors = [*impact.refused, *impact.missing]
+    check_items("accepted" if impact.refused else "found", errors, len(impact.targets) + len(errors))

@@ -138,7 +138,7 @@ async def _topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _To
 
 async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
     """Returns the configs of the running brokers that describe them, and whether all did."""
-    addresses = await _addresses(session)
+    addresses = await broker_addresses(session)
     configs = {}
     for part in in_parts(sorted(addresses), _MAX_CONCURRENT_REQUESTS):
         requests = {id: (addresses[id], _request(ResourceType.BROKER, [id], broker_keys())) for id in part}
@@ -148,7 +148,7 @@ async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
     return configs, bool(configs) and len(configs) == len(addresses)
 
 
-async def _addresses(session: Session) -> Mapping[str, Address]:
+async def broker_addresses(session: Session) -> Mapping[str, Address]:
     """Returns the brokers' addresses by id, without the active controller, which lists itself among them."""
     with contextlib.suppress(NeedsBroker):
         nodes = (await session.read(DescribeClusterRequest())).brokers

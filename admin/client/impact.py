@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.guardrails import REQUEST_ERRORS, StoredGuardrails, read_guardrails
 from quorate.admin.client.partitions import has_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
@@ -41,6 +42,8 @@ class Impact:
     """The losses that the command line does not show. Every run prints these."""
     missing: Sequence[ItemError] = ()
     """The items that do not exist. They fail a dry run, as they would fail the command."""
+    refused: Sequence[ItemError] = ()
+    """The items that a guardrail protects. They fail a dry run too."""
 
 
 def partition_names(topic_partitions: Iterable[TopicPartition]) -> str:
@@ -60,11 +63,31 @@ async def hidden_topic_warnings(session: Session) -> list[str]:
     return []
 
 
-async def topic_deletion_impact(session: Session, names: Sequence[str], *, if_exists: bool) -> Impact:
+async def topic_deletion_impact(
+    session: Session, names: Sequence[str], *, if_exists: bool, dry_run: bool = False
+) -> Impact:
     """Returns the impact of deleting topics, with a warning for each internal topic."""
-    targets, warnings, missing = [], [], []
-    for topic in await _topics(session, names):
+    targets, warnings, missing, refused = [], [], [], []
+    topics = await _topics(session, names)
+    stored = StoredGuardrails()
+    try:
+        stored = await read_guardrails(session)
+    except REQUEST_ERRORS:
+        if dry_run:
+            warnings.append("protected topics were not checked: that needs DESCRIBE_CONFIGS on the cluster")
+    guardrails = stored.parsed()
+    for topic in topics:
         item = f"topic {topic.name}"
+        violation = guardrails.against_deletion(topic.name or "")
+        if violation is not None and topic.error_code is not ErrorCode.unknown_topic_or_partition:
+            if stored.is_enforced:
+                refused.append(
+                    ItemError(item=item, code=ErrorCode.policy_violation, message=violation.message)
+                )
+                continue
+            warnings.append(
+                f"{item} is protected by {violation.key}, but the active controller does not enforce that"
+            )
         if topic.error_code is ErrorCode.topic_authorization_failed:
             targets.append(f"delete {item}, if it exists")
             warnings.append(f"this principal may not describe {item}, so its partitions are unknown")
@@ -78,7 +101,7 @@ async def topic_deletion_impact(session: Session, names: Sequence[str], *, if_ex
             continue
         if topic.name in _INTERNAL_CONTENTS:
             warnings.append(f"{item} is internal: deleting it destroys {_INTERNAL_CONTENTS[topic.name]}")
-    return Impact(targets=targets, warnings=warnings, missing=missing)
+    return Impact(targets=targets, warnings=warnings, missing=missing, refused=refused)
 
 
 async def added_partitions_impact(session: Session, names: Sequence[str], count: int) -> Impact:

@@ -78,7 +78,9 @@ def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) 
             )
         case "delete":
             effect = f"This deletes topic {form.topic} and all its messages."
-            return Plan(["topics", "delete", f"--topic={form.topic}"], effect, form.topic)
+            violation = image.configs.guardrails.against_deletion(form.topic)
+            warning = "" if violation is None else violation.message
+            return Plan(["topics", "delete", f"--topic={form.topic}"], effect, form.topic, warning=warning)
         case "config":
             return _config(form)
         case "elect":
@@ -135,6 +137,8 @@ def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage
     before = 0 if partition is None else len(partition.replicas) - len(partition.adding_replicas)
     if partition is None or len(replicas) >= before:
         return ""
+    if violation := image.configs.guardrails.against_factor(form.topic, len(replicas), before):
+        return violation.message
     dropped = [str(broker) for broker in partition.replicas if broker not in replicas]
     required = min_isr(image, form.topic)
     return (

@@ -12,6 +12,7 @@ from typing import Final
 import attrs
 import trio
 
+from quorate.admin.client.guardrails import ask_voters
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import Session
 from quorate.admin.console.history import History
@@ -220,7 +221,10 @@ class LiveSource(Source):
         while True:
             try:
                 view = await quorum_view(session)
-                self._quorum = {**view.document(), "remedy": view.remedy}
+                document = {**view.document(), "remedy": view.remedy}
+                if self.history.ends().steps[-1].state.image.configs.guardrails:
+                    document["guardrails"] = attrs.asdict(await ask_voters(session, view))
+                self._quorum = document
             except Exception as error:  # noqa: BLE001 - the page shows it
                 self._quorum = {"nodes": [], "problems": [as_explained(error).text()]}
             voters = {

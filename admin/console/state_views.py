@@ -13,6 +13,7 @@ from quorate.admin.console.query import Document, Query
 from quorate.admin.console.state import State, min_isr, partition_health
 from quorate.admin.console.subjects import FIELDS, Fields, acl_covers, acl_fields, name_of, partition_fields
 from quorate.admin.errors import WrongUsage
+from quorate.admin.text.guardrails import guardrail_rows
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs
 from quorate.metadata.image.configs import BROKER, TOPIC
@@ -129,6 +130,7 @@ def topic(query: Query) -> Document:
         ],
         "page": page,
         "configs": list(_topic_configs(state, name)),
+        "protection": state.image.configs.guardrails.protection(name),
         "acls": acls[:100],
         "acl_count": len(acls),
         "steps": steps,
@@ -193,6 +195,12 @@ def _configs(state: State) -> Iterator[Fields]:
             yield {"set on": name_of("config", resource), "key": key, "value": value}
 
 
+def _guardrails(state: State) -> Iterator[Fields]:
+    image = state.image
+    for row in guardrail_rows(image.configs.of(BROKER, ""), image.topics.names(), image.cluster.brokers):
+        yield {"guardrail": row.name, "value": row.value or "", "state": row.state, "effect": row.effect}
+
+
 def _users(state: State) -> Iterator[Fields]:
     for name in state.image.credentials.users():
         for mechanism, text in FIELDS["user"](state, name).items():
@@ -218,6 +226,7 @@ _TABLES: Final[Mapping[str, Callable[[State], Iterable[Fields]]]] = {
     "brokers": _brokers,
     "configs": _configs,
     "acls": lambda state: _sorted(map(acl_fields, state.image.acls.ids)),
+    "guardrails": _guardrails,
     "users": _users,
     "quotas": _quotas,
     "features": _features,

@@ -9,6 +9,7 @@ from typing import Final
 import attrs
 import trio
 
+from quorate.admin.client.guardrails import require_replication_floor
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
 from quorate.admin.replicas import checks, racks
@@ -92,6 +93,9 @@ class Planner:
                 remedy=f"{_WAIT_REMEDY}, or add --additional",
             )
         checks.require_acceptable(view, moves)
+        await require_replication_floor(
+            self.session, ((move.topic, len(move.after), len(move.before)) for move in moves)
+        )
         await self.check_receivers({broker for move in moves for broker in move.receivers})
         self._warn_once(await read_outage_warnings(self.session, reading, moves))
         self._warn_of_plan(view, state, moves, others)

@@ -13,6 +13,7 @@ from quorate.admin.client.brokers import BrokerList
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.guardrails import PREFIX
 from quorate.metadata.protocol.topics import (
     CreatableReplicaAssignment,
     CreatableTopic,
@@ -61,6 +62,8 @@ def _status(result: CreatableTopicResult) -> BrokerStatus:
     """Interprets the messages that Kafka and Quorate share. Any other error, such as a missing ACL, proves nothing."""
     if result.error_code is ErrorCode.none:
         return BrokerStatus.RUNNING
+    if result.error_code is ErrorCode.policy_violation and PREFIX in (result.error_message or ""):
+        return BrokerStatus.RUNNING  # limits are checked after the assignment
     if result.error_code is ErrorCode.invalid_replica_assignment:
         message = result.error_message or ""
         if "no such broker is registered" in message:

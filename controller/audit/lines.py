@@ -7,13 +7,14 @@ terminal. Strings, lists, lines and the number of lines per request are bounded,
 import datetime
 import json
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final
 
 import attrs
 
 from quorate.controller.audit.changes import Change
+from quorate.metadata.image.guardrails import Violation
 
 MAX_TEXT: Final = 500
 """The maximum length of a string, in characters. An escaped character has at most 12 bytes."""
@@ -72,6 +73,13 @@ def lines_of(entry: Entry, node_id: int) -> Iterator[str]:
         yield _json({**head, "part": part, "truncated": is_truncated, "changes": changes})
         if is_truncated:
             return
+
+
+def refusal_line(origin: Origin, violations: Sequence[Violation], node_id: int, wall_ms: int) -> str:
+    """Returns the line for a request that guardrails refused, with its first items."""
+    refused = [{"guardrail": key, "reason": what} for key, what in violations[:MAX_ITEMS]]
+    head = {"time": time_text(wall_ms), "node": node_id, **attrs.asdict(origin)}
+    return _json(_bounded({**head, "changes": [], "refused_count": len(violations), "refused": refused}))
 
 
 def dropped_line(count: int, wall_ms: int) -> str:

@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 import trio
 
 from quorate.controller.audit.changes import Change, changes_of, voter_changes
-from quorate.controller.audit.lines import Entry, Origin, dropped_line, lines_of
-from quorate.controller.engine.events import Write
-from quorate.controller.engine.requests import OwnOperation
+from quorate.controller.audit.lines import Entry, Origin, dropped_line, lines_of, refusal_line
+from quorate.controller.engine.events import Refusal, Write
+from quorate.controller.engine.requests import OwnOperation, PendingRequest
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.network.call import Call
 from quorate.metadata.network.supervision import survive
@@ -88,6 +88,10 @@ class AuditTrail:
             if not isinstance(write.pending.request, (OwnOperation, *_ROUTINE_REQUESTS)):
                 self._uncommitted.append(write)
 
+    def on_refused(self, refusal: Refusal) -> None:
+        origin = _origin_of(refusal.pending)
+        self._write(refusal_line(origin, refusal.violations, self._node_id, self._wall_ms()) + "\n")
+
     def on_voter_response(self, call: Call, epoch: Epoch, response: Response | None) -> None:
         """Records who requested a voter change. Raft appends that record, and responds before it reports the
         commit.
@@ -148,7 +152,9 @@ class AuditTrail:
                 return
             self._uncommitted.popleft()
             if end > write.offset:
-                self._add(_origin_of(write), write.epoch, range(write.offset, end), _changes(write, end))
+                self._add(
+                    _origin_of(write.pending), write.epoch, range(write.offset, end), _changes(write, end)
+                )
 
     def _resolve_voters(self, batch: RecordBatch, voters: VoterHistory, led: Epoch | None) -> None:
         """Adds the voter changes of a committed control batch to the backlog, if this node appended it."""
@@ -208,8 +214,7 @@ class AuditTrail:
             self._unreported_drops = 0
 
 
-def _origin_of(write: Write) -> Origin:
-    pending = write.pending
+def _origin_of(pending: PendingRequest) -> Origin:
     return Origin(
         operation=APIS[pending.request.api_key].name,
         principal=str(pending.principal),

@@ -390,6 +390,7 @@ class ActiveController:
         return ControllerEffects(
             append=batches,
             writes=tuple(outcome.writes),
+            refusals=tuple(outcome.refusals),
             responses=tuple(outcome.responses),
             notes=tuple(outcome.notes),
             warnings=tuple(outcome.warnings),

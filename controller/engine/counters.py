@@ -18,6 +18,7 @@ class Counters:
     """Requests that were rejected because the queue or the purgatory was full."""
     requests_rejected: int = 0
     """Requests that their handler rejected."""
+    guardrail_refusals: int = 0
     faults: int = 0
     """Bugs [MetadataErrorCount]; anything above 0 needs an investigation."""
     records_appended: int = 0

@@ -12,6 +12,7 @@ from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedStep
+from quorate.metadata.image.guardrails import Violation
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
@@ -157,6 +158,14 @@ class Write:
     after: MetadataImage
 
 
+@attrs.frozen
+class Refusal:
+    """A request of which guardrails have refused these items."""
+
+    pending: PendingRequest
+    violations: Sequence[Violation]
+
+
 @value_class(kw_only=True)
 class ControllerEffects:
     """The effects of a step. The caller executes them in the order of the fields, without an await before `append`."""
@@ -165,6 +174,7 @@ class ControllerEffects:
     """Batches to append in this epoch at `Turn.log_end`."""
     writes: tuple[Write, ...] = ()
     """The requests whose records these batches have."""
+    refusals: tuple[Refusal, ...] = ()
     resign: str | None = None
     """The reason to resign as leader of this epoch."""
     publications: tuple[CommittedStep, ...] = ()

@@ -17,6 +17,7 @@ from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.events import (
     Fault,
     Probe,
+    Refusal,
     Write,
 )
 from quorate.controller.engine.faults import Situation
@@ -74,6 +75,7 @@ class Outcome:
     wall_ms: int
     responses: list[OutboundResponse] = attrs.Factory(list)
     writes: list[Write] = attrs.Factory(list)
+    refusals: list[Refusal] = attrs.Factory(list)
     faults: list[Fault] = attrs.Factory(list)
     notes: list[str] = attrs.Factory(list)
     warnings: list[str] = attrs.Factory(list)
@@ -180,6 +182,9 @@ class Operations(abc.ABC, Generic[U]):
             else:
                 self.unfinished = Unfinished(result.next_step, pending)
             outbound = OutboundResponse(pending.token, result.response)
+        if context.violations and not getattr(pending.request, "validate_only", False):
+            self.counters.guardrail_refusals += len(context.violations)
+            outcome.refusals.append(Refusal(pending, context.violations))
         self._quotas.store(context.budget)
         outcome.operations += 1
         self.counters.operations_started += 1

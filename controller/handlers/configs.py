@@ -11,7 +11,7 @@ from typing import Final, Protocol, TypeAlias
 
 import attrs
 
-from quorate.controller.handlers import eligible_leaders
+from quorate.controller.handlers import eligible_leaders, guardrails
 from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.controller.policies import ConfigsToAlter
@@ -20,7 +20,7 @@ from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.configs.effective import effective_topic_value
 from quorate.metadata.configs.java_values import split_list
-from quorate.metadata.configs.keys import TOPIC_KEYS
+from quorate.metadata.configs.keys import GUARDRAIL_PREFIX, TOPIC_KEYS
 from quorate.metadata.configs.lists import append_to_list, subtract_from_list
 from quorate.metadata.configs.validation import (
     MAX_VALUE_LENGTH,
@@ -33,6 +33,7 @@ from quorate.metadata.configs.validation import (
 )
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId
+from quorate.metadata.image.configs import CLUSTER
 from quorate.metadata.protocol.configs import (
     AlterConfigsRequest,
     AlterConfigsResource,
@@ -190,6 +191,13 @@ def _replacing_changes(
             reject(ErrorCode.invalid_request, f"Null value not supported for config {config.name}.")
         changes[config.name] = config.value
     changes.update((name, None) for name in current if name not in changes)
+    if (resource.resource_type, resource.resource_name) == CLUSTER:
+        # Kafka nodes hide the values of guardrails, so a tool that replaces all configs cannot repeat them.
+        return {
+            key: value
+            for key, value in changes.items()
+            if value is not None or not key.startswith(GUARDRAIL_PREFIX)
+        }
     return changes
 
 
@@ -218,6 +226,7 @@ class _Alteration:
     context: Context
     repeated: frozenset[tuple[int, str]]
     records: list[AnyDataRecord] = attrs.Factory(list)
+    guard: guardrails.ConfigGuard | None = None
     pattern_length: int = 0
     unchecked_patterns: dict[str, str] = attrs.Factory(dict)
     """The pattern parts that only a broker can validate, by subscription. They are cached because patterns are slow
@@ -252,6 +261,7 @@ class _Alteration:
         """Validates the resulting configs and adds records for the changes. `named`: the changes for the policy."""
         type_ = resource.resource_type
         name = resource.resource_name
+        guardrails.validate_keys((type_, name), current, changes)
         eligible_leaders.check_config(self.context, type_, name, changes)
         patterns = changes.get("match")
         if type_ == _CLIENT_METRICS and patterns:
@@ -276,6 +286,9 @@ class _Alteration:
                 ConfigsToAlter(resource_type=type_, resource_name=name, configs=policy_configs)
             )
         self.context.check_record_limit(self.records, len(changes), "this change of configs")
+        if self.context.guardrails:
+            self.guard = self.guard or guardrails.ConfigGuard(self.context)
+            self.guard.admit((type_, name), changes)
         for key, value in changes.items():
             if writes_unchanged or current.get(key) != value:
                 record = config_record(type_, name, key, value)

@@ -10,6 +10,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.acls import deletion_cost
 from quorate.controller.handlers.context import MIN_ISR, PARTITIONS_PER_SLICE
 from quorate.controller.handlers.elections import cost_of_electing_all
+from quorate.controller.handlers.guardrails import GUARDED_DEFAULTS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.image.image import MetadataImage
@@ -109,6 +110,10 @@ def _resource_cost(
         return LONG_REQUEST_COST + 1  # its regular expressions are compiled
     if has_unknown_key:
         cost += _SUGGESTION_COST
+    if resource.resource_type == ResourceType.BROKER and image.configs.guardrails:
+        named = {entry.name for entry in resource.configs}
+        if any(key in named or key in current for key in GUARDED_DEFAULTS):
+            cost += image.topics.topic_count  # the search for a protected topic that inherits it
     if concerns_min_isr:
         topic = image.topics.by_name(resource.resource_name)
         cost += (topic or image.topics).partition_count // _VISITS_PER_UNIT

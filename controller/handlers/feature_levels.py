@@ -17,12 +17,13 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final, NoReturn
 
-from quorate.controller.handlers import eligible_leaders
+from quorate.controller.handlers import eligible_leaders, guardrails
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_migrating
 from quorate.controller.handlers.result import ControllerResult, reject
 from quorate.metadata.configs.releases import KAFKA_4
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.configs import CLUSTER
 from quorate.metadata.protocol.features import (
     FeatureUpdateKey,
     UpdatableFeatureResult,
@@ -73,7 +74,10 @@ def update_features(
             records.append(FeatureLevelRecord(name=update.feature, feature_level=update.max_version_level))
     enables_elr, decrease = eligible_leaders.is_enabled_by(records), eligible_leaders.NO_DECREASE
     if enables_elr:
-        records[:0] = eligible_leaders.enablement_records(context.image, context.config)
+        configs = [*eligible_leaders.enablement_records(context.image, context.config)]
+        for config in configs:
+            guardrails.check_min_isr(context, CLUSTER, config.value)
+        records[:0] = configs
         decrease = eligible_leaders.min_isr_decrease(context, unpack_min_isr(request.brokers_min_isr))
     named = request.feature_updates if context.api_version <= LAST_VERSION_WITH_RESULTS else ()
     results = tuple(UpdatableFeatureResult(feature=update.feature) for update in named)

@@ -1,13 +1,198 @@
-"""Refuses the requests that violate a guardrail: protected topics and limits."""
+"""Refuses the requests that violate a guardrail: protected topics and limits.
 
-from typing import NoReturn
+The guardrails from before a request apply to all of it, so lifting one always takes a request of its own.
+"""
 
-from quorate.controller.handlers.context import Context
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cached_property
+from typing import Final, NoReturn
+
+from quorate.controller.handlers.context import MIN_ISR, UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.result import reject
+from quorate.controller.wording import one_line
+from quorate.metadata.configs.keys import TOPIC_KEYS
+from quorate.metadata.configs.validators import ConfigValue
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.guardrails import refusal_message
+from quorate.metadata.image.configs import BROKER, CLUSTER, TOPIC, Resource
+from quorate.metadata.image.guardrails import (
+    INTERNAL_TOPICS,
+    PREFIX,
+    Kind,
+    Violation,
+    refusal_message,
+    why_invalid,
+)
+
+_Changes = Mapping[str, str | None]
+_STEM: Final = PREFIX.removesuffix(".")
+"""It also matches misspellings such as `quorate.guardrails.`, which would pass for a plugin's keys."""
+_HARMFUL_SWITCHES: Final = {
+    UNCLEAN_ELECTION: True,
+    "remote.storage.enable": False,
+    "remote.log.delete.on.disable": True,
+}
+GUARDED_DEFAULTS: Final = {
+    "log.cleanup.policy": "cleanup.policy",
+    "log.retention.ms": "retention.ms",
+    "log.retention.bytes": "retention.bytes",
+    "log.cleaner.delete.retention.ms": "delete.retention.ms",
+    "log.cleaner.min.compaction.lag.ms": "min.compaction.lag.ms",
+    UNCLEAN_ELECTION: UNCLEAN_ELECTION,
+}
+"""The broker configs that can discard messages, with their topic configs. Their other synonyms are not dynamic."""
+_BROKER_KEYS: Final = {topic_key: broker_key for broker_key, topic_key in GUARDED_DEFAULTS.items()}
 
 
 def refuse(context: Context, key: str, what: str, code: ErrorCode = ErrorCode.policy_violation) -> NoReturn:
     """Rejects one item of a request, and says how to lift the guardrail. `what` is a sentence without its period."""
+    context.violations.append(Violation(key, what))
     reject(code, refusal_message(key, what))
+
+
+def enforce(context: Context, violation: Violation | None) -> None:
+    if violation is not None:
+        refuse(context, violation.key, violation.what)
+
+
+def check_partition_counts(context: Context, topic: str, *, in_topic: int, in_request: int) -> None:
+    """Checks the caps. `in_request` counts the new partitions of this topic and of the accepted ones before it."""
+    for kind, holder, count in (
+        (Kind.MAX_TOPIC_PARTITIONS, "it", in_topic),
+        (Kind.MAX_PARTITIONS, "the cluster", context.image.topics.partition_count + in_request),
+    ):
+        cap = context.guardrails.limit(kind)
+        if cap is not None and count > cap and topic not in INTERNAL_TOPICS:
+            what = f"Topic '{topic}' is too large: {holder} would have {count} partitions, and the limit is {cap}"
+            refuse(context, kind.key(), what)
+
+
+def check_min_isr(context: Context, resource: Resource, text: str | None) -> None:
+    """Checks the min.insync.replicas that a topic or broker would have. None is a value in the brokers' own files."""
+    type_, name = resource
+    floor = context.guardrails.limit(Kind.MIN_INSYNC_REPLICAS)
+    if floor is None or text is None or name in INTERNAL_TOPICS:
+        return
+    value = _parsed(MIN_ISR, text)
+    if not isinstance(value, int) or value < floor:
+        holder = f"Topic '{name}'" if type_ == TOPIC else f"Broker {name}" if name else "The cluster"
+        what = f"{holder} would have {MIN_ISR}={one_line(text)}; set it to at least {floor}"
+        refuse(context, Kind.MIN_INSYNC_REPLICAS.key(), what)
+
+
+def validate_keys(resource: Resource, current: Mapping[str, str], changes: _Changes) -> None:
+    """Rejects a guardrail that would have no effect. An unchanged one is validated only when it is sent alone."""
+    for key, value in changes.items():
+        if key.startswith(_STEM) and value is not None and (len(changes) == 1 or current.get(key) != value):
+            reason = why_invalid(key, value)
+            if resource != CLUSTER:
+                reason = "it must be a cluster-wide broker config (--entity-type brokers --entity-default)"
+            if reason is not None:
+                reject(ErrorCode.invalid_config, f"Invalid guardrail {one_line(key)}: {reason}.")
+
+
+class ConfigGuard:
+    """Checks the config changes of one request, each on top of those that were accepted before it.
+
+    Otherwise a request could delete a topic's override in favor of a harmless default, and also lower that default.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._accepted: dict[Resource, _Changes] = {}
+
+    def admit(self, resource: Resource, changes: _Changes) -> None:
+        """Refuses the valid changes of a resource, or records them as accepted."""
+        type_, name = resource
+        if type_ not in (TOPIC, BROKER):
+            return
+        for key, value in sorted(changes.items()):
+            if value == self._stored(resource, key):
+                continue
+            if key == MIN_ISR:
+                for _, new in self._effective(resource, key, value):
+                    check_min_isr(self._context, resource, new)
+            elif type_ == TOPIC and (key in _BROKER_KEYS or key in _HARMFUL_SWITCHES):
+                self._check_loss(resource, key, value, [name])
+            elif type_ == BROKER and key in GUARDED_DEFAULTS:
+                self._check_loss(resource, key, value, self._inheriting(GUARDED_DEFAULTS[key]))
+        self._accepted[resource] = changes
+
+    def _check_loss(self, resource: Resource, key: str, value: str | None, topics: Iterable[str]) -> None:
+        for old, new in self._effective(resource, key, value):
+            if _keeps_messages(GUARDED_DEFAULTS.get(key, key), old, new):
+                continue
+            for topic in topics:
+                if protection := self._context.guardrails.protection(topic):
+                    change = f"changing {key} from {_shown(old)} to {_shown(new)}"
+                    what = f"Topic '{topic}' is protected, and {change} could discard its messages"
+                    refuse(self._context, protection, what)
+
+    def _effective(
+        self, resource: Resource, key: str, value: str | None
+    ) -> Iterator[tuple[str | None, str | None]]:
+        """Yields the effective value before and after a change, for each default that a node may apply."""
+        broker_key = _BROKER_KEYS.get(key, key)
+        default = None
+        if key in (MIN_ISR, UNCLEAN_ELECTION):  # controllers apply these themselves
+            default = self._context.config.static.get(key, TOPIC_KEYS[key].default)
+        if resource != CLUSTER:
+            default = self._stored(CLUSTER, broker_key, default)
+        defaults = [default]
+        if not TOPIC_KEYS[GUARDED_DEFAULTS.get(key, key)].synonyms:
+            defaults = [TOPIC_KEYS[key].default]
+        elif resource[0] == TOPIC:
+            defaults += [self._stored(node, broker_key, default) for node in self._nodes]
+        for inherited in dict.fromkeys(defaults):
+            yield self._stored(resource, key, inherited), inherited if value is None else value
+
+    def _stored(self, resource: Resource, key: str, default: str | None = None) -> str | None:
+        before = self._context.image.configs.of(*resource).get(key)
+        value = self._accepted.get(resource, {}).get(key, before)
+        return default if value is None else value
+
+    def _inheriting(self, key: str) -> Iterator[str]:
+        """Yields the protected topics without an override. Their replicas can move, so every broker counts."""
+        for topic in self._protected:
+            if self._stored((TOPIC, topic), key) is None:
+                yield topic
+
+    @cached_property
+    def _protected(self) -> list[str]:
+        return [*filter(self._context.guardrails.protection, self._context.image.topics.names())]
+
+    @cached_property
+    def _nodes(self) -> list[Resource]:
+        image = self._context.image
+        controllers = (self._context.config.node_id, *image.cluster.registered_controllers)
+        return [
+            (BROKER, str(id)) for id in sorted({*image.cluster.brokers, *image.awaited_brokers, *controllers})
+        ]
+
+
+def _keeps_messages(key: str, old: str | None, new: str | None) -> bool:
+    """Whether the new value of a topic config certainly keeps all that the old one did. None is an unknown value."""
+    before, after = _parsed(key, old), _parsed(key, new)
+    match after:
+        case bool():
+            return after == before or after != _HARMFUL_SWITCHES[key]
+        case tuple():
+            return set(after) <= set(before if isinstance(before, tuple) else ())
+        case int():
+            return _retention(after) >= _retention(before)
+        case _:
+            return False
+
+
+def _retention(value: ConfigValue) -> float:
+    """Returns a limit of time or size. An unknown one may be unlimited."""
+    return value if isinstance(value, int) and 0 <= value < 2**63 - 1 else math.inf
+
+
+def _parsed(key: str, text: str | None) -> ConfigValue:
+    """Returns None for an unknown value, such as the placeholder of a config provider."""
+    return TOPIC_KEYS[key].parse(text) if TOPIC_KEYS[key].accepts(text) else None
+
+
+def _shown(text: str | None) -> str:
+    return "the unknown value in the brokers' own files" if text is None else f"'{one_line(text)}'"

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 
+from quorate.controller.handlers import guardrails
 from quorate.controller.handlers.assignments import (
     NewPartitions,
     check_manual_assignment,
@@ -73,6 +74,9 @@ def _add_partitions(
             f"Attempted to add {additional} additional partition(s), but {len(growth.assignments)} assignment(s) "
             "were specified. Name the new partitions only, or leave the assignment to the controller.",
         )
+    guardrails.check_partition_counts(
+        context, topic.name, in_topic=growth.count, in_request=len(before) + additional
+    )
     context.check_record_limit(before, additional, f"growing topic '{growth.name}' and those before it")
     context.budget.take(additional)  # as in Kafka, also if the replicas cannot be placed
     factor = _replication_factor(topic)

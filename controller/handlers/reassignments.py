@@ -22,7 +22,7 @@ from typing import Final
 
 import attrs
 
-from quorate.controller.handlers import absence, former_isr
+from quorate.controller.handlers import absence, former_isr, guardrails
 from quorate.controller.handlers.assignments import check_manual_assignment
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import LeaderEligibility
@@ -120,6 +120,8 @@ def _alter(
     check_manual_assignment(context, name, requested.replicas, _ANY_REPLICA_COUNT, partition.replicas)
     if not may_resize:
         _require_same_size(partition, requested.replicas)
+    factor = len(partition.replicas) - max(len(partition.adding_replicas), len(partition.removing_replicas))
+    guardrails.enforce(context, context.guardrails.against_factor(name, len(requested.replicas), factor))
     target = _reassignment_target(context, partition, requested.replicas)
     return _change(context, topic, requested.partition_index, partition, target)
 

@@ -16,13 +16,14 @@ from uuid import UUID
 
 import attrs
 
+from quorate.controller.handlers import guardrails
 from quorate.controller.handlers.assignments import (
     NewPartitions,
     check_manual_assignment,
     require_active,
 )
 from quorate.controller.handlers.configs import check_topic_configs, config_record
-from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import ControllerResult, Records, TooLarge, reject
 from quorate.controller.policies import ConfigsToAlter, TopicToCreate
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
@@ -30,6 +31,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import new_topic_configs
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC, ZERO_UUID, random_uuid
+from quorate.metadata.image.configs import CLUSTER
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.protocol.topics import (
     CreatableTopic,
@@ -92,6 +94,7 @@ class _Creation:
     repeated: set[str]
     partitions: NewPartitions
     records: Records = attrs.Factory(Records)
+    partition_count: int = 0
     names: dict[str, str] = attrs.Factory(dict)
     """The topics created by this request, by their collision form."""
     shown_configs: dict[tuple[tuple[str, str], ...], tuple[CreatableTopicConfigs, ...]] = attrs.Factory(dict)
@@ -110,6 +113,8 @@ def _create_topic(creation: _Creation, topic: CreatableTopic) -> CreatableTopicR
     if overrides:
         _check_config_policy(context, topic.name, overrides)
     assignments = _assignments(creation, topic, len(overrides))
+    if context.guardrails:
+        _check_limits(creation, topic.name, overrides, assignments)
     if context.policies.create_topic is not None:
         _check_policy(context, topic, overrides, assignments)
     context.budget.take(len(assignments))
@@ -118,8 +123,21 @@ def _create_topic(creation: _Creation, topic: CreatableTopic) -> CreatableTopicR
     for key, value in overrides.items():
         creation.records.append(config_record(ResourceType.TOPIC, topic.name, key, value))
     creation.records.extend(creation.partitions.records(topic_id, 0, assignments))
+    creation.partition_count += len(assignments)
     creation.names[_collision_form(topic.name)] = topic.name
     return _result(creation, topic.name, topic_id, overrides, assignments)
+
+
+def _check_limits(
+    creation: _Creation, name: str, overrides: Mapping[str, str], assignments: Sequence[tuple[int, ...]]
+) -> None:
+    context, count = creation.context, len(assignments)
+    guardrails.check_partition_counts(
+        context, name, in_topic=count, in_request=creation.partition_count + count
+    )
+    guardrails.enforce(context, context.guardrails.against_factor(name, len(assignments[0])))
+    min_isr = overrides.get(MIN_ISR, context.image.configs.of(*CLUSTER).get(MIN_ISR))
+    guardrails.check_min_isr(context, (ResourceType.TOPIC, name), min_isr)
 
 
 def _check_config_policy(context: Context, name: str, overrides: Mapping[str, str]) -> None:
@@ -372,6 +390,7 @@ def _deletion(context: Context, topic: TopicImage, *, is_named_twice: bool) -> D
             reject(
                 ErrorCode.invalid_request, "The provided topic name maps to an ID that was already supplied."
             )
+        guardrails.enforce(context, context.guardrails.against_deletion(topic.name))
         context.budget.take(topic.partition_count)
     except RequestRejected as rejection:
         return _not_deleted(topic.name, topic.id, rejection)

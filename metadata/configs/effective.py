@@ -18,6 +18,7 @@ from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.configs.keys import (
     CLIENT_METRICS_KEYS,
     GROUP_KEYS,
+    GUARDRAIL_PREFIX,
     TOPIC_KEYS,
     ConfigKey,
     Synonym,
@@ -197,6 +198,8 @@ def _resource_config(
 
 
 def _broker_config(name: str, key: ConfigKey | None, node: NodeConfigs) -> EffectiveConfig:
+    if name.startswith(GUARDRAIL_PREFIX):
+        key = ConfigKey(name=name, type=ConfigType.STRING, default=None, scope=Scope.CLUSTER_WIDE)
     synonyms: tuple[Synonym, ...] = (Synonym(name),)
     if key is not None and key.synonyms:
         synonyms = key.synonyms

@@ -27,6 +27,7 @@ from quorate.metadata.configs.validators import (
     validator_from,
 )
 
+GUARDRAIL_PREFIX = "quorate.guard."
 _AROUND_COMMAS = " \t\n\r\f\v"
 _DOUBLE = re.compile(r"[+-]?([0-9]++\.?[0-9]*+|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[dDfF]?")
 
@@ -212,6 +213,8 @@ def suggest_key(table: KeyTable, name: str) -> Synonym | None:
 
 def is_sensitive(resource_type: int, name: str) -> bool:
     """Whether a value must be hidden. Unknown keys count as sensitive."""
+    if resource_type == ResourceType.BROKER and name.startswith(GUARDRAIL_PREFIX):
+        return False
     key = key_for(resource_type, name)
     if key is None and resource_type in _TABLES_3_9:
         key = _TABLES_3_9[resource_type].by_name.get(name)

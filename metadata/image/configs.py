@@ -23,7 +23,8 @@ BROKER: Final = 4
 Resource: TypeAlias = tuple[int, str]
 """The type and the name of a resource. The default of all brokers has the name ""."""
 
-_CLUSTER: Final = (BROKER, "")
+CLUSTER: Final = (BROKER, "")
+"""The resource with the defaults of all brokers."""
 _NO_CONFIGS: Final[Map[str, str]] = Map()
 
 
@@ -98,6 +99,6 @@ class ConfigsDelta:
         if removed or added:
             order = order.changed(removed, added)
         guardrails = self._base.guardrails
-        if _CLUSTER in self.changed:
-            guardrails = guardrails.changed(self.changed[_CLUSTER])
+        if CLUSTER in self.changed:
+            guardrails = guardrails.changed(self.changed[CLUSTER])
         return ConfigsImage(resources, order, guardrails)

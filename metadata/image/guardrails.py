@@ -7,15 +7,18 @@ guardrail is a part of its key. A Kafka controller stores any text, so invalid e
 import enum
 import re
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
 from immutables import Map
 
+from quorate.metadata.configs.keys import GUARDRAIL_PREFIX
 from quorate.metadata.image.patch import patched
 from quorate.metadata.topic_names import is_topic_name
 
-PREFIX: Final = "quorate.guard."
+PREFIX: Final = GUARDRAIL_PREFIX
+OBSERVED_REFUSALS: Final = "quorate.observed.guardrail.refusals"
+"""A controller's latest refusals, as JSON."""
 ON: Final = "true"
 """The value of a guardrail for a topic, a prefix or a broker."""
 MAX_SHUTDOWN_DELAY_MS: Final = 120_000
@@ -78,7 +81,7 @@ def why_invalid(key: str, value: str) -> str | None:
     """Returns why a config is not a valid guardrail, or None."""
     parts = split_key(key)
     if parts is None:
-        return f"the key must start with {PREFIX} and one of {', '.join(Kind)}"
+        return f"it is unknown. The kinds after {PREFIX} are {', '.join(Kind)}"
     kind, subject = parts
     if kind in LIMITS:
         is_valid = _is_number(value.strip(), 1, LIMITS[kind])
@@ -103,13 +106,24 @@ def refusal_message(key: str, what: str) -> str:
     )
 
 
+class Violation(NamedTuple):
+    """A guardrail's key, and a sentence about the change that it forbids."""
+
+    key: str
+    what: str
+
+    @property
+    def message(self) -> str:
+        return refusal_message(self.key, self.what)
+
+
 @attrs.frozen
 class Guardrails:
     """The guardrails of a cluster. It is true if any is in force. No lookup depends on their number."""
 
     _subjects: Mapping[Kind, Map[str, str]] = attrs.Factory(dict)
     """The values of each kind that is in use, by subject."""
-    ignored: Map[str, str] = Map()
+    ignored: Map[str, str] = attrs.Factory(Map)
     """The stored keys that are invalid, each with the reason."""
     no_replicas: frozenset[int] = frozenset()
     """The brokers that get no new replicas."""
@@ -148,6 +162,9 @@ class Guardrails:
     def __bool__(self) -> bool:
         return bool(self._subjects)
 
+    def __len__(self) -> int:
+        return sum(map(len, self._subjects.values()))
+
     def subjects(self, kind: Kind) -> Mapping[str, str]:
         """Returns the values of one kind by subject, in an order that differs between processes."""
         return self._subjects.get(kind, {})
@@ -164,6 +181,18 @@ class Guardrails:
     def protection(self, topic: str) -> str | None:
         """Returns a key that protects the topic, or None."""
         return self._key_for(topic, Kind.PROTECT_TOPIC, Kind.PROTECT_PREFIX)
+
+    def against_deletion(self, topic: str) -> Violation | None:
+        key = self.protection(topic)
+        return None if key is None else Violation(key, f"Topic '{topic}' is protected, and cannot be deleted")
+
+    def against_factor(self, topic: str, factor: int, before: int = _MAX_INT32) -> Violation | None:
+        """Checks a new replication factor. A partition that was below the floor `before` may move or grow."""
+        floor = self.limit(Kind.MIN_REPLICATION_FACTOR)
+        if floor is None or factor >= min(floor, before) or topic in INTERNAL_TOPICS:
+            return None
+        what = f"Topic '{topic}' would have a replication factor of {factor}, and the minimum is {floor}"
+        return Violation(Kind.MIN_REPLICATION_FACTOR.key(), what)
 
     def leader_replacement(self, topic: str) -> str | None:
         """Returns a key that lets the controller replace the topic's unreachable leaders, or None."""

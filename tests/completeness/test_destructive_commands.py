@@ -18,7 +18,8 @@ DESTROYS = named("""
     topics alter|delete; brokers drain|unregister; partitions elect-leaders; configs alter; acls remove; quotas alter;
     users alter|delete; tokens expire; features upgrade|downgrade|disable; snapshot rotate; storage recover|restore;
     quorum remove-controller|replace-controller|unregister-controller; migrate run|finalize|rollback;
-    migrate offline convert|prepare|repair|revert; partitions reassign execute; partitions rebalance|recover
+    migrate offline convert|prepare|repair|revert; partitions reassign execute; partitions rebalance|recover;
+    guardrails set|remove
 """)
 DESTROYS_NOTHING = {
     "it only reads": """
@@ -26,7 +27,7 @@ DESTROYS_NOTHING = {
         quorum status|check-recovery|describe|watch; brokers list|describe; partitions reassign generate|list;
         configs describe; acls list; quotas list|describe; users list|describe; tokens describe; features describe;
         log dump|tail|verify|diff|export; snapshot verify; image ls|cat|tree; migrate plan|status|verify;
-        migrate offline inspect|verify; zookeeper ls|get; cluster id; docs
+        migrate offline inspect|verify; zookeeper ls|get; cluster id; docs; guardrails list
     """,
     "it only adds": """
         storage format|import-kraft|export-kraft; quorum check-controller|add-controller; topics create; acls add;

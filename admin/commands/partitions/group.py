@@ -21,6 +21,7 @@ from quorate.admin.cli.command_line import corrected
 from quorate.admin.cli.impact import DryRunOption, show_dry_run, show_impact
 from quorate.admin.cli.options import command_group
 from quorate.admin.client import elections, impact
+from quorate.admin.client.guardrails import require_replication_floor
 from quorate.admin.client.partitions import require_topics
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.commands.partitions.longest_log import elect_longest_logs
@@ -229,6 +230,17 @@ async def _start(
             )
         check_items("accepted", _failed(rejections), len(requested), "correct the plan. Nothing was changed")
     moves = _moves(reading, requested)
+    await require_replication_floor(
+        session,
+        (
+            (
+                move.topic,
+                len(move.after),
+                min(len(move.before), len(reading.view.assignments[move.topic_partition])),
+            )
+            for move in moves
+        ),
+    )
     warnings = await _move_warnings(session, reading, requested)
     warnings += await read_permission_warnings(session, moves, is_throttled=False)
     if dry_run:

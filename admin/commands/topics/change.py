@@ -250,7 +250,7 @@ async def delete_topics(
 ) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
     names = await literal_names(session, topic, if_exists=if_exists)
-    read = partial(impact.topic_deletion_impact, session, names, if_exists=if_exists)
+    read = partial(impact.topic_deletion_impact, session, names, if_exists=if_exists, dry_run=dry_run)
     await show_impact(session, read, dry_run=dry_run)
     if dry_run:
         return

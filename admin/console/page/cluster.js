@@ -7,17 +7,20 @@ import {
   CONDITIONS, card, code, empty, healthPills, hint, number, pager, pill, plural, table, topicLink,
 } from "./parts.js";
 import { address, link } from "./route.js";
+import { dateTime } from "./time.js";
 
 const STATIC_CONFIGS = "A broker's own file is not in the metadata log; it can override Kafka's defaults.";
 const ROW_NOUNS = {
   brokers: "broker", configs: "dynamic config", acls: "ACL", users: "credential", quotas: "quota", features: "feature",
+  guardrails: "guardrail",
 };
 const CELLS = {
   broker: (broker) => link({ view: "history", broker }, broker),
-  state: (state) => pill(state, { active: "good", "shutting down": "warn" }[state] ?? "bad"),
+  state: (state) => pill(state, { active: "good", "shutting down": "warn", unused: "warn" }[state] ?? "bad"),
   permission: (permission) => pill(permission, permission === "DENY" ? "bad" : "good"),
   "set on": (name) => name.startsWith("topic ") ? topicLink(name.slice("topic ".length), name) : name,
   key: code,
+  guardrail: code,
   value: code,
   listeners: code,
   "online directories": code,
@@ -85,6 +88,19 @@ export async function tableView(query, status) {
     isConfigs && hint("A topic's value overrides a broker's, which overrides that of all brokers. ", STATIC_CONFIGS));
 }
 
+export async function guardrailsView(query, status) {
+  const live = !query.at && status.quorum?.guardrails;
+  const refusalRow = ({ time_ms, operation, key, count }) =>
+    ({ time: el("time", {}, dateTime(time_ms)), request: operation, guardrail: code(key), "refused items": number(count) }));
+  return [
+    live && live.warnings.map((text) => el("div", { class: "card notice warn" }, `Warning: ${text}.`)),
+    await tableView(query, status),
+    live && card("Latest refusals", null,
+      live.refusals.length ? table(live.refusals.map(refusalRow)) : empty("Nothing was refused."),
+      hint("Each controller remembers its last 20 until it restarts. The audit log has all, with their principals.")),
+  ];
+}
+
 export async function topicView(query, { canChange }) {
   const data = await get("topic", query);
   const topic = data.name;
@@ -96,6 +112,7 @@ export async function topicView(query, { canChange }) {
   const facts = [plural(data.partitions, "partition"), replicas, `min ISR ${data.min_isr}`];
   return [
     el("div", { class: "row", id: "facts" }, healthPills(data.health),
+      data.protection && link({ view: "guardrails" }, pill("protected", "good")),
       el("span", { class: "hint spread" }, facts.join(" · "), " · id ", code(data.id)),
       canChange && ["alter", "config", "delete"].map((name) => actionButton(name, { topic }))),
     data.onsets.map(onsetCard),

@@ -1,7 +1,7 @@
 // The frame of the console: it follows the server's status and draws the view that the address names.
 
 import { el, errorBox, fill, get, themeButton } from "./base.js";
-import { overviewView, tableView, topicView, topicsView } from "./cluster.js";
+import { guardrailsView, overviewView, tableView, topicView, topicsView } from "./cluster.js";
 import { compareView, historyView, timeline } from "./history.js";
 import { card, code, empty, hint, pill } from "./parts.js";
 import { quorumView } from "./quorum.js";
@@ -17,6 +17,7 @@ const VIEWS = new Map(Object.entries({
   topic: { draw: topicView },
   brokers: { title: "Brokers", draw: tableView, search: true },
   configs: { title: "Configs", draw: tableView, search: true },
+  guardrails: { title: "Guardrails", draw: guardrailsView, search: true, showsQuorum: true },
   acls: { title: "ACLs", draw: tableView, search: true },
   users: { title: "Users", draw: tableView, search: true },
   quotas: { title: "Quotas", draw: tableView, search: true },

@@ -18,6 +18,7 @@ from quorate.metadata.raft.core.messages import AddVoterResponse, LeaderAndEpoch
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory, VoterSet, voter_entry
 from quorate.metadata.server.log_sink import LINE_BYTES
 from tests.controller.cluster_state import config, directory
+from tests.controller.handlers.config_requests import BROKER, SET, resource
 from tests.controller.server_rig import Sent
 from tests.controller.stepped_controller import SteppedController, control_batch, create, set_config
 
@@ -40,6 +41,8 @@ class Audited(SteppedController):
             self.trail.on_committed(event.batches, NO_VOTERS, None)
         effects = super().step(event)
         self.trail.on_appended(effects.writes)
+        for refusal in effects.refusals:
+            self.trail.on_refused(refusal)
         return effects
 
     def take(self) -> list[Any]:
@@ -277,3 +280,21 @@ def test_a_voter_change_that_timed_out_is_written_only_if_its_own_record_is_comm
 
     found = [(line["principal"], line["offset"], line["changes"][0]["change"]) for line in node.take()]
     assert found == ([("User:alice", 50, "add_voter")] if committed_epoch == 1 else [])
+
+
+def test_a_refusal_is_logged_and_counted_unless_it_is_a_dry_run(node: Audited) -> None:
+    key = "quorate.guard.max.partitions"
+    node.call(configs.IncrementalAlterConfigsRequest(resources=(resource(BROKER, "", (SET, key, "3")),)))
+    assert [(change["key"], change["value"]) for change in node.changes()] == [(key, "3")]
+    node.submit(create("uncommitted", partitions=3))
+    node.submit(attrs.evolve(create("tried"), validate_only=True))
+    node.submit(create(*(f"t{number}" for number in range(40))), principal="User:alice")
+    node.turn()
+    (line,) = node.take()
+    assert (line["principal"], line["operation"], line["changes"]) == ("User:alice", "CreateTopics", [])
+    assert (line["refused_count"], len(line["refused"])) == (40, lines.MAX_ITEMS)
+    assert line["refused"][0] == {
+        "guardrail": key,
+        "reason": "Topic 't0' is too large: the cluster would have 4 partitions, and the limit is 3",
+    }
+    assert node.controller.counters.guardrail_refusals == 40
