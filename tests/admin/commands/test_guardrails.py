@@ -1,0 +1,85 @@
+"""`quorate guardrails`, and refusals in the dry runs of other commands."""
+
+import json
+
+import pytest
+
+from quorate.admin.clusters.cluster_files import ClusterSpec
+from tests.admin.command import dev_cluster
+from tests.admin.commands.documented_json import check_documented
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    spec = ClusterSpec(
+        controllers=1,
+        brokers=2,
+        controller_settings={"broker.session.timeout.ms": "120000"},
+        broker_settings={"min.insync.replicas": "2"},
+    )
+    with dev_cluster(tmp_path_factory.mktemp("dev") / "cluster", spec) as ready:
+        yield ready
+
+
+def test_guardrails_are_set_listed_named_in_dry_runs_and_removed(ask, settled, topic, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert ask(f"topics create --topic {topic} --replication-factor 2")[0] == 0
+    settled(f"topics describe --topic {topic}", bool)
+    protect, floor = f"protect.topic.{topic}", "min.replication.factor"
+    _, result = ask(f"guardrails set {protect} quorate.guard.{floor}=2 leads.last.7")
+    check_documented("guardrails set", result)
+    assert result["warnings"] == ["no topic or broker matches leads.last.7 yet; check the spelling"]
+    assert ask(f"guardrails remove {protect} --dry-run")[0] == 0
+    listed = settled("guardrails list", lambda document: document["guardrails"])
+    check_documented("guardrails list", listed)
+    assert [(row["name"], row["value"], row["state"]) for row in listed["guardrails"]] == [
+        ("leads.last.7", "true", "unused"),
+        (floor, "2", "active"),
+        (protect, "true", "active"),
+    ]
+    assert "guardrails" not in str(ask("quorum status")[1]["warnings"])
+
+    plan = {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [101]}]}
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+    ask(f"configs alter --topic {topic} --add-config min.insync.replicas=1")
+    settled(f"configs describe --topic {topic}", lambda document: "min.insync.replicas" in str(document))
+    for line, name in (
+        (f"topics delete --topic {topic}", protect),
+        (f"configs alter --topic {topic} --add-config retention.ms=1", protect),
+        ("topics create --topic thin --replication-factor 1", floor),
+        (f"topics alter --topic {topic} --replication-factor 1 --yes", floor),
+        ("partitions reassign execute --reassignment-json-file plan.json", floor),
+    ):
+        for options in (["--dry-run"], []):
+            code, document = ask(line, *options)
+            assert code == 1, (line, document)
+            assert f"quorate guardrails remove {name}" in str(document), (line, document)
+
+    _, result = ask(f"guardrails remove {protect} {floor} leads.last.7 max.partitions")
+    check_documented("guardrails remove", result)
+    assert [row["existed"] for row in result["guardrails"]] == [True, True, True, False]
+    assert ask(f"topics delete --topic {topic}")[0] == 0
+
+
+def test_set_states_the_costs_of_failover_rules_and_the_missing_config(ask, settled, topic):
+    ask(f"topics create --topic {topic}")
+    settled(f"topics describe --topic {topic}", bool)
+    _, result = ask(
+        f"guardrails set replace.unreachable.leader.topic.{topic} shutdown.delay.ms=60000 --dry-run"
+    )
+    expected = ("acks=1", "75 s longer", "--add-config min.insync.replicas=2", f"no leader of {topic}")
+    for text, warning in zip(expected, result["warnings"], strict=True):
+        assert text in warning
+    assert ask("guardrails list")[1]["guardrails"] == []
+
+
+def test_invalid_guardrails_are_usage_errors(ask):
+    for line in (
+        "set shutdown.delay.ms=120001",
+        "set max.partitions",
+        "set protect.topics.a",
+        "remove protect",
+    ):
+        assert ask(f"guardrails {line}")[0] == 2
