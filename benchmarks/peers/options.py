@@ -22,9 +22,9 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     choice.add_argument(
         "--systems",
         nargs="+",
-        choices=systems.SYSTEMS,
-        default=systems.DEFAULT,
-        help="the systems to compare (all but kafka-no-linger)",
+        default=list(systems.SYSTEMS),
+        metavar="SYSTEM",
+        help=f"the systems to compare ({' '.join(systems.SYSTEMS)}); NAME=PATH is another `quorate` command",
     )
     choice.add_argument(
         "--ensembles",
@@ -73,4 +73,4 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     if arguments.loads is not None:
         raise InvalidOptions("--loads needs --ensembles")
     programs = systems.Programs(kafka=arguments.kafka, etcd=arguments.etcd)
-    return await rounds.run(directory, names=arguments.systems, programs=programs, **method)
+    return await rounds.run(directory, systems=systems.chosen(arguments.systems, programs), **method)

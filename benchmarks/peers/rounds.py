@@ -17,7 +17,7 @@ import os
 import pathlib
 import statistics
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -28,7 +28,7 @@ from benchmarks.load import WITHIN_S
 from benchmarks.peers.generator import Sample, generate
 from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
-from benchmarks.peers.systems import SYSTEMS, Programs, System
+from benchmarks.peers.systems import System
 from quorate.admin.errors import Refused, TimedOut
 
 CLIENTS: Final = (1, 16, 64, 256)
@@ -41,8 +41,7 @@ _COLD_JIT_SHARE: Final = 0.10
 async def run(
     directory: pathlib.Path,
     *,
-    names: Sequence[str],
-    programs: Programs,
+    systems: Mapping[str, Callable[[pathlib.Path], System]],
     seconds: float,
     times: int,
     warm_up_s: float,
@@ -51,9 +50,9 @@ async def run(
     clusters: list[Cluster] = []
     missing = {}
     try:
-        for name in dict.fromkeys(names):
+        for name, make in systems.items():
             try:
-                clusters.append(Cluster(name, SYSTEMS[name](directory / name, programs)))
+                clusters.append(Cluster(name, make(directory / name)))
             except (Refused, TimedOut) as error:
                 missing[name] = str(error)
                 continue

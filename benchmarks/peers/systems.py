@@ -22,6 +22,7 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import attrs
@@ -31,10 +32,11 @@ from kazoo.client import KazooClient
 from benchmarks import load
 from benchmarks.kafka_controllers import kafka_controllers
 from benchmarks.load import WITHIN_S
+from benchmarks.options import THIS_TREE, InvalidOptions
 from benchmarks.peers.sessions import KEY, EtcdSession, KafkaSession, Session, ZooKeeperSession
 from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.clusters.cluster import NodeProcess
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.clusters.cluster import QUORATE, NodeProcess
+from quorate.admin.clusters.cluster_files import ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.kafka_distribution import from_maven, java
 from quorate.admin.clusters.server_process import (
     ZOOKEEPER_CLASS,
@@ -101,13 +103,24 @@ class _Controllers(System):
         await load.find_writer([Address(LOOPBACK, port)], within_s=WITHIN_S)
 
 
+class _InstalledNode(NodeProcess):
+    def __init__(self, files: NodeFiles, quorate: Sequence[str]) -> None:
+        super().__init__(files)
+        self._quorate = quorate
+
+    def _command(self) -> list[str]:
+        return [*self._quorate, *super()._command()[len(QUORATE) :]]
+
+
 class Quorate(_Controllers):
-    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
+    """The controllers of one installation of Quorate, whose `quorate` command is given. This tree formats them."""
+
+    def __init__(self, directory: pathlib.Path, command: Sequence[str]) -> None:
         wanted = ClusterSpec(controllers=len(_IDS), brokers=0, controller_settings=_KEEP_LEADER)
         with HeldPorts() as held:
             files = lay_out(directory, held, random.Random(), wanted)
-        self.nodes = {node.port: NodeProcess(node) for node in files.controllers}
-        self.version = _own_version()
+        self.nodes = {node.port: _InstalledNode(node, command) for node in files.controllers}
+        self.version = _own_version() if command == THIS_TREE else f"{_version(*command)}, {command[0]}"
 
 
 class Kafka(_Controllers):
@@ -237,14 +250,32 @@ class _ZooKeeperKeepingLeader(ZooKeeper):
     _sync_limit = 1800
 
 
-SYSTEMS: Final[Mapping[str, Callable[[pathlib.Path, Programs], System]]] = {
-    "quorate": Quorate,
+SYSTEMS: Final[Mapping[str, Callable[..., System]]] = {
+    "quorate": lambda directory, programs: Quorate(directory, THIS_TREE),
     "etcd": Etcd,
-    "zookeeper": lambda directory, _programs: _ZooKeeperKeepingLeader(directory),
+    "zookeeper": lambda directory, programs: _ZooKeeperKeepingLeader(directory),
     "kafka": Kafka,
     "kafka-no-linger": KafkaWithoutLinger,
 }
-DEFAULT: Final = ("quorate", "etcd", "zookeeper", "kafka")
+
+
+def chosen(names: Sequence[str], programs: Programs) -> dict[str, Callable[[pathlib.Path], System]]:
+    """Returns the constructor of each system of `--systems` by its name, or raises InvalidOptions."""
+    constructors: dict[str, Callable[[pathlib.Path], System]] = {}
+    for text in dict.fromkeys(names):
+        name, _, path = text.partition("=")
+        program = shutil.which(path)
+        if text in SYSTEMS:
+            constructors[name] = partial(SYSTEMS[name], programs=programs)
+        elif program is None:
+            raise InvalidOptions(
+                f"--systems {text}: give {', '.join(SYSTEMS)}, or NAME=PATH of an executable `quorate` command"
+            )
+        elif not name or name in SYSTEMS or name in constructors:
+            raise InvalidOptions(f"--systems {text}: each system needs a name of its own")
+        else:
+            constructors[name] = partial(Quorate, command=[str(pathlib.Path(program).absolute())])
+    return constructors
 
 
 def _ports(per_node: int) -> list[dict[int, int]]:

@@ -29,6 +29,9 @@ def test_the_parser_rejects_an_option_that_does_not_fit_the_benchmark(line, mess
     ("line", "message"),
     [
         ("peers --sides quorate", "needs --ensembles"),
+        ("peers --systems quorate kafak", "kafak: give quorate, etcd"),
+        ("peers --systems kafka=sh", "a name of its own"),
+        ("peers --systems old=sh old=env", "a name of its own"),
         ("peers --loads", "--loads needs --ensembles"),
         ("ensemble-backup --znodes 9999", "at least 10000"),
     ],
