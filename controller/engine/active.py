@@ -480,9 +480,10 @@ class ActiveController:
         """Runs queued requests until the turn is full, or until the first one has to wait or goes to the worker."""
         queue = leadership.queue
         limits = self._limits
+        if not queue or leadership.has_unfinished_operation():
+            return
+        is_raising_counters = leadership.tasks.is_raising_counters
         for _ in range(len(queue)):
-            if leadership.has_unfinished_operation():
-                return
             if not outcome.has_room(limits.operations_per_turn, limits.records_per_turn):
                 return
             pending = queue.first
@@ -490,7 +491,7 @@ class ActiveController:
                 outcome.responses.append(leadership.expire(queue.popleft()))
                 outcome.cost += 1 + pending.elements // _REJECTED_PER_UNIT
                 continue
-            if leadership.tasks.is_raising_counters:
+            if is_raising_counters:
                 return  # after a recovery, a request could hand out an epoch or an id that was used before
             cost = leadership.cost(pending)
             if cost > limits.long_cost and self._has_worker:
@@ -507,7 +508,9 @@ class ActiveController:
             outcome.cost += cost
             outbound = leadership.run_request(queue.popleft(), outcome)
             is_held = leadership.held.hold_if_deferred(pending, outbound.response, outcome.responses)
-            if not is_held and not leadership.has_unfinished_operation():
+            if leadership.has_unfinished_operation():
+                return
+            if not is_held:
                 self._send_or_park(leadership, pending, outbound, outcome)
 
     def _send_or_park(

@@ -77,7 +77,7 @@ class FitnessWatch:
         request = call.request
         if isinstance(request, brokers.BrokerHeartbeatRequest):
             self._lockouts.on_heartbeat(request.broker_id, self._machine.image.cluster)
-        elif not call.own_tags and isinstance(request, raft.VoteRequest | raft.BeginQuorumEpochRequest):
+        elif not call.own_tags and isinstance(request, (raft.VoteRequest, raft.BeginQuorumEpochRequest)):
             self.entry.on_contacted_by_kafka()
             self._mixed.denied.on_authorized(request)
 

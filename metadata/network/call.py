@@ -147,7 +147,7 @@ class Call:
     closes_connection: bool
     """Whether to close the connection after its pending responses. The service may set this before it responds."""
     unsent_error: ErrorCode
-    """Why the call was abandoned. The sink reads it."""
+    """Why the call was abandoned. It is set only then, for the sink."""
     data: bytes | None
     """The sink keeps the response here while it waits for earlier ones."""
 
@@ -155,19 +155,19 @@ class Call:
         self,
         sink: Sink,
         frame: bytes,
-        *,
         principal: str,
-        by_token: bool = False,
         client_host: str,
         listener_name: str,
         connection_id: int,
         received_ms: int,
-        forwarded: bool = False,
-        zk_mode_broker: "ForwardingBroker | None" = None,
+        by_token: bool = False,
         decode: Decode = decode_request,
         connected: Callable[[], bool] = lambda: True,
         uses_workers: bool = False,
         own_tags: bool = True,
+        *,
+        forwarded: bool = False,
+        zk_mode_broker: "ForwardingBroker | None" = None,
     ) -> None:
         """Decodes the frame.
 
@@ -201,7 +201,6 @@ class Call:
         self.verdicts = None
         self.closes_connection = False
         self.responded: bool = False
-        self.unsent_error = ErrorCode.unknown_server_error
         self.data = None
         self._sink = sink
         self._failed = False
@@ -256,6 +255,7 @@ class Call:
 
         def failed(error: Exception) -> None:
             survive(repr(self), error, request=self.summary())
+            self.unsent_error = ErrorCode.unknown_server_error
             self._sink.abandon(self)
 
         if self._mark_responded():

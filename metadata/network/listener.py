@@ -222,6 +222,16 @@ class Listener:
 class _Connection:
     """The server side of one client's connection: it reads requests, and writes their responses in order."""
 
+    # With more than 30 attributes each instance would have a dict of its own, which defeats Python's inline caches.
+    __slots__ = (
+        "_blocking_call", "_buffer", "_bursting", "_by_token", "_cancel_scope", "_clock", "_connection_id",
+        "_decode", "_deferred_frame", "_direct", "_finishing", "_identified_for", "_idle", "_intake",
+        "_is_closed", "_large_calls", "_limiter", "_limits", "_listener_name", "_muted_until_ms", "_own_tags",
+        "_pending", "_principal", "_protocol_error", "_reader_blocked", "_reader_waits", "_reading", "_ready",
+        "_reauthentication", "_received_bytes", "_serves", "_service", "_stream", "active_ms", "client_host",
+        "in_progress", "refusal", "unread_bytes",
+    )  # fmt: skip
+
     def __init__(
         self,
         connection_id: int,
@@ -485,16 +495,16 @@ class _Connection:
             call = Call(
                 self,
                 frame,
-                principal=self._principal,
-                by_token=self._by_token,
-                client_host=self.client_host,
-                listener_name=self._listener_name,
-                connection_id=self._connection_id,
-                received_ms=self.active_ms,
-                decode=decode,
-                connected=self.is_open,
-                uses_workers=True,
-                own_tags=self._own_tags,
+                self._principal,
+                self.client_host,
+                self._listener_name,
+                self._connection_id,
+                self.active_ms,
+                self._by_token,
+                decode,
+                self.is_open,
+                True,  # uses_workers
+                self._own_tags,
             )
         except UnsupportedRequest as error:
             if error.header.api_key != API_VERSIONS:

@@ -27,7 +27,8 @@ _BYTES_PER_ELEMENT: Final = 8
 
 def max_elements(frame_bytes: int) -> int:
     """Returns a request's element limit. It grows for frames above the default size, which an operator must allow."""
-    return max(MAX_ELEMENTS, frame_bytes // _BYTES_PER_ELEMENT)
+    by_size = frame_bytes // _BYTES_PER_ELEMENT
+    return by_size if by_size > MAX_ELEMENTS else MAX_ELEMENTS
 
 
 class ElementCount:

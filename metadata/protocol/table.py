@@ -248,7 +248,7 @@ def _read_header(frame: bytes) -> tuple[int, int, int, str | None, int]:
         raise RemoteProtocolError(
             f"{frame_description} is too short for a request: the header alone has {_HEADER.size} bytes"
         ) from None
-    end = _HEADER.size + max(size, 0)
+    end = _HEADER.size + size if size > 0 else _HEADER.size
     try:
         client_id = None if size < 0 else frame[_HEADER.size : end].decode()
     except UnicodeDecodeError as error:
@@ -273,7 +273,7 @@ def decode_request(frame: bytes | memoryview, max_elements: int | None = None) -
         UnsupportedRequest: an API or a version that is not in the table.
         RemoteProtocolError: the bytes are not such a request, or too many elements.
     """
-    data = bytes(frame)
+    data = frame if type(frame) is bytes else bytes(frame)
     key, version, correlation_id, client_id, position = _read_header(data)
     reader = _request_reader(key, version)
     if reader is None:
@@ -307,9 +307,11 @@ def check_elements(api_key: int, elements: int) -> None:
     Raises:
         RequestRejected: POLICY_VIOLATION for a write, as for too many records; otherwise INVALID_REQUEST.
     """
+    if elements <= sizes.MAX_ELEMENTS_OF_SMALL_API:
+        return
     api = APIS[api_key]
     if api.family == _RAFT_FAMILY or api.access is Access.CLUSTER_ACTION:
-        if api.name not in _UNSPLITTABLE and elements > sizes.MAX_ELEMENTS_OF_SMALL_API:
+        if api.name not in _UNSPLITTABLE:
             raise RequestRejected(
                 ErrorCode.invalid_request,
                 f"{api.name} has {elements} list elements; the limit is {sizes.MAX_ELEMENTS_OF_SMALL_API}.",
