@@ -313,13 +313,14 @@ def test_restore_refuses_the_backup_of_an_earlier_attempt(run, convert, zookeepe
 OWN = "listener.name.in.plain.sasl"
 SASL = "listener.security.protocol.map=IN:SASL_PLAINTEXT\ninter.broker.listener.name=IN\n"
 PLAIN = f"{SASL}sasl.mechanism.inter.broker.protocol=PLAIN\n"
+OAUTH = f"{SASL}sasl.mechanism.inter.broker.protocol=OAUTHBEARER\n"
 
 
 @pytest.mark.parametrize(
     ("settings", "code", "remedy"),
     [
-        (SASL, "controller-login", "--controllers-of kafka"),
-        (SASL, "controller-login", "--controller-security SSL"),
+        (OAUTH, "controller-login", "--controllers-of kafka"),
+        (OAUTH, "controller-login", "--controller-security SSL"),
         (
             f"{PLAIN}{OWN}.jaas.config=x\n{OWN}.server.callback.handler.class=a.B\n",
             "controller-login",
