@@ -20,6 +20,7 @@ from quorate.admin.errors import Refused
 from quorate.library.reporting import Warn
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
+from quorate.metadata.raft.log.retired import HAND_BACK, TAKE_OVER, Stage, SwapMark
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.system import mount_point, mount_table
 
@@ -96,7 +97,7 @@ def enable_search(root: Path) -> None:
     _CONTAINER.root = root
 
 
-def is_kafka_directory(directory: Path) -> bool:
+def has_kafka_data(directory: Path) -> bool:
     """Tells whether a directory has the data of a Kafka node, even if a take-over has retired it."""
     return _inspect(directory, _metadata_in) is _KAFKA
 
@@ -104,7 +105,7 @@ def is_kafka_directory(directory: Path) -> bool:
 def default_kafka_directory(root: Path) -> Path:
     """Returns the default directory of the Kafka image whose data this container has, or else the usual one."""
     directories = [root / path for path in _KAFKA_DIRECTORIES]
-    return next(filter(is_kafka_directory, directories), directories[0])
+    return next(filter(has_kafka_data, directories), directories[0])
 
 
 def is_static_voter(directory: Path) -> bool:
@@ -193,7 +194,8 @@ def _inspect(directory: Path, data_in: Callable[[Path], _Data | None]) -> _Data 
 
 def _metadata_in(directory: Path) -> _Data | None:
     identity = _read(directory / layout.META_PROPERTIES)
-    if "quorate.format=retired" in identity and _names(directory / "__cluster_metadata-0"):
+    mark = SwapMark.find(identity.encode())
+    if mark is not None and mark.command == (HAND_BACK if mark.stage is Stage.UNFINISHED else TAKE_OVER):
         return _KAFKA
     if "quorate.format=" in identity:
         return None if _is_member(identity) else _CONTROLLER

@@ -18,7 +18,7 @@ from quorate.admin.container.earlier_data import (
     MEMBER_DIRECTORY,
     default_kafka_directory,
     enable_search,
-    is_kafka_directory,
+    has_kafka_data,
     is_static_voter,
 )
 from quorate.admin.container.kafka_variables import controller_settings, kafka_variables
@@ -129,7 +129,7 @@ def _successor_directory(configured: str, node_id: str, args: Sequence[str]) -> 
 
     With unchanged variables, the configured directory is Kafka's. Only a subdirectory is sure to be on its volume.
     """
-    if is_kafka_directory(Path(configured)):
+    if has_kafka_data(Path(configured)):
         # `storage format` gets Kafka's directory and refuses it. Otherwise both directories could start.
         return configured if "format" in args else os.path.join(configured, f"quorate-{node_id}")
     if is_static_voter(Path(configured)) or "take-over" in args or "check-controller" in args:

@@ -62,6 +62,8 @@ from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed
 from quorate.metadata.network.security.certificates import FaultKind
 from quorate.metadata.network.security.tls import TlsConfigError
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.server.authorizer_loading import load_custom_authorizer
@@ -211,6 +213,7 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
     take_over = None
     if replaced is not None and replaced.kind is not Kind.QUORATE:
         findings += await _stop_findings(session, report, voters, replaced)
+    if replaced is not None and _runs_kafka(replaced, file.config):
         take_over, obstacles = _plan_take_over(file.config, kafka, report, cluster_id)
         findings += obstacles
     if verdict.allows(voting=False):  # otherwise the controller's own connection would only time out
@@ -262,6 +265,15 @@ def refuse_take_over(findings: Iterable[Incompatibility]) -> list[Incompatibilit
             remedy="\n".join(dict.fromkeys(finding.remedy for finding in blocking)),
         )
     return ordered
+
+
+def _runs_kafka(voter: DescribedNode, config: ControllerConfig) -> bool:
+    """Tells whether a voter is still a Kafka controller. A stopped one is, unless Quorate's directory can start."""
+    if voter.kind is None:
+        with contextlib.suppress(ExplainedError):
+            read_meta(RealFiles(), config.metadata_log_dir)
+            return False
+    return voter.kind is not Kind.QUORATE
 
 
 def _replaced_file(
@@ -365,7 +377,7 @@ def _own_findings(
             remedy="use the names that the other controllers have",
         )
     directory = file.config.metadata_log_dir
-    if kraft_log.log_directory(directory) != directory:
+    if os.path.isdir(directory / kraft_log.PARTITION) and kraft_log.log_directory(directory) != directory:
         yield Incompatibility(
             "kafkas-directory",
             VoterSeverity.REFUSED,

@@ -8,13 +8,17 @@ from typing import Final
 
 from quorate.admin.client.quorum_voters import VoterReport
 from quorate.admin.directories import kraft_log
+from quorate.admin.directories.swap_steps import Swap
+from quorate.admin.directories.voter_swap import source_identity
 from quorate.admin.mixed_quorum.nodes import DescribedNode
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.metadata.configs.java_values import split_list
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.raft.log import layout
-from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.raft.log.retired import TAKE_OVER
 from quorate.metadata.server.service_manager import probe_directory
 
 _VOTERS: Final = "controller.quorum.voters"
@@ -69,18 +73,21 @@ def voter_list_findings(
 
 
 def directory_findings(
-    kafka_dir: Path, config: ControllerConfig, cluster_id: str | None = None
+    kafka_dir: Path, config: ControllerConfig, cluster_id: str | None
 ) -> Iterator[Incompatibility]:
     """Checks that this user can retire the Kafka controller's directory, and copy it to metadata.log.dir."""
-    size = 0
+    swap = Swap(TAKE_OVER, kafka_dir, config.metadata_log_dir.absolute())
+    size, meta = 0, None
     try:
+        meta = source_identity(swap)
         size = _readable_bytes(kafka_dir / kraft_log.PARTITION)
         probe_directory(kafka_dir)
-        meta = kraft_log.read_identity(kafka_dir / kraft_log.PARTITION)
-    except (OSError, StorageRefused) as error:
+        probe_directory(kafka_dir / kraft_log.PARTITION)
+    except (OSError, ExplainedError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error.why
         yield _blocking(
             "source-directory",
-            f"User {os.getuid()} cannot take over {kafka_dir}: {getattr(error, 'why', error)}.",
+            f"User {os.getuid()} cannot take over {kafka_dir}: {reason}.",
             why="the take-over reads Kafka's log, and then marks that directory as retired",
             remedy="run the commands on the Kafka controller's host, as the user that owns its directory",
         )
@@ -92,11 +99,10 @@ def directory_findings(
                 why="a voter can continue only with its own log and vote",
                 remedy=f"run the commands on the host of controller {config.node_id}",
             )
-    target = config.metadata_log_dir.absolute()
-    if problem := _target_problem(target, size + _SPARE_BYTES):
+    if problem := _target_problem(swap, meta, size + _SPARE_BYTES):
         yield _blocking(
             "target-directory",
-            f"The log cannot be copied to {target}: {problem}.",
+            f"The log cannot be copied to {swap.target}: {problem}.",
             why="the take-over would fail while the Kafka controller is stopped",
             remedy="set metadata.log.dir to an empty directory that this user owns, on a volume with enough space",
         )
@@ -116,13 +122,15 @@ def _readable_bytes(partition: Path) -> int:
     return size
 
 
-def _target_problem(target: Path, needed_bytes: int) -> str | None:
-    existing = next(path for path in (target, *target.parents) if os.path.lexists(path))
+def _target_problem(swap: Swap, meta: MetaProperties | None, needed_bytes: int) -> str | None:
+    existing = next(path for path in (swap.target, *swap.target.parents) if os.path.lexists(path))
     try:
         probe_directory(existing)
         free = shutil.disk_usage(existing).free
-        if existing == target and layout.occupants(os.listdir(target)):
-            return "it is not empty"
+        if meta is not None:
+            swap.check_target(meta)
+    except ExplainedError as error:
+        return error.why or error.what
     except OSError as error:
         return f"user {os.getuid()} cannot write in {existing} ({error.strerror})"
     if free < needed_bytes:

@@ -210,9 +210,9 @@ def test_earlier_data_stops_only_a_controller_without_a_log(container, capsys, d
 @pytest.mark.parametrize(("directory", "is_set"), [("mnt/kafka", True), ("tmp/kafka-logs", False)])
 def test_the_successor_of_a_kafka_voter_never_bootstraps_or_formats(container, directory, is_set) -> None:
     variables = KAFKA | {"CLUSTER_ID": CLUSTER_ID, "KAFKA_LOG_DIRS": str(container.root / directory) * is_set}
-    container.mount(f"{directory}/__cluster_metadata-0/quorum-state")
     format_args = ("storage", "format", container.default_command[2], f"--cluster-id={CLUSTER_ID}")
-    for identity in (KAFKA_META, "version=retired-by-quorate\nquorate.format=retired\n"):
+    marked = KAFKA_META + 'quorate.format=retired\nquorate.swap={} 1 "/peer"\n'
+    for identity in (KAFKA_META, marked.format("retired take-over"), marked.format("unfinished hand-back")):
         container.mount(f"{directory}/meta.properties", identity)
 
         config = container.load(variables)

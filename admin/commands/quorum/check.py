@@ -100,6 +100,7 @@ def check_controller(
     """Checks if a controller can join a Kafka quorum.
 
     Lists the features and settings of this cluster that Quorate does not support, and the settings that differ.
+    If the controller can take over a Kafka voter, it prints the remaining commands.
     It changes nothing in the cluster, and the controller need not be running.
     Without --bootstrap and --command-config it uses the servers and credentials in CONFIG.
 

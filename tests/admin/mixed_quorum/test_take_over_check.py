@@ -11,6 +11,7 @@ from tests.controller.recorded_kafka import CLUSTER_ID
 from tests.rigs.ports import free_port
 
 CHECK = ("quorum", "check-controller")
+IDENTITY = f"version=1\ncluster.id={CLUSTER_ID}\ndirectory.id=AbcdefghijklmnopqrstuA\n"
 KAFKA_DIR = "kafka's data"
 
 
@@ -18,7 +19,7 @@ def kafka_voter(tmp_path, *, is_static=True, followers=(71, 72), **lag):
     directory = tmp_path / KAFKA_DIR
     (directory / "__cluster_metadata-0").mkdir(parents=True)
     (directory / "__cluster_metadata-0/quorum-state").write_text('{"leaderEpoch": 1}')
-    (directory / "meta.properties").write_text(f"version=1\nnode.id=70\ncluster.id={CLUSTER_ID}\n")
+    (directory / "meta.properties").write_text(f"{IDENTITY}node.id=70\n")
     kafka = DescribedKafka(log_dirs=str(directory))
     if not is_static:
         return kafka.with_followers()
@@ -60,10 +61,21 @@ async def test_a_voter_that_is_down_or_lags_blocks_the_stop(run, tmp_path, lag):
     assert await findings(run, tmp_path, kafka_voter(tmp_path, **{lag: 60_000})) == (10, ["no-majority"])
 
 
+@pytest.mark.parametrize(
+    ("format", "expected"),
+    [("1", (10, ["target-directory"])), ('retired\nquorate.swap=retired hand-back 1 "/k"', (0, []))],
+)
+async def test_a_formatted_target_passes_only_if_it_is_retired(run, tmp_path, format, expected):
+    (tmp_path / "quorate").mkdir()
+    (tmp_path / "quorate/meta.properties").write_text(f"{IDENTITY}node.id=70\nquorate.format={format}\n")
+
+    assert await findings(run, tmp_path, kafka_voter(tmp_path)) == expected
+
+
 async def test_all_problems_are_listed_with_combined_mode_first(run, tmp_path):
     kafka = kafka_voter(tmp_path)
     kafka.file["process.roles"] = "broker,controller"
-    (tmp_path / KAFKA_DIR / "meta.properties").write_text(f"version=1\nnode.id=71\ncluster.id={CLUSTER_ID}\n")
+    (tmp_path / KAFKA_DIR / "meta.properties").write_text(f"{IDENTITY}node.id=71\n")
     (tmp_path / "quorate").write_text("not a directory")
     changes = {
         "process.roles": "controller",
