@@ -56,6 +56,7 @@ from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from quorate.metadata.server.quorum_service import QuorumService
 from quorate.metadata.server.shared_ids import (
+    OBSERVED_DELAYED_SHUTDOWNS,
     OBSERVED_REFUSED_BROKERS,
     OBSERVED_SHARED_IDS,
     describe_id_taken_by_broker,
@@ -346,6 +347,8 @@ class ControllerServer:
             observations[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
             observations[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)
             observations[OBSERVED_EARLY_FENCING] = observed(self._machine.active.early_fencing())
+            if delayed := self._machine.active.delayed_shutdowns():
+                observations[OBSERVED_DELAYED_SHUTDOWNS] = observed(delayed)
         return observations
 
     # ---- writes --------------------------------------------------------------------------------------

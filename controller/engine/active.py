@@ -61,8 +61,9 @@ from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.uncommitted import UncommittedState
 from quorate.controller.handlers import heartbeats, migration_guard
+from quorate.controller.handlers.alter_partition import AwaitedFollowers
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
-from quorate.metadata.errors import ErrorCode, RequestRejected, check
+from quorate.metadata.errors import RequestRejected, check
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import CommittedImage, PendingBatch
 from quorate.metadata.image.image import MetadataImage
@@ -191,6 +192,10 @@ class ActiveController:
     def parked_responses(self) -> int:
         return len(self._purgatory)
 
+    def delayed_shutdowns(self) -> Mapping[int, str]:
+        """Returns what each broker whose shutdown is delayed waits for."""
+        return {} if self._leadership is None else self._leadership.tasks.shutdowns.reasons()
+
     def early_fencing(self) -> Mapping[int, Availability]:
         """Returns the availability of early fencing by broker id. It is empty on a follower."""
         return {} if self.crash_detector is None else self.crash_detector.availability()
@@ -275,7 +280,7 @@ class ActiveController:
                 self.crash_detector.on_heartbeat(pending, now_ms)
             outbound = self._on_heartbeat(leadership, pending, pending.request, now_ms)
             if outbound is not None:
-                warnings = self._duplicate_warnings(leadership, pending, outbound, now_ms)
+                warnings = leadership.duplicate_warnings(pending, outbound, now_ms)
                 return ControllerEffects(responses=(outbound,), warnings=warnings)
         is_queue_full = leadership.queue.is_full(self._config.max_queued_requests)
         if is_queue_full or len(self._purgatory) >= self._config.max_parked_requests:
@@ -316,8 +321,8 @@ class ActiveController:
         )
         if has_session:
             leadership.sessions.note_failed_directories(broker_id, request.offline_log_dirs)
-            if request.want_shut_down and not leadership.tasks.is_raising_counters:
-                leadership.sessions.note_shutdown_request(broker_id, now_ms)
+            if request.want_shut_down:
+                leadership.note_shutdown_request(broker_id, now_ms)
         registered = leadership.uncommitted.image.cluster.broker(broker_id)
         if registered is not self._committed.image.cluster.broker(broker_id):
             return None
@@ -333,23 +338,6 @@ class ActiveController:
             leadership.idle_until_ms = 0
         self.counters.heartbeats_without_records += 1
         return pending.respond(assessment.response)
-
-    def _duplicate_warnings(
-        self, leadership: Leadership, pending: PendingRequest, outbound: OutboundResponse, now_ms: int
-    ) -> tuple[str, ...]:
-        """Warns when a broker whose session expired, and whose id was registered by another process, is alive."""
-        heartbeat = pending.request
-        holder = leadership.uncommitted.image.cluster.broker(heartbeat.broker_id)
-        is_stale = outbound.response.error_code is ErrorCode.stale_broker_epoch
-        if not is_stale or holder is None or heartbeat.broker_epoch > holder.epoch:
-            return ()
-        reason = (
-            f"A process at {pending.client_host or 'an unknown address'} was broker {holder.id} until its session "
-            f"expired, and is still alive. The id now belongs to the process at {first_address(holder.listeners)}. "
-            "Stop one of them; an Apache Kafka broker must be restarted to register again."
-        )
-        should_warn = leadership.refused.add(holder.id, pending.client_host, reason, now_ms)
-        return (reason,) if should_warn else ()
 
     def _leader_hint(self) -> str:
         if self._leader.leader_id in (None, self._config.node_id):
@@ -521,7 +509,9 @@ class ActiveController:
         Safety rule: that holds for a request which wrote nothing, too. A client that is told "the topic exists" because
         of an uncommitted record might never find that topic.
         """
-        if leadership.uncommitted.is_pending:
+        if type(outbound.response) is AwaitedFollowers and self.crash_detector is not None:
+            self.crash_detector.hold_shrink(pending, outbound.response.broker_ids, outcome)
+        elif leadership.uncommitted.is_pending:
             self._purgatory.park(
                 Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, outbound)
             )

@@ -156,6 +156,8 @@ class Write:
     end_offset: Offset
     before: MetadataImage
     after: MetadataImage
+    replaced_leaders: int = 0
+    """This many of the first records replace an unreachable leader."""
 
 
 @attrs.frozen

@@ -13,6 +13,7 @@ import attrs
 from quorate.controller.engine.activation import activate
 from quorate.controller.engine.faults import Situation, rejection
 from quorate.controller.engine.held_registrations import HeldRegistrations
+from quorate.controller.engine.held_shrinks import HeldShrinks
 from quorate.controller.engine.long_request import LongRequest, Prepared
 from quorate.controller.engine.operations import Handled, Operations, Outcome, Unfinished
 from quorate.controller.engine.rejected_brokers import RejectedBrokers
@@ -59,6 +60,18 @@ class Leadership(Operations[UncommittedState]):
     @cached_property
     def held(self) -> HeldRegistrations:
         return HeldRegistrations()
+
+    @cached_property
+    def held_shrinks(self) -> HeldShrinks:
+        return HeldShrinks()
+
+    def note_shutdown_request(self, broker_id: int, now_ms: int) -> None:
+        """Takes the request for a controlled shutdown from a heartbeat that has extended its session."""
+        if self.tasks.is_raising_counters:
+            return
+        self.sessions.note_shutdown_request(broker_id, now_ms)
+        if self.tasks.shutdowns.schedule_check(broker_id):
+            self.idle_until_ms = 0
 
     def activate(
         self, bootstrap: tuple[AnyDataRecord, ...], transaction_open: bool, outcome: Outcome
@@ -187,7 +200,7 @@ class Leadership(Operations[UncommittedState]):
 
     def outstanding_requests(self) -> list[PendingRequest]:
         """Returns the requests that have no response yet, apart from those in the purgatory."""
-        waiting = [*self.queue, *self.held]
+        waiting = [*self.queue, *self.held, *self.held_shrinks]
         if self.unfinished is not None and isinstance(self.unfinished.origin, PendingRequest):
             waiting.append(self.unfinished.origin)
         return waiting
@@ -202,6 +215,23 @@ class Leadership(Operations[UncommittedState]):
             self.tasks.appended(outcome.now_ms)
         else:
             self.run_task(no_op, outcome)
+
+    def duplicate_warnings(
+        self, pending: PendingRequest, outbound: OutboundResponse, now_ms: int
+    ) -> tuple[str, ...]:
+        """Warns when a broker whose session expired, and whose id was registered by another process, is alive."""
+        heartbeat = pending.request
+        holder = self.uncommitted.image.cluster.broker(heartbeat.broker_id)
+        is_stale = outbound.response.error_code is ErrorCode.stale_broker_epoch
+        if not is_stale or holder is None or heartbeat.broker_epoch > holder.epoch:
+            return ()
+        reason = (
+            f"A process at {pending.client_host or 'an unknown address'} was broker {holder.id} until its session "
+            f"expired, and is still alive. The id now belongs to the process at {first_address(holder.listeners)}. "
+            "Stop one of them; an Apache Kafka broker must be restarted to register again."
+        )
+        should_warn = self.refused.add(holder.id, pending.client_host, reason, now_ms)
+        return (reason,) if should_warn else ()
 
     def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
         request = pending.request

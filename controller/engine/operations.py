@@ -199,6 +199,7 @@ class Operations(abc.ABC, Generic[U]):
             self.uncommitted.next_offset,
             context.image,
             self.uncommitted.image,
+            0 if result.replacement is None else len(result.replacement.partitions),
         )
 
     def expire(self, pending: PendingRequest) -> OutboundResponse:
@@ -266,6 +267,7 @@ class Operations(abc.ABC, Generic[U]):
             self.voters,
             pending.observers,
             self.fetchers,
+            pending.live_followers,
             self.tasks.partitions_per_slice,
             budget,
         )
@@ -278,9 +280,13 @@ class Operations(abc.ABC, Generic[U]):
         if result.warning is not None:
             outcome.warnings.append(result.warning)
             self.counters.min_isr_lowered += result.lowers_min_isr
+        if result.replacement is not None:
+            self.sessions.replaced_leaders.add(result.replacement, outcome.now_ms)
+            self.counters.leaders_replaced += len(result.replacement.partitions)
         for delta in deltas:
             for broker_id, broker in delta.changed_brokers.items():
                 self.sessions.follow(broker_id, broker, outcome.now_ms)
+                self.tasks.shutdowns.broker_changed(broker_id)
             changed_configs = delta.changed_configs
             if changed_configs:
                 self.tasks.configs_changed(changed_configs, self.uncommitted.image, outcome.now_ms)

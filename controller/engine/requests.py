@@ -83,6 +83,13 @@ class PendingRequest:
     size_bytes: int = 0
     elements: int = 0
     """See `protocol.sizes`."""
+    live_followers: frozenset[int] | None = None
+    """See `Context`."""
+
+    @property
+    def memory_bytes(self) -> int:
+        """The memory of its frame and of its decoded form."""
+        return 2 * self.size_bytes + self.elements * _ELEMENT_BYTES
 
     def respond(self, response: Any) -> OutboundResponse:
         return OutboundResponse(self.token, response)
@@ -135,7 +142,7 @@ class RequestQueue:
         return self._requests[0]
 
     def append(self, pending: PendingRequest) -> None:
-        size = 2 * pending.size_bytes + pending.elements * _ELEMENT_BYTES  # its frame, and its decoded form
+        size = pending.memory_bytes
         self._requests.append(pending)
         self._sizes.append(size)
         self._memory_bytes += size

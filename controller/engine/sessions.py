@@ -19,6 +19,7 @@ from uuid import UUID
 
 import attrs
 
+from quorate.controller.handlers.replaced_leaders import ReplacedLeaders
 from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 
@@ -26,6 +27,8 @@ NO_METADATA_OFFSET = -1
 HEARTBEATS_OF_LIVE_PROCESS: Final = 2
 """This many heartbeats after an event prove that a process has outlived it. One may have been in flight when its sender
 died; the next is sent only after a response to that one."""
+_INHERITED_WAIT_SHARE: Final = 0.25
+"""The share of `shutdown.delay.ms` that is left after a controller failover. The log does not say how much was used."""
 _GAPS_KEPT: Final = 3
 _MIN_LONG_GAPS: Final = 2
 """How many of the recent heartbeat gaps must outlast the session to show a long heartbeat interval. A single gap
@@ -54,6 +57,9 @@ class _Session:
     """The highest published offset that the broker has reported."""
     handed_over: _Handover | None = None
     shutdown_requested_ms: int | None = None
+    is_shutdown_inherited: bool = False
+    """Its first contact asked for a shutdown, so it may have waited under the previous controller."""
+    is_lightweight: bool = False
     extended_ms: int = 0
     """Pauses of this process since the last contact."""
     connected: Callable[[], bool] | None = None
@@ -83,6 +89,9 @@ class BrokerSessions:
         self._departures: dict[int, int] = {}
         """The order in which registered brokers stopped being active."""
         self._departure_counter = itertools.count(1)
+        self.replaced_leaders = ReplacedLeaders()
+        self.asking_to_stop: frozenset[int] = frozenset()
+        """The active brokers with data that have asked for a controlled shutdown."""
 
     def restart(self, brokers: Iterable[BrokerRegistration], now_ms: int) -> None:
         """Starts a new session for every registered broker."""
@@ -96,6 +105,7 @@ class BrokerSessions:
         self._active.clear()
         self._with_pending_partitions.clear()
         self._departures.clear()
+        self.asking_to_stop = frozenset()
 
     def follow(self, broker_id: int, broker: BrokerRegistration | None, now_ms: int) -> None:
         """Applies a changed registration; None: the broker was unregistered."""
@@ -104,6 +114,8 @@ class BrokerSessions:
             self._sessions.pop(broker_id, None)
             self._unfenced.pop(broker_id, None)
             session = None
+        if session is None or broker is None or not broker.is_active:
+            self.asking_to_stop -= {broker_id}
         if broker_id in self._active:
             self._active.remove(broker_id)
             self._departures[broker_id] = next(self._departure_counter)
@@ -112,6 +124,7 @@ class BrokerSessions:
             return
         if session is None:
             session = self._sessions[broker_id] = _Session(broker.epoch, now_ms, broker.log_dirs)
+            session.is_lightweight = broker.is_lightweight
         if broker.fenced:
             if self._unfenced.pop(broker_id, None) is not None:
                 is_lost = session.has_crashed or now_ms >= session.last_contact_ms + self._timeout_ms
@@ -266,6 +279,17 @@ class BrokerSessions:
         session = self._sessions[broker_id]
         if session.shutdown_requested_ms is None:
             session.shutdown_requested_ms = now_ms
+            session.is_shutdown_inherited = not session.gaps_ms
+        if broker_id in self._active and not session.is_lightweight:
+            self.asking_to_stop |= {broker_id}
+
+    def shutdown_wait_left_ms(self, broker_id: int, limit_ms: int, now_ms: int) -> int:
+        """Returns how much longer a broker that is `asking_to_stop` may be kept waiting."""
+        session = self._sessions[broker_id]
+        if session.is_shutdown_inherited:
+            limit_ms = int(limit_ms * _INHERITED_WAIT_SHARE)
+        requested_ms = now_ms if session.shutdown_requested_ms is None else session.shutdown_requested_ms
+        return requested_ms + limit_ms - now_ms
 
     def shutdown_requested_ms(self, broker_id: int) -> int | None:
         """Returns when the registered process first asked this controller for a controlled shutdown, or None."""

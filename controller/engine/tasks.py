@@ -22,6 +22,7 @@ import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import no_op
+from quorate.controller.engine.delayed_shutdowns import DelayedShutdowns
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.handlers import elections, former_isr, isr, recovery
 from quorate.controller.handlers.context import UNCLEAN_ELECTION, Context
@@ -182,6 +183,7 @@ class Tasks:
         self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
         """The broker epoch and the failed directories that were last scanned for, by broker id."""
         self._not_before_ms = now_ms
+        self.shutdowns = DelayedShutdowns(sessions, newest, self._move_leaders_of)
         self._counters = recovery.CounterRaise()
         self._former_isrs = _FormerIsrScan(now_ms)
         self._marked_leaders_interval_ms = config.leader_imbalance_check_interval_ms
@@ -211,6 +213,8 @@ class Tasks:
             if number == FENCED_PER_TURN:
                 break
             yield Task(f"fence broker {broker_id}", partial(fence_broker, broker_id), ends_session=True)
+        if self.shutdowns.is_due:
+            yield Task("check a controlled shutdown", self.shutdowns.check, is_logged=False)
         if self._tokens_due_ms is not None and now_ms >= self._tokens_due_ms:
             self._tokens_due_ms = now_ms + self._tokens_interval_ms
             if image.tokens.by_id:
@@ -237,6 +241,14 @@ class Tasks:
         else:
             jobs = self._shutdown_jobs if broker.is_stopping else self._election_jobs
             jobs[broker_id] = _Job(name, chain(led, others), change, completes_broker=broker_id)
+
+    def _move_leaders_of(self, broker_id: int) -> None:
+        """Moves the leaderships of a broker whose shutdown is delayed. It stays in the ISRs."""
+        self._shutdown_jobs[broker_id] = _Job(
+            f"move the leaders of broker {broker_id}",
+            InSyncSearch(self._newest_image, broker_id, self.partitions_per_slice).led(),
+            elections.replace_marked_leaders,
+        )
 
     def add_unclean_broker(self, broker_id: int) -> None:
         """Removes a fenced broker from every ISR and every list of eligible leader replicas, a slice per turn."""
@@ -377,7 +389,8 @@ class Tasks:
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next task is due."""
-        next_ms = now_ms if self.has_jobs or self.is_raising_counters else self._leaderless.due_ms
+        is_busy = self.has_jobs or self.is_raising_counters or self.shutdowns.is_due
+        next_ms = now_ms if is_busy else self._leaderless.due_ms
         dues_ms = (
             self._sessions.next_expiry_ms(),
             self._tokens_due_ms,

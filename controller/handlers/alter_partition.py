@@ -2,19 +2,28 @@
 
 The checks are in Kafka's order, since the leader reacts differently to each code: it retries at another controller,
 resigns as leader, waits for newer metadata, or leaves out an ineligible replica.
+
+A leader that drops all its followers at once, although they are alive, is probably unreachable for them. With the
+guardrail `replace.unreachable.leader`, one of them is elected, and the leader leaves the ISR.
+
+Safety rule: that election is written instead of the shrink, never after it. While a shrink is pending, a Kafka leader
+commits nothing without the followers. It stays in that state after NEW_LEADER_ELECTED, and after the
+FENCED_LEADER_EPOCH that a retry gets. After a response without an error it could commit alone.
 """
 
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
 
 from quorate.controller.handlers import former_isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
-from quorate.controller.handlers.partition_change import Target
+from quorate.controller.handlers.partition_change import Target, without
+from quorate.controller.handlers.replaced_leaders import PartitionKey, Replacement
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.former_isrs import Entry, former_isr_records
+from quorate.metadata.image.guardrails import PREFIX, Kind
 from quorate.metadata.image.layout import NEW_ISR, NEW_LEADER, NEW_RECOVERY, FlatChange
 from quorate.metadata.image.partition import PartitionRegistration, epoch_after
 from quorate.metadata.image.runs import in_runs
@@ -31,6 +40,14 @@ from quorate.metadata.records import RECOVERED, RECOVERING
 
 _EPOCH_UNKNOWN: Final = -1
 """The leader does not know the broker epoch of a member: it is not checked."""
+_MIN_SUCCESSORS: Final = 2
+"""With a single follower, either side may be at fault. With min.insync.replicas=1, the shrink stops no writes."""
+
+
+class AwaitedFollowers(NamedTuple):
+    """The handler's result in place of a response, if that depends on whether these brokers are alive."""
+
+    broker_ids: frozenset[int]
 
 
 @attrs.define
@@ -46,11 +63,13 @@ class _Alteration:
     """The partitions that the request has named so far, by topic id."""
     admitted: set[tuple[int, int]] = attrs.Factory(set)
     """The broker id and the broker epoch of each member that has passed its check."""
+    awaited: set[int] = attrs.Factory(set)
+    replacements: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
 
 
 def alter_partition(
     context: Context, request: AlterPartitionRequest
-) -> ControllerResult[AlterPartitionResponse]:
+) -> ControllerResult[AlterPartitionResponse | AwaitedFollowers]:
     """Changes the ISR of each valid partition.
 
     Raises:
@@ -64,10 +83,29 @@ def alter_partition(
         )
     alteration = _Alteration(context, request.broker_id, Decisions(LeaderEligibility(context)))
     topics = tuple([_alter_topic(alteration, topic) for topic in request.topics])
-    return ControllerResult(
-        Records(in_runs(alteration.changes), former_isr_records(alteration.former_isrs)),
+    if alteration.awaited:
+        return ControllerResult((), AwaitedFollowers(frozenset(alteration.awaited)))
+    changes = [*alteration.replacements.values(), *alteration.changes]
+    result = ControllerResult(
+        Records(in_runs(changes), former_isr_records(alteration.former_isrs)),
         AlterPartitionResponse(topics=topics),
         atomic=False,
+    )
+    if not alteration.replacements:
+        return result
+    replacement = Replacement(request.broker_id, list(alteration.replacements))
+    return attrs.evolve(result, replacement=replacement, warning=_replacement_warning(context, replacement))
+
+
+def _replacement_warning(context: Context, replacement: Replacement) -> str:
+    topic_id, index = replacement.partitions[0]
+    name = context.image.topics.by_key[topic_id].name
+    mark = Kind.LEADS_LAST.key(replacement.broker_id).removeprefix(PREFIX)
+    return (
+        f"Broker {replacement.broker_id} was replaced as the leader of {len(replacement.partitions)} partition(s), "
+        f"such as {name}-{index}, because it dropped all its followers although they are alive "
+        f"({context.guardrails.leader_replacement(name)}). Messages that it acknowledged with acks=1 may be lost. "
+        f"Check its inter-broker listener and its disks. To keep leaderships off it: `quorate guardrails set {mark}`."
     )
 
 
@@ -107,6 +145,8 @@ def _alter(
     _check_epochs(alteration.sender, partition, proposal)
     _check_isr(partition, isr, recovery)
     _check_members(alteration, proposal)
+    if len(isr) == 1 and _is_leader_replaceable(alteration.context, topic, index, partition):
+        _replace_leader(alteration, topic, index, partition)
     if recovery == partition.leader_recovery_state:
         change = alteration.decisions.decide(topic.rows[index], isr)
     else:
@@ -138,6 +178,50 @@ def _alter(
         if change is None
         else epoch_after(partition.partition_epoch),
     )
+
+
+def _is_leader_replaceable(
+    context: Context, topic: TopicImage, index: int, partition: PartitionRegistration
+) -> bool:
+    """Tells whether the in-sync followers may take over from a leader that drops them all, if they are alive."""
+    if context.guardrails.leader_replacement(topic.name) is None:
+        return False
+    followers = without(partition.isr, partition.leader)
+    if not _MIN_SUCCESSORS <= context.min_isr(topic.name) <= len(followers):
+        return False
+    if not context.sessions.replaced_leaders.allows((topic.key, index), context.now_ms):
+        return False
+    if former_isr.remembered(context.image, topic.id, index, partition).members:
+        return False  # the ISR is being rebuilt after a recovery
+    return all(_may_take_over(context, partition, follower) for follower in followers)
+
+
+def _may_take_over(context: Context, partition: PartitionRegistration, follower: int) -> bool:
+    broker = context.broker(follower)
+    if broker is None or broker.is_lightweight or follower in context.waiting_brokers:
+        return False
+    return LeaderEligibility(context).admits(follower, partition)
+
+
+def _replace_leader(
+    alteration: _Alteration, topic: TopicImage, index: int, partition: PartitionRegistration
+) -> None:
+    """Elects a follower if all have passed the barrier, or asks for that barrier.
+
+    Safety rule: followers that have lost power are dropped in the same way. The leader then has the only complete log.
+
+    Raises:
+        RequestRejected: NEW_LEADER_ELECTED; the election is written nevertheless.
+    """
+    followers = without(partition.isr, partition.leader)
+    alive = alteration.context.live_followers
+    if alive is None:
+        alteration.awaited.update(followers)
+    elif alive.issuperset(followers):
+        change = alteration.decisions.decide(topic.rows[index], followers)
+        if change is not None:
+            alteration.replacements[topic.key, index] = change
+            reject(ErrorCode.new_leader_elected, "The followers cannot reach this leader.")
 
 
 def _check_epochs(

@@ -131,7 +131,7 @@ class NewPartitions:
         """Returns the records of new partitions. The active replicas form the ISR, and the first in rank leads."""
         key = topic_id.bytes
         active = self._active
-        leads_last = self._context.guardrails.leads_last
+        leads_last = self._context.leads_last
         directory_of = self._directories.__getitem__
         flats: list[FlatPartition] = []
         for index, replicas in enumerate(assignments, first_partition):
@@ -185,7 +185,7 @@ class NewPartitions:
         for broker in cluster.brokers.values():
             if broker.id in marked:
                 continue
-            reason = _exclusion_reason(broker, only_with_data=only_with_data)
+            reason = _exclusion_reason(self._context, broker, only_with_data=only_with_data)
             if reason is None:
                 candidates.append(Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced))
             else:
@@ -197,12 +197,12 @@ class NewPartitions:
         return Placer(candidates, sorted(sentences))
 
 
-def _exclusion_reason(broker: BrokerRegistration, *, only_with_data: bool) -> str | None:
+def _exclusion_reason(context: Context, broker: BrokerRegistration, *, only_with_data: bool) -> str | None:
     if only_with_data and broker.is_lightweight:
         return "lightweight brokers get no replicas while a broker that stores messages is registered"
     if broker.is_fully_cordoned:
         return "all their log directories are in cordoned.log.dirs"
-    if broker.is_stopping:
+    if broker.is_stopping or broker.id in context.waiting_brokers:
         return "they are shutting down; they count again once they have stopped"
     return None
 

@@ -163,7 +163,7 @@ class _RequestedElections(Decisions):
         if partition is None:
             return ErrorCode.unknown_topic_or_partition, f"No such partition as {name}-{index}"
         leader = partition.leader
-        preferred = next(iter(ranked(partition.replicas, self._context.guardrails.leads_last)), NO_LEADER)
+        preferred = next(iter(ranked(partition.replicas, self._context.leads_last)), NO_LEADER)
         if leader != NO_LEADER and (self._election is Election.UNCLEAN or leader == preferred):
             return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
         if absence.is_suspended(self._context.image, partition):
@@ -180,7 +180,7 @@ class _RequestedElections(Decisions):
 
 
 def _if_preferred_can_lead(electorate: LeaderEligibility) -> Rule:
-    leads_last = electorate.context.guardrails.leads_last
+    leads_last = electorate.context.leads_last
 
     def target(partition: PartitionView) -> Target | None:
         complete = partition.isr if partition.isr else partition.eligible_leader_replicas
@@ -193,7 +193,7 @@ def _if_preferred_can_lead(electorate: LeaderEligibility) -> Rule:
 
 
 def _if_marked_leader_can_yield(electorate: LeaderEligibility) -> Rule:
-    leads_last = electorate.context.guardrails.leads_last
+    leads_last = electorate.context.leads_last
     if_preferred_can_lead = _if_preferred_can_lead(electorate)
 
     def target(partition: PartitionView) -> Target | None:
@@ -253,7 +253,9 @@ def _balance(context: Context, rule: Callable[[LeaderEligibility], Rule], rows: 
     """Returns the changes of the preferred elections that the controller starts by itself."""
     electorate = LeaderEligibility(context)
     decisions = Decisions(electorate, rule(electorate), election=Election.PREFERRED)
-    return [change for change in map(decisions.decide, rows) if change is not None]
+    avoided = context.waiting_brokers | context.sessions.replaced_leaders.avoided(context.now_ms)
+    changes = filter(None, map(decisions.decide, rows))
+    return [change for change in changes if change[NEW_LEADER] not in avoided]
 
 
 def _result(changes: list[FlatChange]) -> ControllerResult[None]:

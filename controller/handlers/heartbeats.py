@@ -102,7 +102,8 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
     want_fence = request.want_fence or _lost_every_directory(broker, request) or has_crashed
     want_shut_down = request.want_shut_down
     if want_shut_down and broker.is_active and not want_fence:
-        want_shut_down = not former_isr.delays_shutdown(context, broker.id)
+        is_waiting = broker.id in context.waiting_brokers  # a task begins its shutdown
+        want_shut_down = not is_waiting and not former_isr.delays_shutdown(context, broker.id)
     new_state = next_state(
         current,
         Heartbeat(

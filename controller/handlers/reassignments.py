@@ -250,7 +250,7 @@ def _change(
         directory_of=lambda broker_id: default_directory(context.broker(broker_id)),
         min_isr=context.effective_min_isr(topic),
         served_until=functools.partial(LeaderEligibility(context).served_until, partition=partition),
-        leads_last=context.guardrails.leads_last,
+        leads_last=context.leads_last,
     )
     return [] if record is None else [record]
 

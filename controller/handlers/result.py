@@ -8,6 +8,7 @@ then replay the same records (KIP-631).
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
+from quorate.controller.handlers.replaced_leaders import Replacement
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.runs import Run
 from quorate.metadata.records import AnyDataRecord
@@ -88,6 +89,8 @@ class ControllerResult(Generic[Response]):
     """A warning for the log about a successful operation."""
     lowers_min_isr: bool = False
     """Whether the operation lowers min.insync.replicas as a side effect."""
+    replacement: Replacement | None = None
+    """The partitions in which an unreachable leader was replaced. Their changes are the first records."""
 
 
 Step: TypeAlias = Callable[[Any], ControllerResult[Any]]

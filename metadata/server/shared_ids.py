@@ -24,6 +24,8 @@ from quorate.metadata.raft.core.voters import VoterSet
 
 OBSERVED_SHARED_IDS: Final = "quorate.observed.shared.node.ids"
 """The read-only config in which the active controller reports `shared_ids`; see `read_observed`."""
+OBSERVED_DELAYED_SHUTDOWNS: Final = "quorate.observed.delayed.shutdowns"
+"""The read-only config in which the active controller reports what stopping brokers wait for."""
 OBSERVED_REFUSED_BROKERS: Final = "quorate.observed.refused.brokers"
 """The read-only config in which the active controller reports rejected broker registrations, with reasons."""
 MAX_OBSERVED_BYTES: Final = 32_767

@@ -35,7 +35,12 @@ from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import DescribeClusterBroker, DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
+from quorate.metadata.server.shared_ids import (
+    OBSERVED_DELAYED_SHUTDOWNS,
+    OBSERVED_REFUSED_BROKERS,
+    OBSERVED_SHARED_IDS,
+    read_observed,
+)
 
 app = command_group("List, describe, demote, drain and unregister brokers.")
 
@@ -178,7 +183,7 @@ async def _controller_reports(session: CommandSession) -> dict[str, dict[int, st
     listeners = [node.listeners[0] for node in quorum.nodes if node.node_id == leader and node.listeners]
     if not listeners:
         return {}  # there is no quorum in ZooKeeper mode
-    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_EARLY_FENCING)
+    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS, OBSERVED_EARLY_FENCING)
     resource = DescribeConfigsResource(
         resource_type=ResourceType.BROKER, resource_name=str(leader), configuration_keys=keys
     )
@@ -191,9 +196,9 @@ async def _controller_reports(session: CommandSession) -> dict[str, dict[int, st
 
 
 def _problems(observed: dict[str, dict[int, str]]) -> dict[int, list[str]]:
-    """Returns the active controller's reports of duplicate ids and rejected brokers, by node id."""
+    """Returns the active controller's reports of duplicate ids, rejected brokers and delayed shutdowns, by node id."""
     problems: dict[int, list[str]] = {}
-    for key in (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS):
+    for key in (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS):
         for node_id, text in observed.get(key, {}).items():
             problems.setdefault(node_id, []).append(text)
     return problems

@@ -12,6 +12,9 @@ All four conditions must hold. Otherwise the session timeout decides.
    a single replica, or cause an unclean election, within a second.
 
 The records are those of any other fence. The session goes on protecting the broker's id against a second process.
+
+The barrier also shows whether the followers of an unreachable leader are alive (`held_shrinks`). So heartbeats and
+fetches are tracked even if early fencing is disabled.
 """
 
 from collections import OrderedDict
@@ -104,7 +107,7 @@ class CrashDetector:
     def on_heartbeat(self, pending: PendingRequest, now_ms: int) -> None:
         """Records an authorized heartbeat, which may prove that an early fence was wrong."""
         broker = self._image.cluster.broker(pending.request.broker_id)
-        if not self._is_enabled or broker is None or broker.epoch != pending.request.broker_epoch:
+        if broker is None or broker.epoch != pending.request.broker_epoch:
             return
         evidence = self._evidence_of(broker)
         # The address in an envelope is whatever its sender has written there, so it is never probed.
@@ -135,7 +138,7 @@ class CrashDetector:
 
     def _on_fetch(self, fetch: BrokerFetched, now_ms: int) -> None:
         broker = self._image.cluster.broker(fetch.broker_id)
-        if not self._is_enabled or broker is None:
+        if broker is None:
             return
         if fetch.is_kafka_format == broker.is_lightweight:
             return  # it comes from another kind of node with the same id
@@ -205,6 +208,8 @@ class CrashDetector:
 
     def _on_contact(self, broker: BrokerRegistration, evidence: BrokerEvidence, now_ms: int) -> None:
         self._suspects.pop(broker.id, None)
+        if self._leadership.held_shrinks.awaits(broker.id):
+            self._wake_at(now_ms)
         if self._first_contact_ms is None:
             self._first_contact_ms = now_ms
         self._awaits_rejoins = now_ms < self._first_contact_ms + REJOIN_WAIT_MS
@@ -256,6 +261,7 @@ class CrashDetector:
         outcome.warnings += self._warnings
         self._warnings.clear()
         self._forget_old_registrations()
+        self._release_shrinks(outcome)
         if self._suspension() is not None:
             self._suspects.clear()
             return
@@ -274,6 +280,20 @@ class CrashDetector:
                 outcome.notes.append(
                     f"broker {broker_id} has disconnected, but is not fenced early: {suspect.obstacle}"
                 )
+
+    def hold_shrink(self, pending: PendingRequest, followers: frozenset[int], outcome: Outcome) -> None:
+        """Holds an AlterPartition request, and writes the barrier for these followers."""
+        leadership = self._leadership
+        leadership.held_shrinks.hold(pending, followers, leadership.uncommitted.next_offset, outcome)
+        leadership.run_task(Task("write a NoOp record for dropped followers", no_op), outcome)
+        self._wake_at(outcome.now_ms)
+
+    def _release_shrinks(self, outcome: Outcome) -> None:
+        held = self._leadership.held_shrinks
+        for pending in held.release(self._alive_after, outcome):
+            self._leadership.queue.append(pending)
+        if (due_ms := held.next_deadline_ms()) is not None:
+            self._wake_at(due_ms)
 
     def _update_suspects(self, now_ms: int) -> None:
         self._suspects = {

@@ -1,0 +1,371 @@
+"""The guardrails that replace an unreachable leader, and that delay a shutdown which would stop writes."""
+
+import json
+
+import attrs
+import pytest
+
+from quorate.controller.audit.trail import AuditTrail
+from quorate.controller.engine import held_shrinks
+from quorate.controller.handlers.replaced_leaders import ReplacedLeaders, Replacement
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.table import PAGE_ROWS
+from quorate.metadata.protocol import brokers, configs, topics
+from quorate.metadata.raft.core.voters import NO_VOTERS
+from tests.controller.cluster_state import config
+from tests.controller.probed_brokers import Connection, ProbedBrokers
+from tests.controller.stepped_controller import SteppedController, codes, create, set_config
+
+MIN_ISR = "min.insync.replicas"
+DELAY = Kind.SHUTDOWN_DELAY_MS.key()
+
+
+class Cluster(ProbedBrokers):
+    """Four brokers with both guardrails, and the topic `t`."""
+
+    def __init__(self, *replica_lists, **settings):
+        super().__init__(SteppedController(config(max_idle_interval_ms=0, **settings)).lead())
+        self.stopping = set()
+        for broker_id in (1, 2, 3, 4):
+            self.start(broker_id)
+        self.run()
+        self.create("t", *replica_lists or [(1, 2, 3)])
+        self.configure(MIN_ISR, "2")
+        self.configure(Kind.REPLACE_LEADER_PREFIX.key("t"), "true")
+        self.configure(DELAY, "60000")
+
+    def configure(self, key, value):
+        change = configs.IncrementalAlterableConfig(
+            name=key, config_operation=int(value is None), value=value
+        )
+        resource = configs.IncrementalAlterConfigsResource(
+            resource_type=4, resource_name="", configs=(change,)
+        )
+        response = self.node.call(configs.IncrementalAlterConfigsRequest(resources=(resource,)))
+        assert codes(response) == [ErrorCode.none]
+
+    def heartbeat(self, broker_id, **changes):
+        super().heartbeat(broker_id, want_shut_down=broker_id in self.stopping, **changes)
+
+    def stop(self, *broker_ids):
+        self.stopping.update(broker_ids)
+        self.run(4, round_ms=0)
+
+    def state(self, index=0, name="t"):
+        partition = self.node.controller.committed_image.topics.by_name(name).partition(index)
+        return partition.leader, partition.isr
+
+    def shrink(self, *names):
+        """Returns the request in which the leader of these topics drops all followers."""
+        image = self.node.controller.newest_image
+        leader = image.cluster.broker(self.state()[0])
+        alone = (brokers.BrokerState(broker_id=leader.id, broker_epoch=leader.epoch),)
+        altered = []
+        for topic in map(image.topics.by_name, names or ["t"]):
+            changes = [
+                brokers.AlterPartitionRequestPartitionData(
+                    partition_index=index,
+                    leader_epoch=partition.leader_epoch,
+                    partition_epoch=partition.partition_epoch,
+                    new_isr_with_epochs=alone,
+                )
+                for index, partition in topic.partitions()
+            ]
+            altered.append(
+                brokers.AlterPartitionRequestTopicData(topic_id=topic.id, partitions=tuple(changes))
+            )
+        return brokers.AlterPartitionRequest(
+            broker_id=leader.id, broker_epoch=leader.epoch, topics=tuple(altered)
+        )
+
+    def send(self, request=None):
+        token = self.node.submit(request or self.shrink())
+        self.node.pass_time(0)
+        return token
+
+    def errors(self, token):
+        results = self.node.responses[token].topics
+        return [partition.error_code.name for topic in results for partition in topic.partitions]
+
+    def fail_over(self):
+        self.node.lose_leadership()
+        self.node.lead(3)
+
+
+# ---- unreachable leaders
+
+
+@pytest.mark.parametrize("has_early_fencing", [True, False])
+def test_a_leader_that_drops_its_live_followers_is_replaced_without_any_timer(has_early_fencing):
+    cluster = Cluster(early_fencing_enabled=has_early_fencing)
+    request = cluster.shrink()
+    token = cluster.send(request)
+    assert cluster.state() == (1, (1, 2, 3))
+
+    cluster.run(1, round_ms=0)
+
+    assert (cluster.state(), cluster.errors(token)) == ((2, (2, 3)), ["new_leader_elected"])
+    assert cluster.errors(cluster.send(request)) == ["fenced_leader_epoch"]
+    assert "Broker 1 was replaced as the leader of 1 partition(s), such as t-0" in cluster.log_lines
+    assert bool(cluster.probes) == has_early_fencing
+
+
+@pytest.mark.parametrize(
+    ("replicas", "key", "value"),
+    [
+        ((1, 2, 3), Kind.REPLACE_LEADER_PREFIX.key("t"), None),
+        ((1, 2, 3), MIN_ISR, "1"),
+        ((1, 2, 3), MIN_ISR, "3"),
+        ((1, 2), MIN_ISR, "2"),
+    ],
+)
+def test_other_shrinks_are_not_held(replicas, key, value):
+    cluster = Cluster(replicas)
+    cluster.configure(key, value)
+
+    assert (cluster.errors(cluster.send()), cluster.state()) == (["none"], (1, (1,)))
+
+
+@pytest.mark.parametrize("has_rebooted", [False, True])
+def test_the_shrink_is_written_after_two_seconds_if_a_follower_has_lost_power(has_rebooted):
+    cluster = Cluster()
+    cluster.responding.remove(3)
+    token = cluster.send()
+    if has_rebooted:
+        cluster.fetches[3] = Connection()
+        cluster.fetch(3)
+    cluster.run(1, round_ms=1_999)
+    assert token not in cluster.node.responses
+
+    cluster.node.pass_time(1)
+
+    assert (cluster.errors(token), cluster.state()) == (["none"], (1, (1,)))
+    assert "have not shown that they are alive: 3" in cluster.log_lines
+
+
+def test_a_retry_neither_bypasses_nor_extends_the_hold():
+    cluster = Cluster()
+    first = cluster.send()
+    cluster.node.pass_time(1_500)
+    retry = cluster.send()
+    assert cluster.node.responses[first].error_code is ErrorCode.request_timed_out
+    assert cluster.state() == (1, (1, 2, 3))
+
+    cluster.node.pass_time(500)
+
+    assert cluster.errors(retry) == ["none"]
+
+
+def test_a_request_is_not_held_beyond_the_memory_limit(monkeypatch):
+    monkeypatch.setattr(held_shrinks, "MAX_QUEUED_BYTES", 0)
+    cluster = Cluster()
+
+    assert cluster.errors(cluster.send()) == ["none"]
+
+
+def test_the_epochs_are_checked_again_after_the_hold():
+    cluster = Cluster()
+    token = cluster.send()
+    cluster.reassign("t", (1, 2, 3, 4))
+
+    cluster.run(1)
+
+    assert (cluster.errors(token), cluster.state()) == (["invalid_update_version"], (1, (1, 2, 3)))
+
+
+def test_a_controller_failover_rejects_the_held_request():
+    cluster = Cluster()
+    token = cluster.send()
+
+    cluster.fail_over()
+
+    assert cluster.node.responses[token].error_code is ErrorCode.not_controller
+    assert cluster.state() == (1, (1, 2, 3))
+
+
+def test_each_partition_of_a_request_is_decided_by_itself_and_only_replacements_are_audited():
+    cluster = Cluster((1, 2, 4), (1, 2, 3), (1, 3, 2))
+    cluster.create("other", (1, 2, 3))
+    cluster.responding.remove(4)
+    node, lines = cluster.node, []
+    first_effect, first_batch = len(node.effects), len(node.log)
+
+    token = cluster.send(cluster.shrink("other", "t"))
+    cluster.run(2, round_ms=1_000)
+
+    assert cluster.errors(token) == ["none", "none", "new_leader_elected", "new_leader_elected"]
+    assert node.controller.counters.leaders_replaced == 2
+    trail = AuditTrail(1, lines.append, lambda: 0)
+    trail.on_appended([write for effects in node.effects[first_effect:] for write in effects.writes])
+    trail.on_committed(node.log[first_batch:], NO_VOTERS, None)
+    (entry,) = map(json.loads, lines)
+    assert entry["operation"] == "AlterPartition"
+    assert [(change["partition"], change["leader"]) for change in entry["changes"]] == [(1, 2), (2, 3)]
+
+
+def test_a_request_that_runs_in_the_worker_is_held_too():
+    cluster = Cluster()
+    node = cluster.node
+    node.controller._has_worker = True
+    node.controller._limits = attrs.evolve(node.limits, long_cost=-1)
+    token = node.submit(cluster.shrink())
+
+    for _ in range(2):
+        node.turn().run.run()
+        node.turn()
+        node.commit()
+        cluster.fetch(2)
+        cluster.fetch(3)
+
+    assert cluster.errors(token) == ["new_leader_elected"]
+
+
+def replaced_and_back_in_sync():
+    cluster = Cluster(broker_session_timeout_ms=10**8)
+    cluster.send()
+    cluster.run(1, round_ms=0)
+    cluster.set_isr("t", (1, 2, 3))
+    return cluster
+
+
+@pytest.mark.parametrize(("pause_ms", "state"), [(599_999, (2, (2,))), (600_000, (1, (1, 3)))])
+def test_a_partition_gets_one_replacement_in_ten_minutes(pause_ms, state):
+    cluster = replaced_and_back_in_sync()
+    cluster.node.pass_time(pause_ms)
+
+    cluster.send()
+    cluster.run(1)
+
+    assert cluster.state() == state
+
+
+def test_automatic_balancing_avoids_a_replaced_leader_for_an_hour():
+    cluster = replaced_and_back_in_sync()
+    cluster.node.pass_time(3_599_000)
+    assert cluster.state()[0] == 2
+
+    cluster.node.pass_time(302_000)
+
+    assert cluster.state()[0] == 1
+
+
+def test_an_operator_can_elect_a_replaced_leader():
+    cluster = replaced_and_back_in_sync()
+
+    cluster.node.call(topics.ElectLeadersRequest())
+
+    assert cluster.state()[0] == 1
+
+
+def test_expired_replacements_are_forgotten():
+    replaced = ReplacedLeaders()
+    for hour in range(5):
+        replaced.add(Replacement(hour, [(b"a", hour), (b"b", hour)]), hour * 3_600_000)
+
+    assert (len(replaced._blocked_until_ms), len(replaced._avoided_until_ms)) == (2, 1)
+
+
+# ---- delayed shutdowns
+
+
+def waiting():
+    cluster = Cluster()
+    cluster.stop(3)
+    cluster.disconnect(3)
+    cluster.stop(1)
+    return cluster
+
+
+def test_a_needed_broker_gives_up_its_leaderships_and_stops_once_its_peer_is_in_sync():
+    cluster = waiting()
+    assert (cluster.fenced, cluster.state()) == ([3], (2, (1, 2)))
+    reason = cluster.node.controller.delayed_shutdowns()[1]
+    assert "60 s more: t-0 would fall below min.insync.replicas=2, and waits for broker 3" in reason
+    cluster.stopping.remove(3)
+    cluster.start(3, life=1)
+    cluster.run()
+    assert cluster.fenced == []
+
+    cluster.set_isr("t", (1, 2, 3))
+    cluster.run()
+
+    assert (cluster.fenced, cluster.state()) == ([1], (2, (2, 3)))
+    assert cluster.node.controller.delayed_shutdowns() == {}
+    assert cluster.log_lines.count("is delayed") == cluster.log_lines.count(reason) == 1
+
+
+@pytest.mark.parametrize(("has_failover", "seconds"), [(False, 60), (True, 15)])
+def test_the_wait_is_limited_and_a_failover_leaves_a_quarter(has_failover, seconds):
+    cluster = waiting()
+    if has_failover:
+        cluster.fail_over()
+    cluster.run(seconds, round_ms=1_000)
+    assert cluster.state() == (2, (1, 2))
+
+    cluster.stop(1)
+
+    assert (cluster.fenced, cluster.state()) == ([1, 3], (2, (2,)))
+    assert "shutdown.delay.ms has passed, although t-0" in cluster.log_lines
+
+
+@pytest.mark.parametrize(
+    "end_wait",
+    [
+        lambda cluster: cluster.configure(DELAY, None),
+        lambda cluster: cluster.node.call(set_config("t", MIN_ISR, "1")),
+        lambda cluster: cluster.node.call(brokers.UnregisterBrokerRequest(broker_id=3)),
+    ],
+)
+def test_an_operator_can_end_the_wait(end_wait):
+    cluster = waiting()
+
+    end_wait(cluster)
+    cluster.run()
+
+    assert cluster.node.is_fenced(1)
+
+
+def test_a_waiting_broker_gets_no_replicas_and_no_leaderships():
+    cluster = waiting()
+
+    cluster.node.call(create("new", partitions=8, factor=2))
+    cluster.node.call(topics.ElectLeadersRequest())
+
+    created = cluster.node.controller.committed_image.topics.by_name("new")
+    assert not any(1 in partition.replicas for _, partition in created.partitions())
+    assert cluster.state()[0] == 2
+
+
+@pytest.mark.parametrize(("replicas", "isr"), [((1, 2), (1, 2)), ((1,), (1,)), ((1, 2, 3), (1,))])
+def test_a_partition_for_which_waiting_cannot_help_delays_nothing(replicas, isr):
+    cluster = Cluster(replicas)
+    cluster.set_isr("t", replicas[:2])
+    cluster.set_isr("t", isr)
+
+    cluster.stop(1)
+
+    assert cluster.fenced == [1]
+
+
+def test_no_broker_waits_for_a_waiting_broker_to_catch_up():
+    cluster = waiting()
+    cluster.create("u", (4, 2, 1))
+    cluster.set_isr("u", (4, 2))
+
+    cluster.stop(4)
+
+    assert cluster.fenced == [3, 4]
+
+
+@pytest.mark.parametrize("shared_index", [0, 3 * PAGE_ROWS])
+def test_only_one_of_two_brokers_gets_consent_although_the_work_is_sliced(shared_index):
+    replica_lists = [(1, 3, 4), (2, 3, 4)] * (2 * PAGE_ROWS)
+    replica_lists[shared_index] = (3, 1, 2)
+    cluster = Cluster(*replica_lists)
+    cluster.node.use_slices_of(10)
+
+    cluster.stop(1, 2)
+
+    assert (cluster.fenced, cluster.state(shared_index)) == ([1], (3, (3, 2)))
+    assert {cluster.state(index)[0] for index in range(len(replica_lists))} == {3}
