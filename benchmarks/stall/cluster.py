@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import math
 import pathlib
 import random
 import socket
@@ -12,21 +13,32 @@ import trio
 
 from benchmarks.controllers.quorums import VOTERS, Quorum, Side
 from benchmarks.load import LoadFailed, find_writer
+from benchmarks.stall.replication import Replication
 from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_last_lines, java_command
 from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, node_settings
 from quorate.admin.directories.kafka_broker_files import write_meta
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.guardrails import MAX_SHUTDOWN_DELAY_MS, ON, Kind
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.protocol import topics
+from quorate.metadata.protocol import configs, topics
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 
 TOPIC: Final = "stall"
 CRASH: Final = "crash"
 SHUTDOWN: Final = "shutdown"
 SILENT: Final = "silent"
+UNREACHABLE: Final = "unreachable"
+SECOND_SHUTDOWN: Final = "second-shutdown"
+_GUARDRAILS: Final = {
+    UNREACHABLE: (Kind.REPLACE_LEADER_TOPIC.key(TOPIC), ON),
+    SECOND_SHUTDOWN: (Kind.SHUTDOWN_DELAY_MS.key(), str(MAX_SHUTDOWN_DELAY_MS)),
+}
+_DOWNTIME_S: Final = 10.0
+"""The time from the second broker's SIGTERM to the restart of the first."""
 WITHIN_S: Final = 600.0
 """A timeout that only a hang exceeds."""
 _BROKER_IDS: Final = (101, 102, 103)
@@ -51,7 +63,10 @@ _METADATA: Final = MetadataRequest(
 class Cluster:
     """The servers of one side. The same broker fails each time, so that the JVMs that take over stay warm."""
 
-    def __init__(self, quorum: Quorum, class_path: str, ports: HeldPorts) -> None:
+    def __init__(self, quorum: Quorum, class_path: str, ports: HeldPorts, replica_lag_ms: int) -> None:
+        self.replication = Replication()
+        self._replica_lag_ms = replica_lag_ms
+        self._ports = ports
         self.quorum = quorum
         self.java = java_command(java(), class_path, _JVM_FLAGS)
         self.brokers = [self._format_broker(id, ports.reserve(random.Random())) for id in _BROKER_IDS]
@@ -59,22 +74,51 @@ class Cluster:
 
     @property
     def bootstrap_servers(self) -> str:
-        """The addresses of the brokers that never fail."""
+        """The addresses of the brokers that never crash."""
         return ",".join(broker.files.address for broker in self._survivors)
 
     def _format_broker(self, id: int, port: int) -> ServerProcess:
         files = ServerFiles(id=id, port=port, config=self.quorum.directory / f"broker-{id}/server.properties")
         files.data.mkdir(parents=True)
         write_meta(files.data, cluster_id=self.quorum.cluster_id, broker_id=id, rng=random.Random())
-        settings = {
+        files.write(self._settings(files))
+        return ServerProcess(files, [*self.java, MAIN_CLASS, str(files.config)])
+
+    def _settings(self, files: ServerFiles) -> dict[str, str]:
+        return node_settings("broker", files) | {
+            "replica.lag.time.max.ms": str(self._replica_lag_ms),
             "controller.quorum.bootstrap.servers": self.quorum.bootstrap_servers,
             "log.dirs": str(files.data),
             "log.cleaner.dedupe.buffer.size": str(2**21),
             "offsets.topic.num.partitions": "1",
             "initial.broker.registration.timeout.ms": str(int(WITHIN_S * 1000)),
         }
-        files.write(node_settings("broker", files) | settings)
-        return ServerProcess(files, [*self.java, MAIN_CLASS, str(files.config)])
+
+    async def relay_replication(self, nursery: trio.Nursery) -> None:
+        """Gives each broker an inter-broker listener behind a relay. Call it before `start`."""
+        for files in (broker.files for broker in self.brokers):
+            port = self._ports.reserve(random.Random())
+            relay_port = await nursery.start(self.replication.serve, files.id, port)
+            settings = self._settings(files)
+            settings["advertised.listeners"] = (
+                f"{settings['listeners']},REPLICATION://{LOOPBACK}:{relay_port}"
+            )
+            settings["listeners"] += f",REPLICATION://{LOOPBACK}:{port}"
+            settings["listener.security.protocol.map"] += ",REPLICATION:PLAINTEXT"
+            files.write(settings | {"inter.broker.listener.name": "REPLICATION"})
+
+    async def set_guardrail_for(self, fault: str) -> None:
+        """Sets the guardrail against this fault, if there is one. A Kafka controller only stores it."""
+        if fault not in _GUARDRAILS:
+            return
+        key, value = _GUARDRAILS[fault]
+        change = configs.IncrementalAlterableConfig(name=key, config_operation=0, value=value)
+        resource = configs.IncrementalAlterConfigsResource(
+            resource_type=ResourceType.BROKER, resource_name="", configs=(change,)
+        )
+        response = await self._call(configs.IncrementalAlterConfigsRequest(resources=(resource,)))
+        if response is None or response.responses[0].error_code is not ErrorCode.none:
+            raise LoadFailed(f"{key} could not be set: {response}")
 
     async def start(self, partitions: int) -> None:
         """Starts all servers, and creates the topic with every order of the three replicas in turn."""
@@ -97,7 +141,11 @@ class Cluster:
 
     @contextlib.asynccontextmanager
     async def failed_broker(self, fault: str) -> AsyncIterator[None]:
-        """Injects the fault. The broker serves nothing during the block, and its process is gone afterwards."""
+        """Injects the fault. One that can stop writes for as long as it lasts is repaired before the block."""
+        if fault in (UNREACHABLE, SECOND_SHUTDOWN):
+            await (self._interrupt_replication() if fault == UNREACHABLE else self._stop_two_brokers())
+            yield
+            return
         with contextlib.ExitStack() as connections:
             if fault == SILENT:
                 self._victim.suspend()
@@ -112,6 +160,25 @@ class Cluster:
         self._victim.kill()
         await self._victim.wait()
 
+    async def _interrupt_replication(self) -> None:
+        """Blocks all fetches from one broker for twice as long as it may take to drop its followers."""
+        self.replication.delay_s = lambda leader, _: math.inf if leader == self._victim.files.id else 0
+        await trio.sleep(3 * self._replica_lag_ms / 1000)
+        self.replication.repair()
+
+    async def _stop_two_brokers(self) -> None:
+        """Stops a second broker while the first is down, and then restarts the first."""
+        second = self._survivors[-1]
+        with trio.fail_after(WITHIN_S):
+            self._victim.terminate()
+            await self._victim.wait()
+            second.terminate()
+            await trio.sleep(_DOWNTIME_S)
+            await self._victim.start()
+            await second.wait()
+        if not (second.files.data / ".kafka_cleanshutdown").exists():
+            raise LoadFailed(f"{second.name} has not shut down cleanly")
+
     def _fill_listen_backlog(self, connections: contextlib.ExitStack) -> None:
         """Makes the kernel ignore new connections to the suspended broker, as a host without power does."""
         for _ in range(_LISTEN_BACKLOG + 2):
@@ -121,8 +188,10 @@ class Cluster:
 
     async def restore(self) -> None:
         """Restarts the failed broker, and waits until all ISRs are full and the preferred replicas lead."""
-        await self._victim.start()
-        await self._until(self._victim.listens, "the failed broker has restarted")
+        for broker in self.brokers:
+            await broker.start()
+        for broker in self.brokers:
+            await self._until(broker.listens, "the failed broker has restarted")
         await self._until(self._try_preferred_election, "the preferred replicas lead")
 
     async def _has_victim_stopped_serving(self) -> bool:
@@ -162,14 +231,14 @@ class Cluster:
 
 @contextlib.asynccontextmanager
 async def open_cluster(
-    side: Side, directory: pathlib.Path, class_path: str, settings: Mapping[str, str]
+    side: Side, directory: pathlib.Path, class_path: str, settings: Mapping[str, str], replica_lag_ms: int
 ) -> AsyncIterator[tuple[Cluster, trio.Nursery]]:
     """Yields a cluster that does not run yet, and a nursery for its clients. Kills all servers at the end."""
     quorum = Quorum(side, directory, {**_DEFAULTS, **settings})
     with HeldPorts() as ports:
         for id in VOTERS:
             ports.hold(quorum.ports[id], f"controller {id}")
-        cluster = Cluster(quorum, class_path, ports)
+        cluster = Cluster(quorum, class_path, ports, replica_lag_ms)
         try:
             async with quorum.watched() as nursery:
                 yield cluster, nursery

@@ -16,10 +16,11 @@ from benchmarks.controllers.quorums import Kafka, Side
 from benchmarks.mixed.report import Rounds, say
 from benchmarks.options import InvalidOptions, add_kafka_controllers, add_sides, count
 from benchmarks.stall import rounds
-from benchmarks.stall.cluster import CRASH, REPLICA_ORDERS, SHUTDOWN, SILENT
+from benchmarks.stall.cluster import CRASH, REPLICA_ORDERS, SECOND_SHUTDOWN, SHUTDOWN, SILENT, UNREACHABLE
 from quorate.admin.clusters.kafka_distribution import from_maven
 
-_TIMES: Final = {CRASH: 5, SHUTDOWN: 3, SILENT: 1}
+_TIMES: Final = {CRASH: 5, SHUTDOWN: 3, SECOND_SHUTDOWN: 1, UNREACHABLE: 1, SILENT: 1}
+_DEFAULT_FAULTS: Final = (CRASH, SHUTDOWN, SILENT)
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -35,9 +36,17 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "--faults",
         nargs="+",
         type=_fault,
-        default=list(_TIMES.items()),
+        default=[(fault, _TIMES[fault]) for fault in _DEFAULT_FAULTS],
         metavar="FAULT[=ROUNDS]",
-        help="SIGKILL, SIGTERM, or a host that stops responding (crash=5 shutdown=3 silent=1)",
+        help="SIGKILL, SIGTERM, or a host that stops responding (crash=5 shutdown=3 silent=1); also second-shutdown, "
+        "a SIGTERM while another broker is down, and unreachable, a leader that its followers cannot reach",
+    )
+    parser.add_argument(
+        "--replica-lag-ms",
+        type=count,
+        default=30_000,
+        metavar="MS",
+        help="replica.lag.time.max.ms (%(default)s)",
     )
     add_sides(parser, peer="kafka")
     parser.add_argument(
@@ -60,10 +69,15 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     if not all("=" in text for text in arguments.set):
         raise InvalidOptions("--set: give each setting as KEY=VALUE")
     times = dict(arguments.faults)
+    if times.get(UNREACHABLE, 1) > 1:
+        raise InvalidOptions(
+            "--faults: unreachable has one round, because a leader is replaced once in ten minutes"
+        )
     plan = rounds.Plan(
         sides={name: _with_dynamic_voters(side) for name, side in chosen_sides(arguments).items()},
         class_path=from_maven(arguments.kafka),
         settings=dict(text.split("=", 1) for text in arguments.set),
+        replica_lag_ms=arguments.replica_lag_ms,
         # The silent host comes last, because it adds producers.
         times={fault: times[fault] for fault in _TIMES if fault in times},
     )

@@ -15,7 +15,7 @@ import trio
 from benchmarks.controllers.quorums import Side
 from benchmarks.mixed.report import Rounds, add_round, say
 from benchmarks.stall import producers
-from benchmarks.stall.cluster import CRASH, SILENT, Cluster, open_cluster
+from benchmarks.stall.cluster import CRASH, SILENT, UNREACHABLE, Cluster, open_cluster
 from benchmarks.stall.producers import DEFAULT_CLIENTS, TUNED_CLIENTS, Client, Producer
 
 NO_FAULT: Final = "before-fault"
@@ -33,6 +33,7 @@ class Plan:
     sides: Mapping[str, Side]
     class_path: str
     settings: Mapping[str, str]
+    replica_lag_ms: int
     times: Mapping[str, int]
     """The number of rounds for each fault."""
 
@@ -72,13 +73,17 @@ class Workload:
 
     async def measure(self, fault: str) -> dict[str, float]:
         """Injects a fault at a random moment between two heartbeats, and returns each producer's stall."""
+        await self._cluster.set_guardrail_for(fault)
+        return await self.stalls_during(self._cluster.failed_broker(fault))
+
+    async def stalls_during(self, fault: contextlib.AbstractAsyncContextManager[None]) -> dict[str, float]:
         async with self._writing():
             began = trio.current_time()
             await trio.sleep(_MARGIN_S + random.Random().uniform(0, _HEARTBEAT_INTERVAL_S))
             await self._wait_for_progress()
             noise_s = max(producer.stall_s(began) for producer in self._producers)
             failed_at = trio.current_time()
-            async with self._cluster.failed_broker(fault):
+            async with fault:
                 await self._wait_for_progress()
                 await trio.sleep(_MARGIN_S)
                 await self._wait_for_progress()
@@ -118,8 +123,10 @@ async def run(
     async with contextlib.AsyncExitStack() as stack:
         workloads = []
         for name, side in plan.sides.items():
-            opened = open_cluster(side, directory / name, plan.class_path, plan.settings)
+            opened = open_cluster(side, directory / name, plan.class_path, plan.settings, plan.replica_lag_ms)
             cluster, nursery = await stack.enter_async_context(opened)
+            if UNREACHABLE in plan.times:
+                await cluster.relay_replication(nursery)
             workloads.append(Workload(name, cluster, nursery, partitions))
         say(f"{partitions:,} partitions: warming up")
         await _on_all(workloads, Workload.warm_up)
