@@ -64,7 +64,7 @@ async def slow(cluster):
 async def overloaded(cluster):
     """All servers get the CPU for only a small part of the time."""
     for _ in range(5):
-        await pause([*(broker.pid for broker in cluster.brokers), *cluster.quorum.pids.values()], 4)
+        await pause([*(broker.pid for broker in cluster.brokers), *cluster.quorum.pids().values()], 4)
         await trio.sleep(0.5)
     yield
 

@@ -7,8 +7,9 @@
     deployment.py         brokers that send what Apache Kafka's would, and the comparison
     histories.py          the events, and how a seed draws them
     early_fencing.py      crashes that the controller can detect, and when it must fence early
+    sick_brokers.py       when it must replace an unreachable leader, or delay a shutdown
 
-Only `quorum.py` and `early_fencing.py` know the engine. The others use requests and records alone.
+Only `quorum.py` and the last two know the engine. The others use requests and records alone.
 
 `python -m tests.controller.model --count 5000` runs fresh histories; `--seed N --trace` narrates one.
 """

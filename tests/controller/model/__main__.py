@@ -18,10 +18,13 @@ def main() -> int:
         "--early-fencing", action="store_true", help="with crashes that the controller detects"
     )
     parser.add_argument("--marks", action="store_true", help="with leads.last and no.replicas")
+    parser.add_argument(
+        "--sick-brokers", action="store_true", help="with replaced leaders and delayed shutdowns"
+    )
     arguments = parser.parse_args()
     first = random.SystemRandom().randrange(10**9) if arguments.seed is None else arguments.seed
     flags = " --mixed" * arguments.mixed + " --early-fencing" * arguments.early_fencing
-    flags += " --marks" * arguments.marks
+    flags += " --marks" * arguments.marks + " --sick-brokers" * arguments.sick_brokers
     marks, failed = Counter(), 0
     for seed in range(first, first + arguments.count):
         try:
@@ -32,6 +35,7 @@ def main() -> int:
                 is_mixed=arguments.mixed,
                 has_early_fencing=arguments.early_fencing,
                 has_marks=arguments.marks,
+                has_sick_brokers=arguments.sick_brokers,
             )
         except Exception as error:  # noqa: BLE001  the other seeds still run
             failed += 1

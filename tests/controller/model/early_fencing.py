@@ -27,7 +27,7 @@ def lose_broker(deployment: Deployment) -> None:
     hosts = [host for host in deployment.hosts.values() if deployment.cluster.is_active(host.id)]
     if not hosts:
         return
-    network = _connected(deployment, hosts)
+    network = connected(deployment, hosts)
     victim, *others = rng.sample(hosts, len(hosts))
     unpowered = others[: rng.choice([0, 0, 0, 1, 1, 2])]
     rebooted = [host for host in unpowered if rng.random() < 0.5]
@@ -49,7 +49,7 @@ def lose_broker(deployment: Deployment) -> None:
         network.disconnect(victim.id)
 
     expected = is_killed and may_fence_early(deployment.cluster, victim.id, {host.id for host in survivors})
-    _exchange(deployment, network, survivors + rebooted)
+    exchange(deployment, network, survivors + rebooted)
     is_fenced = deployment.cluster.brokers[victim.id].fenced
     assert is_fenced == expected, f"broker {victim.id} is {'' if is_fenced else 'not '}fenced early"
     deployment.marks["a broker is fenced early" if is_fenced else "an early fence is withheld"] += 1
@@ -57,24 +57,24 @@ def lose_broker(deployment: Deployment) -> None:
         deployment.tell_model(deployment.plain.fence, victim.id)
     if not is_killed:
         network.connect(victim.id)
-        _exchange(deployment, network, [victim])
+        exchange(deployment, network, [victim])
     network.complete_probes()
     if deployment.silent_brokers():
         with deployment.turbulence():  # their sessions expire in an order that only the controller knows
             deployment.expire_sessions()
 
 
-def _connected(deployment: Deployment, hosts: list[Host]) -> ProbedBrokers:
+def connected(deployment: Deployment, hosts: list[Host]) -> ProbedBrokers:
     network = ProbedBrokers(deployment.quorum.node)
     for broker_id in deployment.hosts:
         network.ports |= dict.fromkeys(ports_of(broker_id), PortState.ACCEPTED)
     for host in hosts:
         network.connect(host.id)
-    _exchange(deployment, network, hosts)
+    exchange(deployment, network, hosts)
     return network
 
 
-def _exchange(deployment: Deployment, network: ProbedBrokers, hosts: list[Host]) -> None:
+def exchange(deployment: Deployment, network: ProbedBrokers, hosts: list[Host]) -> None:
     """The hosts fetch, and the registered ones send heartbeats, often enough for a probe, a barrier and a fence."""
     for _ in range(3):
         for host in hosts:

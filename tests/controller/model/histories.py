@@ -16,7 +16,7 @@ from quorate.metadata.image import topics as image_topics
 from quorate.metadata.protocol import brokers, configs, features, topics
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
-from tests.controller.model import early_fencing
+from tests.controller.model import early_fencing, sick_brokers
 from tests.controller.model.cluster import ALL_TOPICS, LEADS_LAST, MIN_ISR, NO_REPLICAS, UNCLEAN, Partition
 from tests.controller.model.deployment import Deployment, Host, directory
 from tests.controller.model.plain_controller import without
@@ -47,6 +47,7 @@ def run(
     is_mixed: bool = False,
     has_early_fencing: bool = False,
     has_marks: bool = False,
+    has_sick_brokers: bool = False,
 ) -> list[RecordBatch]:
     """Runs a history, and returns its log. `is_mixed`: the controller takes one of the voters for Kafka's.
 
@@ -59,6 +60,9 @@ def run(
             history.weights[History.lose_probed_broker] = 15
         if has_marks:
             history.weights[History.switch_mark] = 20
+        if has_sick_brokers:
+            history.weights |= {sick_brokers.drop_followers: 12, sick_brokers.stop_brokers: 8}
+            history.factor = 3
         history.run()
     return history.deployment.quorum.committed_log
 

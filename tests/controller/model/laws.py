@@ -16,6 +16,18 @@ Serves = Callable[[Partition, int], bool]
 """Whether that broker's registered process runs, and can read its replica."""
 
 
+def needs(cluster: Cluster, partition: Partition, broker_id: int, stuck: list[int]) -> bool:
+    """Tells whether a broker's shutdown must wait for a partition. The `stuck` replicas cannot catch up."""
+    in_sync = [id for id in partition.isr if cluster.is_active(id)]
+    min_isr = cluster.min_isr(partition.topic)
+    stops_writes = partition.leader != NO_LEADER and len(without(in_sync, broker_id)) < min_isr <= len(
+        in_sync
+    )
+    has_enough_replicas = len(without(partition.replicas, broker_id, *partition.removing)) >= min_isr
+    may_join = [id for id in without(partition.replicas, *in_sync, *stuck) if id in cluster.brokers]
+    return stops_writes and has_enough_replicas and bool(may_join)
+
+
 class Laws:
     """Follows the committed log."""
 
@@ -25,6 +37,9 @@ class Laws:
         self.unclean_elections_requested = False
         self.doubted: set[tuple[str, int, int]] = set()
         """The replicas, by topic, partition and broker, that have given the controller a reason to distrust them."""
+        self.delays_shutdowns = False
+        self.asked_to_stop: set[int] = set()
+        """The brokers that have asked for a shutdown under `shutdown.delay.ms`."""
         self._serves = serves
         self._marks = marks
         self._left: list[int] = []
@@ -69,6 +84,8 @@ class Laws:
             before = cluster.partition_of(record).copy() if is_change else None
             broker_id = getattr(record, "broker_id", None)
             was_active = cluster.is_active(broker_id)
+            if self.delays_shutdowns and getattr(record, "in_controlled_shutdown", None) is True:
+                self._check_consent(record.broker_id)
             cluster.replay(record)
             if was_active and not cluster.is_active(broker_id):
                 self._left = [*without(self._left, broker_id), broker_id]
@@ -82,6 +99,15 @@ class Laws:
                 self.holders(one).update(one.isr)  # as in Kafka: the last member stays, even after a crash
             if cluster.is_active(one.leader) and self._serves(one, one.leader):
                 assert one.leader in self.holders(one), f"an incomplete replica was elected cleanly: {one}"
+
+    def _check_consent(self, broker_id: int) -> None:
+        cluster = self.cluster
+        for partition in cluster.partitions.values():
+            active = filter(cluster.is_active, partition.replicas)
+            stuck = [id for id in active if id in self.asked_to_stop or not cluster.is_online(partition, id)]
+            assert not needs(cluster, partition, broker_id, stuck), (
+                f"the shutdown of broker {broker_id} stops the writes of {partition}"
+            )
 
     def check_no_fenced_leader(self) -> None:
         """In a mixed quorum this holds after each batch, because a next leader of Kafka would not look for one."""
@@ -111,6 +137,7 @@ class Laws:
         self._marks["an eligible replica is elected"] += not before.isr and one.leader in before.eligible
         if self.cluster.marked(LEADS_LAST, [one.leader]) and not self.unclean_elections_requested:
             others = [id for id in self.cluster.unmarked(one.isr) if self.cluster.may_lead(one, id)]
+            others = without(others, *self.asked_to_stop)
             assert not others, f"a marked broker was elected instead of {others}: {one}"
             self._marks["a marked broker leads as the last resort"] += 1
 

@@ -156,6 +156,9 @@ class PlainController:
                         one, isr=[*members], is_recovering=wanted.leader_recovery_state == RECOVERING
                     )
 
+    def replace_leader(self, partition: Partition) -> None:
+        self._change(partition, isr=without(partition.isr, partition.leader))
+
     def _assign_to_directories(self, request) -> None:
         cluster, id = self.cluster, request.broker_id
         for directory in request.directories:

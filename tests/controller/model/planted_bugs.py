@@ -7,8 +7,11 @@ from collections.abc import Callable
 
 import attrs
 
+from quorate.controller.engine.early_fencing import evidence
 from quorate.controller.handlers import (
+    alter_partition,
     decisions,
+    elections,
     eligible_leaders,
     heartbeats,
     isr,
@@ -16,6 +19,7 @@ from quorate.controller.handlers import (
     partition_change,
     registration,
     scans,
+    shutdown_check,
 )
 from quorate.metadata.image import table
 
@@ -100,5 +104,27 @@ BUGS = {
     ),
     "a broker is unfenced before its directory is known to have failed": Bug(
         heartbeats.assess, "not isr.newly_offline(broker, request.offline_log_dirs)", "True", 92
+    ),
+}
+
+SICK_BROKER_BUGS = {
+    "a follower is elected without the barrier": Bug(
+        alter_partition._replace_leader, "alive.issuperset(followers)", "True", 0
+    ),
+    "a rebooted follower passes the barrier": Bug(
+        evidence.BrokerEvidence.has_fetched, " and self.owns_fetch_connection", "", 0
+    ),
+    "a replacement also writes the shrink": Bug(
+        alter_partition._replace_leader, "reject(", "RequestRejected(", 0
+    ),
+    "replacements are not limited": Bug(
+        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 0
+    ),
+    "balancing undoes a replacement": Bug(elections._balance, "not in avoided", "not in ()", 0),
+    "consent counts only after its slices": Bug(
+        shutdown_check._awaited_replicas, " if context.is_active(member)", "", 0
+    ),
+    "a broker waits although writes have already stopped": Bug(
+        shutdown_check._awaited_replicas, "len(in_sync) != min_isr", "len(in_sync) > min_isr", 0
     ),
 }

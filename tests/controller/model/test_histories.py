@@ -1,12 +1,13 @@
 """The controller keeps the laws and equals its plain model, and the histories notice when it does not."""
 
 from collections import Counter
+from functools import partial
 
 import pytest
 
 from quorate.controller.handlers.context import Context
 from tests.controller.model import histories
-from tests.controller.model.planted_bugs import BUGS
+from tests.controller.model.planted_bugs import BUGS, SICK_BROKER_BUGS
 from tests.rigs.sizes import size
 
 SEEDS = range(size(100, full=1_000))
@@ -47,6 +48,16 @@ def test_with_marked_brokers_the_controller_equals_the_plain_one():
     assert marks["a marked broker leads as the last resort"]
 
 
+@pytest.mark.slow
+def test_the_controller_replaces_leaders_and_delays_shutdowns_as_the_model_does():
+    marks = Counter()
+    for seed in range(size(_PER_TEST, full=2_000)):
+        histories.run(seed, marks, is_mixed=seed % 5 == 4, has_marks=True, has_sick_brokers=True)
+    assert marks["a leader is replaced"]
+    assert marks["a replacement is withheld"]
+    assert marks["a shutdown is delayed"]
+
+
 def test_a_fenced_leader_is_noticed_if_the_controller_overlooks_kafkas_voter(monkeypatch):
     monkeypatch.setattr(Context, "is_quorum_mixed", lambda _: False)
 
@@ -54,9 +65,9 @@ def test_a_fenced_leader_is_noticed_if_the_controller_overlooks_kafkas_voter(mon
         [histories.run(seed, is_mixed=True) for seed in range(_PER_TEST)]
 
 
-def fails(seed):
+def fails(seed, **options):
     try:
-        histories.run(seed)
+        histories.run(seed, **options)
     except AssertionError:
         return True
     return False
@@ -69,3 +80,14 @@ def test_a_planted_bug_fails_a_history(name):
 
     assert caught is not None
     assert not fails(caught)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", SICK_BROKER_BUGS)
+def test_a_planted_bug_fails_a_history_with_sick_brokers(name):
+    bug, is_caught = SICK_BROKER_BUGS[name], partial(fails, has_sick_brokers=True)
+    with bug.planted():
+        caught = next(filter(is_caught, [bug.seed, *SEEDS]), None)
+
+    assert caught is not None
+    assert not is_caught(caught)
