@@ -109,22 +109,22 @@ BUGS = {
 
 SICK_BROKER_BUGS = {
     "a follower is elected without the barrier": Bug(
-        alter_partition._replace_leader, "alive.issuperset(followers)", "True", 0
+        alter_partition._replace_leader, "alive.issuperset(followers)", "True", 9
     ),
     "a rebooted follower passes the barrier": Bug(
-        evidence.BrokerEvidence.has_fetched, " and self.owns_fetch_connection", "", 0
+        evidence.BrokerEvidence.has_fetched, " and self.owns_fetch_connection", "", 9
     ),
     "a replacement also writes the shrink": Bug(
         alter_partition._replace_leader, "reject(", "RequestRejected(", 0
     ),
     "replacements are not limited": Bug(
-        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 0
+        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 26
     ),
     "balancing undoes a replacement": Bug(elections._balance, "not in avoided", "not in ()", 0),
     "consent counts only after its slices": Bug(
         shutdown_check._awaited_replicas, " if context.is_active(member)", "", 0
     ),
     "a broker waits although writes have already stopped": Bug(
-        shutdown_check._awaited_replicas, "len(in_sync) != min_isr", "len(in_sync) > min_isr", 0
+        shutdown_check._awaited_replicas, "len(in_sync) != min_isr", "len(in_sync) > min_isr", 13
     ),
 }

@@ -195,9 +195,10 @@ def stop_brokers(history) -> None:
         for host in rng.sample(hosts, min(len(hosts), rng.randint(1, 3))):
             host.wants_to_stop = True
             deployment.laws.asked_to_stop.add(host.id)
-            deployment.act(host)
             if not deployment.is_turbulent:
+                deployment.act(host)
                 _check_waiting(deployment, host, has_just_asked=True)
+        deployment.send_heartbeats()
         for _ in range(rng.randint(0, 3)):
             deployment.produce()
             rng.choice([history.start, history.reassign, history.fail_over, lambda: _catch_up(deployment)])()
