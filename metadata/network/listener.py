@@ -226,10 +226,10 @@ class _Connection:
     __slots__ = (
         "_blocking_call", "_buffer", "_bursting", "_by_token", "_cancel_scope", "_clock", "_connection_id",
         "_decode", "_deferred_frame", "_direct", "_finishing", "_identified_for", "_idle", "_intake",
-        "_is_closed", "_large_calls", "_limiter", "_limits", "_listener_name", "_muted_until_ms", "_own_tags",
-        "_pending", "_principal", "_protocol_error", "_reader_blocked", "_reader_waits", "_reading", "_ready",
-        "_reauthentication", "_received_bytes", "_serves", "_service", "_stream", "active_ms", "client_host",
-        "in_progress", "refusal", "unread_bytes",
+        "_is_closed", "_large_calls", "_limiter", "_limits", "_listener_name", "_muted_until_ms", "_nursery",
+        "_own_tags", "_pending", "_principal", "_protocol_error", "_reader_blocked", "_reader_waits",
+        "_reading", "_ready", "_reauthentication", "_received_bytes", "_serves", "_service", "_stream",
+        "active_ms", "client_host", "in_progress", "refusal", "unread_bytes",
     )  # fmt: skip
 
     def __init__(
