@@ -49,6 +49,10 @@ class ClientSettings:
             from quorate.metadata.network.security.kerberos.quorum_port import client_account
 
             account = client_account(self.security.sasl)
+        elif self.security.sasl is not None and self.security.sasl.oauth is not None:
+            from quorate.metadata.network.security.oauth import oauth_account
+
+            account = oauth_account(self.security.sasl.oauth, self.security.sasl.issuer_tls)
         credentials = ClientAuthenticator(self.security, logger=renewals, account=account)
         if (
             credentials.tls is not None

@@ -17,6 +17,7 @@ from quorate.metadata.configs.codes import ConfigType, ResourceType
 from quorate.metadata.configs.keys import ConfigKey, is_sensitive
 from quorate.metadata.network.addresses import SecurityProtocol, parse_servers
 from quorate.metadata.network.security import jaas
+from quorate.metadata.network.security.oauth_settings import LOGIN_HANDLERS, TOKEN_URL
 from quorate.metadata.network.security.settings import REFUSED, client_settings
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.config import jaas_file
@@ -131,6 +132,8 @@ def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> Client
 
 
 def _check_unused(reader: Reader, key: str, protocol: SecurityProtocol) -> None:
+    if key == "sasl.login.callback.handler.class" and reader.raw.texts[key].value.strip() in LOGIN_HANDLERS:
+        return
     if key in REFUSED:
         check_unsupported(reader, key, () if key in _SERVER_ONLY_KEYS else (protocol,))
     elif key not in _KNOWN_KEYS and not key.startswith(_KNOWN_PREFIXES):
@@ -147,7 +150,7 @@ def _forbids_quotes(key: str) -> bool:
 
 def _may_be_secret(key: str) -> bool:
     """Returns whether a key's value may be a password, which error messages must hide."""
-    return (
+    return key == TOKEN_URL or (
         key != "sasl.mechanism"
         and key.startswith(("sasl.", "ssl."))
         and is_sensitive(ResourceType.BROKER, key)

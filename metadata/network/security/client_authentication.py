@@ -63,6 +63,8 @@ class Account:
     advice: AuthenticationAdvice
     on_rejected: Callable[[], None] | None = None
     """Called when a server has rejected the credentials. It must not block."""
+    quotable: Callable[[str], str] = str
+    """Returns the part of a server's error message that may be shown."""
 
 
 _CLIENT_ADVICE: Final = AuthenticationAdvice(
@@ -179,7 +181,7 @@ async def _authenticate(account: Account, send_request: _SendRequest, address: A
         if response.error_code is not ErrorCode.none:
             if account.on_rejected is not None:
                 account.on_rejected()
-            why = response.error_message or response.error_code.name.upper()
+            why = account.quotable(response.error_message or "") or response.error_code.name.upper()
             raise AuthenticationFailed(
                 f"{address} rejected the user {account.user}", why=why, remedy=account.advice.rejected
             )

@@ -32,7 +32,10 @@ _ESCAPE = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
 _CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _PLACEHOLDER = re.compile(r"\$\{(?:\{.*?(?:\}\}|\Z)|(?P<name>[^}]*+)\}|.*)", re.DOTALL)
 """Only `${name}` is replaced. Java keeps `${{text}}`, and all that follows a brace which is not closed."""
-_USED_OPTION = re.compile(r"user_.*|username|password|useKeyTab|keyTab|principal|serviceName", re.DOTALL)
+_USED_OPTION = re.compile(
+    r"user_.*|username|password|useKeyTab|keyTab|principal|serviceName|clientId|clientSecret|scope|extension_.*|ssl\..*",
+    re.DOTALL,
+)
 """Matches the options that have an effect. The others may refer to properties that only a JVM has."""
 
 Properties = Callable[[str], str | None]

@@ -23,6 +23,7 @@ from quorate.metadata.network.security.jaas import KERBEROS as KERBEROS_MODULE
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import SCRAM as SCRAM_MODULE
 from quorate.metadata.network.security.kerberos.names import Rules, parse_kafka_rules
+from quorate.metadata.network.security.oauth_settings import OAUTH_MODULE, OAuthSettings, oauth_settings
 from quorate.metadata.network.security.principals import PrincipalRules, parse_rules
 from quorate.metadata.network.security.values import JaasFile, OnProblem, SecurityValues
 from quorate.metadata.records.mechanism_names import GSSAPI, MECHANISMS, OAUTHBEARER, PLAIN, SCRAM
@@ -145,6 +146,9 @@ class SaslClientSettings:
     login: LoginEntry
     server_principal: str | None = None
     """The server's Kerberos principal. `_HOST` stands for the server's host."""
+    oauth: OAuthSettings | None = None
+    issuer_tls: TlsSettings | None = None
+    """For an issuer of tokens with HTTPS. As in Kafka, these settings are options of the JAAS entry."""
 
 
 @attrs.frozen(kw_only=True)
@@ -300,7 +304,7 @@ def client_settings(
     sasl = None
     if protocol in SASL_PROTOCOLS:
         mechanism = config.text("sasl.mechanism") or _default_mechanism(config)
-        choices = _NODE_MECHANISMS
+        choices = (*_NODE_MECHANISMS, OAUTHBEARER)
         if not mechanism:
             problem("sasl.mechanism", f"{protocol_name} needs a mechanism: {', '.join(choices)}.")
         elif mechanism not in choices:
@@ -516,6 +520,8 @@ def _plain_users(config: SecurityValues) -> Mapping[str, str]:
 def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings | None:
     if mechanism == GSSAPI:
         return _kerberos_client(config)
+    if mechanism == OAUTHBEARER:
+        return _oauth_client(config)
     mechanism_config = config.within(f"{mechanism.lower()}.")
     entry = _read_jaas_entry(mechanism_config, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
     if entry is None:
@@ -524,6 +530,18 @@ def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings |
         mechanism_config.problem("sasl.jaas.config", 'It must contain username="..." and password="...".')
         return None
     return SaslClientSettings(mechanism=mechanism, login=entry)
+
+
+def _oauth_client(config: SecurityValues) -> SaslClientSettings | None:
+    entry = _read_jaas_entry(config, OAUTH_MODULE)
+    if entry is None:
+        return None
+    oauth = oauth_settings(config, entry)
+    options = SecurityValues(
+        entry.options, lambda key, why: config.problem("sasl.jaas.config", f"{key}: {why}")
+    )
+    tls = _tls(options, serves=False) if oauth.url.scheme == "https" else None
+    return SaslClientSettings(mechanism=OAUTHBEARER, login=entry, oauth=oauth, issuer_tls=tls)
 
 
 def _kerberos_server(config: SecurityValues) -> KerberosServerSettings | None:

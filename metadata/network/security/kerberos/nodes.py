@@ -4,7 +4,8 @@ Both functions read the keytab, so a node calls them before it serves. Neither w
 """
 
 import contextlib
-from collections.abc import Iterable, Iterator
+import threading
+from collections.abc import Iterator, Sequence
 
 import structlog
 
@@ -30,7 +31,7 @@ def listener_mechanisms(listener: str, settings: KerberosServerSettings) -> Mech
     return {MECHANISM: lambda: quorum_port.KerberosServer(key.new_context(), None, names)}
 
 
-def node_account(listener: str, settings: SaslClientSettings, hosts: Iterable[str]) -> Account:
+def node_account(listener: str, settings: SaslClientSettings, hosts: Sequence[str]) -> Account:
     """Returns a node's account. It keeps tickets for `hosts`, so an election needs no KDC. Raises TlsConfigError."""
     key = library.ClientKey(
         keytab=settings.login.keytab,
@@ -41,6 +42,8 @@ def node_account(listener: str, settings: SaslClientSettings, hosts: Iterable[st
     with _as_config_error(listener):
         key.check()
         key.prepare(hosts)
+    full_names = map(quorum_port.full_name, hosts)  # The thread does these DNS lookups.
+    threading.Thread(target=key.prepare, args=(full_names,), name="quorate-kerberos", daemon=True).start()
     return quorum_port.kerberos_account(
         key, quorum_port.CLIENT_ADVICE, SHORT_WAIT_S, tries_full_name=True, is_retried=True
     )

@@ -113,7 +113,7 @@ def kerberos_account(
         try:
             return _KerberosClient(key, tried, patience_s)
         except sasl.KerberosError as error:
-            if not tries_full_name or isinstance(error, sasl.KdcUnreachable):
+            if not tries_full_name or (isinstance(error, sasl.KdcUnreachable) and not is_retried):
                 raise
             other = full_name(host) if tried == host else host
             with contextlib.suppress(sasl.KerberosError):

@@ -50,7 +50,7 @@ public final class Settings {
         return plain;
     }
 
-    /** Quorate has no JAAS file. */
+    /** Quorate does not see this JVM's JAAS configuration. */
     private static void jaas(Map<String, String> settings, String listener) {
         AppConfigurationEntry[] entries = Configuration.getConfiguration().getAppConfigurationEntry("KafkaServer");
         for (AppConfigurationEntry entry : entries == null ? new AppConfigurationEntry[0] : entries) {

@@ -228,8 +228,8 @@ def test_client_settings_are_read_from_a_client_file(tmp_path: pathlib.Path) -> 
     [
         (["security.protocol=TLS"], "security.protocol", "SASL_SSL"),
         (["security.protocol=SASL_SSL"], "sasl.mechanism", "needs a mechanism"),
-        (["security.protocol=SASL_SSL", "sasl.mechanism=OAUTHBEARER"], "sasl.mechanism", "not supported"),
-        (["security.protocol=SASL_SSL", "sasl.mechanism=OAUTHBEARER"], "sasl.mechanism", "PLAIN"),
+        (["security.protocol=SASL_SSL", "sasl.mechanism=AWS_MSK_IAM"], "sasl.mechanism", "not supported"),
+        (["security.protocol=SASL_SSL", "sasl.mechanism=AWS_MSK_IAM"], "sasl.mechanism", "PLAIN"),
         (["security.protocol=SASL_SSL", "sasl.mechanism=PLAIN"], "sasl.jaas.config", "missing"),
         (["security.protocol=SASL_SSL", "sasl.mechanism=GSSAPI"], "sasl.jaas.config", "Krb5LoginModule"),
         (["security.protocol=SASL_SSL", "sasl.mechanism=GSSAPI"], "sasl.kerberos.service.name", "missing"),

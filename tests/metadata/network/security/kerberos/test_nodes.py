@@ -144,14 +144,19 @@ async def test_stalled_keytab_in_a_reauthentication_delays_only_that_client(real
         assert [call.principal for call in served.service.calls] == ["User:bob", "User:alice"]
 
 
-async def test_node_fetches_tickets_in_advance_and_retries_without_one(realm):
-    config = controller(realm, {ENTRY: realm.jaas_entry("fresh")})
+@pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
+async def test_node_fetches_tickets_in_advance_and_retries_without_one(realm, host, monkeypatch):
+    monkeypatch.setattr("socket.getfqdn", lambda _host: "localhost")
+    user = f"fresh-{host}"
+    config = controller(
+        realm, {ENTRY: realm.jaas_entry(user), "controller.quorum.bootstrap.servers": f"{host}:9093"}
+    )
     security = NodeCertificates(config).client_security()
-    key = library.ClientKey(keytab=str(realm.keytab("fresh")), principal=f"fresh@{REALM}")
+    key = library.ClientKey(keytab=str(realm.keytab(user)), principal=f"{user}@{REALM}")
     await until(lambda: any(ticket.is_valid for ticket in library._TICKETS.of(key)), "there is no ticket")
     async with serving(controller(realm)) as served:
         with realm.outage("refusing"):
-            assert await served.principal(await served.connect(security)) == "User:fresh"
+            assert await served.principal(await served.connect(security, host)) == f"User:{user}"
             with pytest.raises(ConnectFailed, match="KDC") as failed:
                 await served.connect(security, "peer")
     assert failed.value.failure.kind is not FailureKind.AUTHENTICATION_FAILED
