@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from benchmarks import ensemble_backup, failover, handoff, offline, planner
+from benchmarks import ensemble_backup, failover, handoff, offline, planner, swap
 from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
@@ -107,6 +107,12 @@ BENCHMARKS: Final = {
             directory, arguments.sizes, with_kafka=not arguments.without_kafka
         ),
         _offline_text,
+    ),
+    "swap": Benchmark(
+        "the time and the memory of `storage take-over` and `hand-back`",
+        swap.add_options,
+        lambda directory, arguments: swap.run(directory, arguments.partitions),
+        _outline,
     ),
     "planner": Benchmark(
         "the CPU time, the memory and the moves of a plan for a million partitions",

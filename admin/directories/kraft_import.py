@@ -47,7 +47,7 @@ from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, descr
 from quorate.metadata.records.kafka_format import KafkaBatch
 from quorate.metadata.server.kafka_controllers.snapshots import header_from_kafka
 
-_BATCHES_PER_APPEND: Final = 64
+_BYTES_PER_APPEND: Final = 1024 * 1024
 
 
 @attrs.frozen(kw_only=True)
@@ -306,8 +306,15 @@ def _in_quorate_format(batches: Iterable[KafkaBatch]) -> Iterator[RecordBatch]:
 
 
 def _grouped(batches: Iterable[RecordBatch]) -> Iterator[list[RecordBatch]]:
-    iterator = iter(batches)
-    while group := list(itertools.islice(iterator, _BATCHES_PER_APPEND)):
+    group: list[RecordBatch] = []
+    size = 0
+    for batch in batches:
+        group.append(batch)
+        size += len(batch.data)
+        if size >= _BYTES_PER_APPEND:
+            yield group
+            group, size = [], 0
+    if group:
         yield group
 
 

@@ -80,6 +80,10 @@ class Swap:
         target_mark = read_swap_mark(self.target)
         return target_mark is not None and (target_mark.stage, target_mark.id) == (Stage.UNFINISHED, mark.id)
 
+    def has_partial_copy(self) -> bool:
+        mark = read_swap_mark(self.target)
+        return mark is not None and mark.stage is Stage.UNFINISHED
+
     def old_logs(self) -> list[Path]:
         """Returns the folders in the target that have the logs of earlier rounds."""
         return sorted(self.target.glob(f"{_OLD_LOG_PREFIX}*"))

@@ -22,7 +22,9 @@ async def test_the_admission_is_in_the_log_until_a_controller_starts(tmp_path, s
             return is_returning_to_kafka(LogFiles.at(leader.files.data).image().cluster, voter.id)
 
         # The stopped voter's log lacks this upgrade, so only the leader can refuse.
-        await cluster.quorate("features", "upgrade", "--feature", "metadata.version=22", "--bootstrap", leader.place.advertised)
+        await cluster.quorate(
+            "features", "upgrade", "--feature", "metadata.version=22", "--bootstrap", leader.place.advertised
+        )
         hand_back = ("storage", "hand-back", voter.files.data, "--into", kafka.files.data)
         assert "does not support metadata.version 22" in (await cluster.try_quorate(*hand_back)).err
         assert not is_announced()
@@ -53,7 +55,9 @@ async def test_a_kafka_leader_admits_a_hand_back(tmp_path, version):
 
         await cluster.quorate("storage", "take-over", kafka.files.data, "--config", voter.files.config)
         await voter.start()
-        await cluster.until(lambda: registered().registered_controllers[voter.id].is_quorate, "Quorate registers")
+        await cluster.until(
+            lambda: registered().registered_controllers[voter.id].is_quorate, "Quorate registers"
+        )
         await voter.crash()
         await cluster.quorate("storage", "hand-back", voter.files.data, "--into", kafka.files.data)
         assert is_returning_to_kafka(registered(), voter.id)

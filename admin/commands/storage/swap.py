@@ -21,12 +21,14 @@ from quorate.admin.directories.voter_swap import (
     Swapped,
     check_config,
     check_node_id,
+    replaced_kafka_level,
     swap_voter,
 )
 from quorate.admin.errors import TimedOut, option_value
 from quorate.admin.mixed_quorum.file_check import Verdict, check_take_over, load_file, refuse_take_over
 from quorate.admin.mixed_quorum.hand_back_check import check_is_voter, check_log, get_admission
 from quorate.admin.mixed_quorum.kafka_files import read_kafka_file
+from quorate.admin.mixed_quorum.take_over_check import directory_findings
 from quorate.admin.text.shell import quote
 from quorate.controller.mixed.findings import image_findings
 from quorate.library.cluster.access import ClientSettings
@@ -34,7 +36,7 @@ from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.raft.log.retired import HAND_BACK, TAKE_OVER
-from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, kafka_levels, parse_metadata_version
+from quorate.metadata.records.features import kafka_levels, parse_metadata_version
 
 OfflineOption = Annotated[
     bool, typer.Option("--offline", help="Do not ask the other voters, because they have no leader.")
@@ -88,6 +90,8 @@ def take_over_storage(
     async def check(voter: StoppedVoter) -> None:
         findings = refuse_take_over(image_findings(voter.image, voter.meta.node_id))
         check_config(voter, file.config)
+        if not swap.has_partial_copy():  # its space would count as used
+            refuse_take_over(directory_findings(swap.source, file.config, None))
         if offline:
             findings += await check_take_over(None, file, kafka_files, voter.meta.cluster_id)
         else:
@@ -154,7 +158,7 @@ def hand_back_storage(
     swap = Swap(HAND_BACK, directory.absolute(), _kafka_directory(into))
 
     async def check(voter: StoppedVoter) -> None:
-        supported = kafka_levels(level or voter.meta.kafka_level or DEFAULT_METADATA_VERSION)
+        supported = kafka_levels(level or replaced_kafka_level(swap, voter))
         check_log(voter, supported, is_offline=offline)
         if not (offline or voter.is_static):
             async with _quorum(printer, common, _client_settings(voter, config)) as session:
@@ -197,6 +201,12 @@ async def _quorum(
 
 def _show(printer: Printer, swap: Swap, result: Swapped, next_step: str, *, dry_run: bool) -> None:
     meta, state = result.meta, result.state
+    if not dry_run and (owner := swap.target.stat().st_uid) != swap.source.stat().st_uid:
+        printer.warn(
+            [
+                f"{swap.target} belongs to user {owner}, unlike the source. Its controller must be able to write it"
+            ]
+        )
     document = {
         "source": str(swap.source),
         "directory": str(swap.target),

@@ -11,7 +11,9 @@ from quorate.admin.directories.voter_swap import swap_voter
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.retired import HAND_BACK, TAKE_OVER
+from quorate.metadata.records import RemoveTopicRecord, UnregisterBrokerRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
 from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.rigs.commands import Ran, call_main
@@ -31,6 +33,14 @@ class Host:
                 is_outside = file.name in ("meta.properties", "bootstrap.checkpoint")
                 shutil.copyfile(file, (self.kafka if is_outside else self.partition) / file.name)
         self.meta = kraft_log.read_identity(self.kafka)
+        if recording == DYNAMIC:  # it was recorded in combined mode
+            broker = LogFiles.at(self.kafka).image().cluster.broker(self.meta.node_id)
+            topics = [
+                RemoveTopicRecord(topic_id=topic.id) for topic in LogFiles.at(self.kafka).image().topics
+            ]
+            append_in_kafka(
+                self, *topics, UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch)
+            )
         addresses = {id: f"127.0.0.1:{free_port()}" for id in kraft_log.describe(self.partition).voters.ids}
         self.settings = {
             "process.roles": "controller",
@@ -65,10 +75,21 @@ class Host:
     def append_in_quorate(self, *records) -> None:
         opened = self.open_quorate()
         summary = opened.log.summary()
-        batch = RecordBatch.seal(records, base_offset=summary.end.offset, epoch=summary.end.epoch, append_time_ms=1)
+        batch = RecordBatch.seal(
+            records, base_offset=summary.end.offset, epoch=summary.end.epoch, append_time_ms=1
+        )
         opened.log.append([batch], summary.start)
         opened.log.flush()
         opened.close()
+
+
+def append_in_kafka(host, *records, is_control=False, cut=None):
+    end = kraft_log.describe(host.partition).log.end
+    batch = KafkaBatch(
+        base_offset=end.offset, epoch=end.epoch, append_time_ms=1, is_control=is_control, records=records
+    )
+    with next(host.partition.glob("*.log")).open("ab") as file:
+        file.write(encode_batch(batch)[:cut])
 
 
 def contents(directory: pathlib.Path) -> list[bytes]:

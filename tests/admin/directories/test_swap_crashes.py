@@ -1,6 +1,7 @@
 """`storage take-over` and `hand-back`, interrupted after every file operation, with and without loss of power."""
 
 import contextlib
+import os
 import random
 import shutil
 
@@ -8,6 +9,7 @@ import pytest
 
 from quorate.admin.directories import kraft_log
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.log import segments
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
@@ -18,6 +20,15 @@ from tests.admin.directories.crash_states import crash_states, restore
 from tests.admin.directories.swap_rig import DYNAMIC, Host, contents
 
 pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def cheap_disk(monkeypatch):
+    """Flushes are only recorded, and little space is preallocated."""
+    small = segments.LogConfig(preallocate_bytes=4096, reserve_bytes=4096)
+    monkeypatch.setattr(segments, "LogConfig", lambda: small)
+    for name in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, name, lambda _: None)
 
 
 def vote_in(host, directory):
@@ -74,11 +85,14 @@ def test_at_most_one_directory_starts_and_a_repetition_finishes(tmp_path, comman
         vote = first_vote
         assert not (has_identity(source) and has_identity(target))
         if not (target / "meta.properties").exists():
-            assert has_identity(source) and not is_target_retired and not any(target.rglob("0*"))
+            assert has_identity(source)
+            assert not is_target_retired
+            assert not any(target.rglob("0*"))
         if read_swap_mark(host.quorate) is not None:
             assert_format_is_refused(host)
         if vote_in(host, source) is not None:
-            assert vote_in(host, target) is None and not has_identity(target)
+            assert vote_in(host, target) is None
+            assert not has_identity(target)
             vote = ElectionState(10, None, first_vote.voted)  # that process votes again
             if command == TAKE_OVER:
                 host.set_kafka_vote(leaderEpoch=10)
@@ -88,7 +102,8 @@ def test_at_most_one_directory_starts_and_a_repetition_finishes(tmp_path, comman
         host.swap(command)
 
         assert (has_identity(target), vote_in(host, target)) == (True, vote)
-        assert not has_identity(source) and (source / ".lock").is_dir()
+        assert not has_identity(source)
+        assert (source / ".lock").is_dir()
         logs = [source, target, *target.glob(".retired-*")]
         assert [*map(contents, logs)] == [records] * (2 + is_target_retired)
 

@@ -9,7 +9,12 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers
 from quorate.metadata.records.features import RETURNING_TO_KAFKA, kafka_levels
 from tests.controller.cluster_state import incarnation
-from tests.controller.mixed_controller import QUORATE_FETCHES, controller, images_until_idle, let_session_expire
+from tests.controller.mixed_controller import (
+    QUORATE_FETCHES,
+    controller,
+    images_until_idle,
+    let_session_expire,
+)
 from tests.controller.stepped_controller import OTHER
 
 
@@ -18,7 +23,9 @@ def hand_back(level=25):
         brokers.Feature(name=name, min_supported_version=0, max_supported_version=highest)
         for name, highest in (kafka_levels(level) | {RETURNING_TO_KAFKA: 1}).items()
     )
-    return brokers.ControllerRegistrationRequest(controller_id=OTHER, incarnation_id=incarnation(OTHER), features=features)
+    return brokers.ControllerRegistrationRequest(
+        controller_id=OTHER, incarnation_id=incarnation(OTHER), features=features
+    )
 
 
 def test_the_repeated_registration_waits_for_running_jobs():
@@ -44,7 +51,8 @@ def test_no_job_begins_after_the_registration_although_the_voter_has_fetched_as_
 
     fenced = [image for image in images_until_idle(node) if image.cluster.broker(1).fenced]
 
-    assert fenced and not any(map(brokers_with_unfinished_jobs, fenced))
+    assert fenced
+    assert not any(map(brokers_with_unfinished_jobs, fenced))
 
 
 def test_the_leader_rejects_a_release_that_lacks_a_finalized_level():

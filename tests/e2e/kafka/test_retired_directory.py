@@ -57,7 +57,8 @@ def test_kafka_fails_if_it_was_paused_between_reading_its_identity_and_locking(t
 
         output = step("start")
 
-    assert obstacle in output and "result ok" not in output, output
+    assert obstacle in output, output
+    assert "result ok" not in output
     assert (host.partition / "quorum-state").read_bytes() == vote
 
 

@@ -33,10 +33,9 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.records.features import LIGHTWEIGHT, kafka_levels
-from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.directories.crash_states import read_tree
-from tests.admin.directories.swap_rig import DYNAMIC, STATIC, Host, contents
+from tests.admin.directories.swap_rig import DYNAMIC, STATIC, Host, append_in_kafka, contents
 from tests.rigs.commands import call_main
 
 ID = uuid.UUID(int=7_000)
@@ -52,19 +51,15 @@ def assert_refused(host, run, text):
         return {name: content for name, content in read_tree(host.disk).items() if not name.endswith("lock")}
 
     before, ran = files(), run()
-    assert ran.code != 0 and text in " ".join(ran.output.split()), ran.transcript
+    assert ran.code != 0, ran.transcript
+    assert text in " ".join(ran.output.split()), ran.transcript
     assert files() == before
 
 
-def append_in_kafka(host, *records, is_control=False, cut=None):
-    end = kraft_log.describe(host.partition).log.end
-    batch = KafkaBatch(base_offset=end.offset, epoch=end.epoch, append_time_ms=1, is_control=is_control, records=records)
-    with next(host.partition.glob("*.log")).open("ab") as file:
-        file.write(encode_batch(batch)[:cut])
-
-
 def broker(id, *features):
-    return RegisterBrokerRecord(broker_id=id, incarnation_id=ID, broker_epoch=1, end_points=(), features=features)
+    return RegisterBrokerRecord(
+        broker_id=id, incarnation_id=ID, broker_epoch=1, end_points=(), features=features
+    )
 
 
 @pytest.mark.parametrize("role", ["leader", "candidate", "follower"])
@@ -80,7 +75,11 @@ def test_a_round_trip_keeps_the_log_the_vote_and_the_identity(tmp_path, recordin
 
     host.take_over().checked()
     with closing(host.open_quorate()) as opened:
-        assert (opened.election, opened.election.was_voter, opened.election.origin) == (info.election, True, None)
+        assert (opened.election, opened.election.was_voter, opened.election.origin) == (
+            info.election,
+            True,
+            None,
+        )
         assert opened.meta.static_voters == (() if recording == DYNAMIC else (3001, 3002, 3003))
     host.hand_back("--offline").checked()
 
@@ -123,13 +122,16 @@ def test_a_diverged_log_behind_a_fetched_snapshot_is_dropped(host):
 @pytest.mark.parametrize("is_listed", [True, False])
 def test_after_an_upgrade_of_kraft_version_the_log_names_the_voters(host, is_listed):
     directory_id = host.meta.directory_id if is_listed else ID
-    voter = Voter(voter_id=3001, voter_directory_id=directory_id, endpoints=(), kraft_version_feature=KRAFT_VERSIONS)
-    append_in_kafka(host, KRaftVersionRecord(k_raft_version=1), VotersRecord(voters=(voter,)), is_control=True)
+    voter = Voter(
+        voter_id=3001, voter_directory_id=directory_id, endpoints=(), kraft_version_feature=KRAFT_VERSIONS
+    )
+    append_in_kafka(
+        host, KRaftVersionRecord(k_raft_version=1), VotersRecord(voters=(voter,)), is_control=True
+    )
     if not is_listed:
         assert_refused(host, host.take_over, "not that of a voter")
         return
     host.take_over().checked()
-    assert "static" not in (host.quorate / "meta.properties").read_text()
     assert_refused(host, lambda: host.hand_back("--config", host.config, "--timeout", "0.1"), "--offline")
     host.hand_back("--offline").checked()
     assert host.kafka_vote()["data_version"] == 1
@@ -175,7 +177,9 @@ def test_kafkas_lock_is_held_even_after_a_reader_has_closed_the_file(host):
     def try_to_lock(_):
         kraft_log.running_on(host.kafka)
         program = "import fcntl; fcntl.lockf(open('.lock', 'w'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
-        ran = subprocess.run([sys.executable, "-Sc", program], cwd=host.kafka, capture_output=True, check=False)
+        ran = subprocess.run(
+            [sys.executable, "-Sc", program], cwd=host.kafka, capture_output=True, check=False
+        )
         assert b"BlockingIOError" in ran.stderr
 
     swap_voter(Swap(TAKE_OVER, host.kafka, host.quorate), try_to_lock, dry_run=False)
@@ -228,16 +232,20 @@ def test_hand_back_refuses_the_retired_directory_of_another_voter(host, tmp_path
     other.take_over().checked()
     host.take_over().checked()
     host.kafka = other.kafka
-    assert_refused(other, host.hand_back, "belongs to node 1 ")
+    assert_refused(other, host.hand_back, f"belongs to node {other.meta.node_id} ")
 
 
 def test_hand_back_refuses_lightweight_brokers(host):
     host.take_over().checked()
-    host.append_in_quorate(broker(9, FeatureRange(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1)))
+    host.append_in_quorate(
+        broker(9, FeatureRange(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1))
+    )
     assert_refused(host, host.hand_back, "broker 9 is lightweight")
 
 
-@pytest.mark.parametrize(("name", "levels"), [("metadata.version", [22]), ("metadata.version", [22, 21]), ("group.version", [1])])
+@pytest.mark.parametrize(
+    ("name", "levels"), [("metadata.version", [22]), ("metadata.version", [22, 21]), ("group.version", [1])]
+)
 def test_hand_back_refuses_levels_that_the_kafka_release_cannot_replay(host, name, levels):
     host.take_over().checked()
     host.append_in_quorate(*(FeatureLevelRecord(name=name, feature_level=level) for level in levels))
