@@ -9,7 +9,7 @@
     fuzzer       every parser under atheris (the extra `fuzz`)
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
     contest      six programs contend for a lock of the library, suffer faults and end, on our and Apache's servers
-    mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and with two of ours
+    mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and two Quorate voters, and static
     sweep        each line of one voter's file is wrong in turn, beside Kafka's voters and beside our own
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers, and are recovered in spite of mishaps
@@ -73,6 +73,7 @@ def matrix(
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     contest = ("tests.e2e.contest", "--heavy", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
+    mixed_quorums = (("--ours", "1"), ("--ours", "2"), ("--static",))
     sweep = (sys.executable, "-m", "tests.e2e.sweep")
     offline = ("tests.e2e.offline", "--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     series = ("--seed", str(first_seed - first_seed % SERIES), "--count", str(clusters * SERIES // DECK))
@@ -103,7 +104,7 @@ def matrix(
         *([fuzzer] if fuzz_seconds else []),
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
         *[Run((sys.executable, "-m", *contest, "--server", name)) for name in _ZOOKEEPERS if fault_minutes],
-        *[Run((sys.executable, "-m", *mixed, "--ours", count)) for count in ("1", "2") if fault_minutes],
+        *[Run((sys.executable, "-m", *mixed, *quorum)) for quorum in mixed_quorums if fault_minutes],
         *[Run((*sweep, "--others", kind)) for kind in ("kafka", "quorate") if fault_minutes],
         *[Run((sys.executable, "-m", *words)) for words in (offline, disasters) if clusters],
         *[

@@ -8,7 +8,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from tests.ensemble.kdc import REALM, Realm
+from tests.ensemble.kdc import Realm
 from tests.rigs.secured import Certificates, Secured
 
 _PASSWORD: Final = "store-secret"
@@ -44,23 +44,16 @@ def _keytool(store: pathlib.Path, *args: str | pathlib.Path) -> None:
 
 def with_kerberos(realm: Realm) -> Secured:
     """GSSAPI, with one keytab for all nodes. The default rule maps their principal to `node`."""
-
-    def jaas_entry(principal: str) -> str:
-        return (
-            "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true "
-            f'keyTab="{realm.keytab(principal)}" principal="{principal}@{REALM}";'
-        )
-
     return Secured(
         mode="kerberos",
         node_settings={
             "sasl.kerberos.service.name": "node",
-            "listener.name.controller.gssapi.sasl.jaas.config": jaas_entry("node/127.0.0.1"),
+            "listener.name.controller.gssapi.sasl.jaas.config": realm.jaas_entry("node/127.0.0.1"),
         },
         client_settings={
             "security.protocol": "SASL_PLAINTEXT",
             "sasl.mechanism": "GSSAPI",
             "sasl.kerberos.service.name": "node",
-            "sasl.jaas.config": jaas_entry("admin"),
+            "sasl.jaas.config": realm.jaas_entry("admin"),
         },
     )
