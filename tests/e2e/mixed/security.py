@@ -48,7 +48,7 @@ def with_kerberos(realm: Realm) -> Secured:
         mode="kerberos",
         node_settings={
             "sasl.kerberos.service.name": "node",
-            "listener.name.controller.gssapi.sasl.jaas.config": realm.jaas_entry("node/127.0.0.1"),
+            "listener.name.controller.gssapi.sasl.jaas.config": realm.jaas_entry("node/localhost"),
         },
         client_settings={
             "security.protocol": "SASL_PLAINTEXT",

@@ -47,10 +47,8 @@ async def test_all_voters_are_swapped_and_handed_back_on_4_1_with_jks(tmp_path: 
 
 @pytest.mark.full
 async def test_all_voters_are_swapped_and_handed_back_on_4_4_with_kerberos(tmp_path: pathlib.Path) -> None:
-    hosts = tmp_path / "hosts"
-    hosts.touch()  # Java would otherwise ask for a ticket for the name of the loopback address
     with running_realm(tmp_path) as realm:
-        options = (f"-Djava.security.krb5.conf={realm.krb5_conf}", f"-Djdk.net.hosts.file={hosts}")
+        options = (f"-Djava.security.krb5.conf={realm.krb5_conf}",)
         await swap_all_and_hand_back(tmp_path, security=with_kerberos(realm), jvm_options=options)
 
 
