@@ -140,9 +140,12 @@ async def test_quorate_voters_fence_early_and_are_recovered_while_brokers_serve(
     async with mixed_cluster(tmp_path, cell) as cluster:
         writes, traffic = Writes(cluster), Traffic(cluster)
         async with traffic.streaming():
-            for voter in cluster.voters:
-                await manual.swap(cluster, voter)
+            leader = await cluster.leader()
+            for voter in sorted(cluster.voters, key=lambda voter: voter is leader):
+                successor = await manual.swap(cluster, voter)
                 await writes.settle()
+                if len(cluster.of_kind(Kind.QUORATE)) == 1:
+                    await replace_disk(cluster, successor)
             await crash_and_restart(cluster, cluster.brokers[1])
             await writes.settle()
 
