@@ -11,9 +11,22 @@ ONLY_TWO_STEPS += ("--no-kafka-suites", "--no-zookeeper-suite", "--no-kubernetes
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
-    tests, _, _, _, failover, mixed, drift, bootstrap, model, fuzzer, faults, overload, *with_kafka = (
-        full.matrix(first_seed=3, seeds=2_000)
-    )
+    (
+        tests,
+        _,
+        _,
+        _,
+        failover,
+        mixed,
+        drift,
+        static,
+        bootstrap,
+        model,
+        fuzzer,
+        faults,
+        overload,
+        *with_kafka,
+    ) = full.matrix(first_seed=3, seeds=2_000)
     contest, on_apache, one_of_ours, two_of_ours, swaps, sweep, own_sweep, *later = with_kafka
     offline, disasters, *suites, zookeeper, kubernetes = later
 
@@ -21,6 +34,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
     assert mixed.words[2:] == ("tests.sim", "--seed", "3", "--count", "400", "--kind", "mixed")
     assert drift.words == (*mixed.words[:-1], "drift")
+    assert static.words == (*mixed.words[:-1], "static")
     assert bootstrap.words == (*mixed.words[:-1], "bootstrap")
     assert failover.words == (*mixed.words[:-1], "failover")
     assert model.words[2:] == ("tests.controller.model", "--seed", "3", "--count", "1000")
