@@ -1,16 +1,19 @@
 """The commands on a static quorum of three Quorate controllers. mixed/test_static_quorum.py has real Kafka."""
 
 import pathlib
+import re
 import shutil
+import urllib.request
 
 import attrs
 import pytest
 import trio
 
+import quorate
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from tests.e2e.mixed.writes import Writes
-from tests.rigs.cluster import Cluster, Layout
+from tests.rigs.cluster import JOINING, Cluster, Layout
 from tests.rigs.commands import call_main
 from tests.rigs.nodes import Kind, Node
 from tests.rigs.waiting import wait_until
@@ -115,6 +118,37 @@ def test_commands_work_or_say_why_not(cluster, tmp_path):
     trio.run(cluster.voters[0].start)
     trio.run(cluster.writes.settle)
     assert trio.run(cluster.writes.names_at, cluster.voters[0]) >= set(cluster.writes.acknowledged)
+
+
+def test_a_standby_the_feed_and_the_metrics_follow_a_rolling_restart(cluster):
+    standby = cluster.new_node(Kind.QUORATE, cluster.new_place(4))
+    call_main("storage", "format", standby.files.config, "-t", cluster.cluster_id, JOINING).checked()
+    cluster.nodes[4] = standby
+    addresses = {node: f"127.0.0.1:{cluster.new_port()}" for node in (standby, *cluster.voters)}
+    with quorate.Feed(cluster.bootstrap_controllers) as feed:
+        for node, address in addresses.items():
+            node.override({"quorate.metrics.listener": address})
+            trio.run(node.stop)
+            trio.run(node.start)
+            cluster.check_writes()
+        committed = trio.run(cluster.report).high_watermark
+        cluster.check_writes()
+        wait_until(lambda: (update := feed.poll(timeout=1)) is not None and update.offset >= committed)
+
+    lines = []
+    for address in addresses.values():
+        with urllib.request.urlopen(f"http://{address}/metrics") as response:
+            lines += response.read().decode().splitlines()
+
+    def values(name: str) -> list[float]:
+        return sorted(float(line.split()[-1]) for line in lines if re.match(rf"quorate_{name}\b", line))
+
+    assert values("quorum_voter") == [0, 1, 1, 1]
+    assert values("quorum_voters") == [0, 3, 3, 3]
+    assert values("controller_active") == [0, 0, 0, 1]
+    assert values("controller_kafka_voters") == values("controller_follows_kafka") == [0, 0, 0, 0]
+    assert len(values('quorum_replica_fetch_age_seconds.*kind="voter')) == 2
+    assert not any(values('controller_mixed_quorum_findings.*effect="refused'))
 
 
 def test_one_lost_disk_catches_up_and_two_need_a_recovery(cluster):
