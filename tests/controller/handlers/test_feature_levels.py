@@ -349,7 +349,9 @@ def test_kraft_version_cannot_be_changed(cluster: ClusterState) -> None:
     assert "The quorum is at 1" in rejection_message(
         cluster, updating(KRAFT_VERSION, 0, SAFE_DOWNGRADE), voters=quorum
     )
-    assert "Kafka controller of release 4.1 or newer" in rejection_message(cluster, updating(KRAFT_VERSION, 1))
+    assert "Kafka controller of release 4.1 or newer" in rejection_message(
+        cluster, updating(KRAFT_VERSION, 1)
+    )
 
 
 def test_group_and_transaction_versions_require_no_metadata_version(cluster: ClusterState) -> None:

@@ -12,7 +12,12 @@ from quorate.metadata.protocol import brokers, configs, raft
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
+from quorate.metadata.server.shared_ids import (
+    OBSERVED_DELAYED_SHUTDOWNS,
+    OBSERVED_REFUSED_BROKERS,
+    OBSERVED_SHARED_IDS,
+    read_observed,
+)
 from tests.controller.cluster_state import ClusterState, directory, incarnation
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, leads, serving
 from tests.metadata.server.kafka_brokers.fetch_rig import BROKER, asking
@@ -142,10 +147,12 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
     backend.image = cluster.image
     stands: Any = backend
     stands.flushes = SimpleNamespace(speed=DiskSpeed(100))
-    stands.active = SimpleNamespace(refused_brokers={9: "why"}, early_fencing=dict)
+    stands.active = SimpleNamespace(
+        refused_brokers={9: "why"}, early_fencing=dict, delayed_shutdowns=lambda: {9: "waits"}
+    )
     if leading:
         leads(backend)
-    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS)
+    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS)
     resource = configs.DescribeConfigsResource(resource_type=4, resource_name="3000", configuration_keys=keys)
     sent, asked = Sent(configs.DescribeConfigsRequest(resources=(resource,))), Sent(DESCRIBE_QUORUM)
 
@@ -159,6 +166,7 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
         assert told == {}
         return
     assert told[OBSERVED_REFUSED_BROKERS] == {9: "why"}
+    assert told[OBSERVED_DELAYED_SHUTDOWNS] == {9: "waits"}
     assert list(told[OBSERVED_SHARED_IDS]) == [2]
     assert "has the node.id of voter 2 at CONTROLLER://host-2:9002" in told[OBSERVED_SHARED_IDS][2]
     assert asked.response.remarks == told[OBSERVED_SHARED_IDS][2]

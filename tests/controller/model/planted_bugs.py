@@ -118,11 +118,11 @@ SICK_BROKER_BUGS = {
         alter_partition._replace_leader, "reject(", "RequestRejected(", 0
     ),
     "replacements are not limited": Bug(
-        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 26
+        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 25
     ),
     "balancing undoes a replacement": Bug(elections._balance, "not in avoided", "not in ()", 0),
-    "consent counts only after its slices": Bug(
-        shutdown_check._awaited_replicas, " if context.is_active(member)", "", 0
+    "nobody waits for a broker that has just stopped": Bug(
+        shutdown_check._may_catch_up, "context.broker(replica) is None", "not context.is_active(replica)", 3
     ),
     "a broker waits although writes have already stopped": Bug(
         shutdown_check._awaited_replicas, "len(in_sync) != min_isr", "len(in_sync) > min_isr", 13
