@@ -10,8 +10,8 @@ import attrs
 
 from quorate.ensemble.limits import ServerLimits
 from quorate.metadata.ids import Endpoint, NodeId
-from quorate.metadata.network.security.kerberos.names import NameMapping
 from quorate.metadata.network.security.kerberos.sasl import SecurityContext
+from quorate.metadata.network.security.kerberos_names import NameMapping
 from quorate.metadata.zookeeper.acls import SCHEMES
 from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_TICKS, TICK_MS
 

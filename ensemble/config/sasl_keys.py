@@ -15,8 +15,8 @@ from quorate.ensemble.peer_logins.settings import JaasSections
 from quorate.ensemble.settings import KerberosSettings
 from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.kerberos import library
-from quorate.metadata.network.security.kerberos.names import DEFAULT_RULES, NameMapping, Rules, parse_rules
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
+from quorate.metadata.network.security.kerberos_names import DEFAULT_RULES, NameMapping, Rules, parse_rules
 from quorate.metadata.server.config.settings import SettingProblem
 
 JAAS_FILE: Final = "java.security.auth.login.config"

@@ -18,7 +18,7 @@ from quorate.ensemble.logins.kerberos import KerberosExchange
 from quorate.metadata.explained import Kind
 from quorate.metadata.network.security.kerberos import sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
-from quorate.metadata.network.security.kerberos.names import NameMapping
+from quorate.metadata.network.security.kerberos_names import NameMapping
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client.connect_settings import connect_settings
 from quorate.metadata.zookeeper.client.session import CannotConnect, KazooZooKeeper, connected

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.metadata.network.security.kerberos import library, renewal, sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
-from quorate.metadata.network.security.kerberos.names import NameMapping
+from quorate.metadata.network.security.kerberos_names import NameMapping
 from tests.ensemble.kdc import OUTAGES, REALM, SERVER, run, running_realm
 from tests.rigs.waiting import wait_until
 

@@ -22,7 +22,7 @@ from quorate.metadata.network.security.jaas import FILE_KEY, MODULES, LoginEntry
 from quorate.metadata.network.security.jaas import KERBEROS as KERBEROS_MODULE
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import SCRAM as SCRAM_MODULE
-from quorate.metadata.network.security.kerberos.names import Rules, parse_kafka_rules
+from quorate.metadata.network.security.kerberos_names import Rules, parse_kafka_rules
 from quorate.metadata.network.security.oauth_settings import OAUTH_MODULE, OAuthSettings, oauth_settings
 from quorate.metadata.network.security.principals import PrincipalRules, parse_rules
 from quorate.metadata.network.security.values import JaasFile, OnProblem, SecurityValues

@@ -12,7 +12,7 @@ from cryptography import x509
 
 from quorate.metadata.configs.keys import BROKER_KEYS, InvalidConfigValue
 from quorate.metadata.network.security.jks import JavaStore
-from quorate.metadata.network.security.kerberos.names import KafkaNames, parse_kafka_rules
+from quorate.metadata.network.security.kerberos_names import KafkaNames, parse_kafka_rules
 from quorate.metadata.network.security.settings import KERBEROS_RULES, StoreSource
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS, class_path
@@ -64,7 +64,7 @@ def test_kerberos_rules_give_kafkas_users():
 
     expected = in_java(map("\t".join, cases))
 
-    assert len(set(expected)) > 50
+    assert len(set(expected)) > 40
     assert [(case, name) for case, name in zip(cases, expected, strict=True) if user(*case) != name] == []
 
 

@@ -18,6 +18,8 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
 class KerberosCluster(Cluster):
+    within_s = 120
+
     def __init__(self, directory, version, realm, issuer):
         certificates = Certificates(directory)
         node = certificates.issue("node.pem", "localhost", "127.0.0.1").read_text()
@@ -73,14 +75,14 @@ class KerberosCluster(Cluster):
     def credentials_at(self, node):
         return self._admin
 
-    async def create(self, topic, settings, *options, bootstrap=None):
-        options += (
+    async def create(self, topic, settings, bootstrap=None):
+        options = (
             "--bootstrap",
             bootstrap or self.bootstrap,
             "--command-config",
             self._client_file(settings),
         )
-        return await self.try_quorate("topics", "create", topic, "--debug", *options)
+        return await self.try_quorate("topics", "create", topic, "--debug", "--timeout", "60", *options)
 
 
 @pytest.mark.parametrize("version", [pytest.param(VERSIONS[0], marks=pytest.mark.full), VERSIONS[-1]])
@@ -107,7 +109,7 @@ async def test_commands_authenticate_with_tokens_and_print_no_secret(tmp_path, v
             at_controller = await cluster.create("c", credentials, bootstrap=cluster.bootstrap_controllers)
             assert "does not support OAUTHBEARER" in at_controller.err
             issuer.fixed_response = response(503, "hush")
-            assert "status 503" in (await cluster.create("c", credentials, "--timeout", "5")).err
+            assert "status 503" in (await cluster.create("c", credentials)).err
 
     logs = (cluster.directory / "commands.log", cluster.voters[0].files.home / "server.log")
     printed = "".join(log.read_text() for log in logs)

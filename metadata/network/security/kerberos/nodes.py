@@ -11,9 +11,9 @@ import structlog
 
 from quorate.metadata.network.security.client_authentication import Account
 from quorate.metadata.network.security.kerberos import library, quorum_port
-from quorate.metadata.network.security.kerberos.names import KafkaNames
 from quorate.metadata.network.security.kerberos.renewal import SHORT_WAIT_S
 from quorate.metadata.network.security.kerberos.sasl import MECHANISM, KerberosError
+from quorate.metadata.network.security.kerberos_names import KafkaNames
 from quorate.metadata.network.security.sasl_server import Mechanisms
 from quorate.metadata.network.security.settings import KerberosServerSettings, SaslClientSettings
 from quorate.metadata.network.security.tls import TlsConfigError
@@ -26,9 +26,16 @@ def listener_mechanisms(listener: str, settings: KerberosServerSettings) -> Mech
     with _as_config_error(listener):
         key = library.ServerKey(settings.keytab, settings.principal, _log.warning)
         names = KafkaNames(library.default_realm(), settings.rules)
-        if folder := library.unwritable_replay_folder():
+    folder = library.unwritable_replay_folder()
+
+    def begin() -> quorum_port.KerberosServer:
+        nonlocal folder
+        if folder is not None:  # Only a serving node warns, because commands load its keys too.
             _log.warning("Kerberos cannot write its replay cache: set KRB5RCACHEDIR", folder=folder)
-    return {MECHANISM: lambda: quorum_port.KerberosServer(key.new_context(), None, names)}
+            folder = None
+        return quorum_port.KerberosServer(key.new_context(), None, names)
+
+    return {MECHANISM: begin}
 
 
 def node_account(listener: str, settings: SaslClientSettings, hosts: Sequence[str]) -> Account:

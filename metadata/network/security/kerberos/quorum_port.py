@@ -18,7 +18,7 @@ from quorate.metadata.network.connection import AuthenticationFailed, Disconnect
 from quorate.metadata.network.security.client_authentication import Account, AuthenticationAdvice
 from quorate.metadata.network.security.kerberos import sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey
-from quorate.metadata.network.security.kerberos.names import KafkaNames, NameMapping
+from quorate.metadata.network.security.kerberos_names import KafkaNames, NameMapping
 from quorate.metadata.network.security.sasl_mechanisms import Identity, SaslAuthenticationError
 from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.network.workers import run_blocking

@@ -15,7 +15,7 @@ a `SecurityContext`, which the shell provides.
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from quorate.metadata.network.security.kerberos.names import KafkaNames, NameMapping
+from quorate.metadata.network.security.kerberos_names import KafkaNames, NameMapping
 
 MECHANISM: Final = "GSSAPI"
 _NO_LAYER: Final = 1

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from quorate.metadata.network.security.kerberos.names import NameMapping, parse_rules
+from quorate.metadata.network.security.kerberos_names import NameMapping, parse_rules
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 
