@@ -364,6 +364,14 @@ def _own_findings(
         yield from voter_list_findings(file.config, report, voters)
     elif report.is_static:
         yield static_voters()
+    elif file.config.static_voters:
+        yield Incompatibility(
+            "voter-list",
+            VoterSeverity.WARNING,
+            "controller.quorum.voters is set, but the quorum is dynamic.",
+            why="a taken-over directory ignores that key, but a newly formatted one does not start with it",
+            remedy="replace it with controller.quorum.bootstrap.servers",
+        )
     yield from _credential_findings(file)
     yield from id_and_address_findings(file.settings, file.address, report, voting=False)
     name = file.config.controller_listener_names[0]

@@ -45,7 +45,7 @@ _REPLACED_BECAUSE: Final = {
     "broker.id": "node.id has the id",
     "log.dir": "metadata.log.dir names the only directory",
     "log.dirs": "metadata.log.dir names the only directory",
-    _VOTERS: f"a controller with a new id finds the voters through {_SERVERS}",
+    _VOTERS: f"only a static voter needs it; this controller uses {_SERVERS}",
     AUTO_JOIN: "the controller would become a voter without the check",
 }
 
@@ -106,6 +106,8 @@ class ControllerLocation:
     directory: pathlib.Path | None = None
     logged: Sequence[Endpoint] = ()
     """The endpoints that the quorum has for the voter that it replaces."""
+    is_dynamic: bool = False
+    """Whether the quorum is known to have its voters in the log."""
 
 
 @attrs.frozen(kw_only=True)
@@ -203,7 +205,7 @@ def write_from(
     if accepted:
         overrides[ACCEPTED] = ",".join(accepted)
     dropped = {key: why for key, why in _REPLACED_BECAUSE.items() if key in kafka.written}
-    if location.node_id in (None, kafka.node_id):
+    if location.node_id in (None, kafka.node_id) and not location.is_dynamic:
         dropped.pop(_VOTERS, None)
     if "advertised.listeners" in kafka.written and "advertised.listeners" not in overrides:
         dropped["advertised.listeners"] = "listeners has the controller's address"

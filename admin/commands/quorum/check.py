@@ -17,7 +17,7 @@ from quorate.admin.cli.command import command_session, with_cluster_options
 from quorate.admin.cli.command_line import with_target
 from quorate.admin.cli.options import AcceptOption, ConfigArgument
 from quorate.admin.cli.output import Printer
-from quorate.admin.client.quorum_voters import describe_voters
+from quorate.admin.client.quorum_voters import VoterReport, describe_voters
 from quorate.admin.errors import Unhealthy, WrongUsage, option_value
 from quorate.admin.mixed_quorum.file_check import ControllerFile, Verdict, check_file, load_file
 from quorate.admin.mixed_quorum.kafka_files import (
@@ -32,7 +32,6 @@ from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import printable
 from quorate.controller.mixed.findings import VoterSeverity
 from quorate.metadata.explained import ExplainedError, error_text
-from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import parse_server
 
 _LABELS: Final = {
@@ -121,7 +120,9 @@ def check_controller(
     written = None
     if source is not None:
         kafka_files.append(read_kafka_file(source))
-        written = _write(printer, common, kafka_files[-1], config, location, accept or ())
+        written = _write(
+            printer, common, kafka_files[-1], config, location, accept or (), write_only=write_only
+        )
         if write_only:
             printer.show({"written": written.document()}, *_written_lines(config, written))
             return
@@ -139,19 +140,25 @@ def _write(
     config: pathlib.Path,
     location: ControllerLocation,
     accepted: Sequence[str],
+    *,
+    write_only: bool,
 ) -> WrittenFile:
     """Writes the Quorate controller's configuration from that of a Kafka controller.
 
-    It writes twice if only the quorum knows the voter's address, because the credentials to ask it are in that
-    file.
+    It writes twice if the result depends on the voter's address or on the kind of quorum, because the credentials to
+    ask for those are in that file.
     """
     written = write_from(kafka, config, location, accepted)
     is_derived = written.lacks_host or "advertised.listeners" in written.changed
-    file = load_file(config) if is_derived else None
-    if isinstance(file, ControllerFile):
-        logged = trio.run(_logged_endpoints, printer, common, file)
+    may_be_upgraded = "controller.quorum.voters" in kafka.written and not write_only
+    file = load_file(config) if is_derived or may_be_upgraded else None
+    report = trio.run(_voter_report, printer, common, file) if isinstance(file, ControllerFile) else None
+    if report is not None:
+        logged = report.listeners.get(kafka.node_id, ())
         config.unlink()
-        written = write_from(kafka, config, attrs.evolve(location, logged=logged), accepted)
+        written = write_from(
+            kafka, config, attrs.evolve(location, logged=logged, is_dynamic=not report.is_static), accepted
+        )
     printer.warn(_assumption_warnings(kafka, written, location))
     return written
 
@@ -171,13 +178,11 @@ def _assumption_warnings(
         )
 
 
-async def _logged_endpoints(
-    printer: Printer, common: dict[str, Any], file: ControllerFile
-) -> tuple[Endpoint, ...]:
+async def _voter_report(printer: Printer, common: dict[str, Any], file: ControllerFile) -> VoterReport | None:
     with contextlib.suppress(ExplainedError):  # the check reports it
         async with command_session(printer, common, file.client_settings) as session:
-            return (await describe_voters(session)).listeners.get(file.config.node_id, ())
-    return ()
+            return await describe_voters(session)
+    return None
 
 
 def _verdict(

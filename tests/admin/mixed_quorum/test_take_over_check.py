@@ -72,6 +72,19 @@ async def test_a_formatted_target_passes_only_if_it_is_retired(run, tmp_path, fo
     assert await findings(run, tmp_path, kafka_voter(tmp_path)) == expected
 
 
+async def test_the_leftover_voters_of_an_upgraded_quorum_are_dropped_or_reported(run, tmp_path):
+    kafka, path = kafka_voter(tmp_path, is_static=False), tmp_path / "written.properties"
+    leftover = f"controller.quorum.voters=70@{kafka.address}\n"
+    kafka.file["controller.quorum.voters"] = f"70@{kafka.address}"
+    async with kafka.serving():
+        await run_beside(run, *CHECK, path, "--write-from", kafka.saved(tmp_path / "kafka.properties"))
+        assert leftover not in path.read_text()
+        path.write_text(path.read_text() + leftover)
+        ran = await run_beside(run, *CHECK, path)
+
+    assert (ran.code, "but the quorum is dynamic" in ran.out) == (0, True)
+
+
 async def test_all_problems_are_listed_with_combined_mode_first(run, tmp_path):
     kafka = kafka_voter(tmp_path)
     kafka.file["process.roles"] = "broker,controller"

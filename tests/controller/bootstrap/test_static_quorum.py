@@ -1,11 +1,18 @@
 """An empty controller with bootstrap voters, whose peer leads a static quorum."""
 
+import random
+
 import pytest
 
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
 from quorate.metadata.raft.bootstrap.reports import State
+from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
+from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, format_records
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, replica
 from tests.controller.bootstrap.controllers import controllers
 from tests.controller.recorded_kafka import CLUSTER_ID
@@ -32,6 +39,32 @@ async def test_an_empty_voter_rejoins_as_a_static_voter_also_after_a_restart(tmp
 
             assert (report.state, "is in a static quorum" in report.reason) == (State.VETO, True)
         assert (cluster.meta(5).cluster_id, cluster.meta(5).static_voters) == (CLUSTER_ID, (5, 6, 70))
+
+
+@pytest.mark.slow
+async def test_an_empty_voter_waits_until_the_quorate_voters_have_a_leader(tmp_path):
+    async with controllers(tmp_path, settings={"quorate.bootstrap.cluster.id": CLUSTER_ID}) as cluster:
+        for node_id in (2, 3):
+            plan = FormatPlan(
+                directory=cluster.directory(node_id),
+                cluster_id=CLUSTER_ID,
+                node_id=node_id,
+                listener="CONTROLLER",
+                is_controller=True,
+                quorum=Quorum.NONE,
+                static_voters=(1, 2, 3),
+                first_records=format_records(DEFAULT_METADATA_VERSION),
+            )
+            format_directory(plan, random.Random(node_id))
+            QuorumStateFile(RealFiles(), plan.directory).write(ElectionState(1, was_voter=True))
+        cluster.start(1, 2)
+        await cluster.logged(1, "is in a static quorum")
+        assert not cluster.is_formatted(1)
+
+        cluster.start(3)
+        await cluster.logged(1, "rejoins the static quorum")
+
+        assert cluster.meta(1).static_voters == (1, 2, 3)
 
 
 @pytest.mark.parametrize("mistake", ["the same list", "this controller requires", "is not at the address"])
