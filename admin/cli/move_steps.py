@@ -76,9 +76,9 @@ class MoveCommand:
             self.session.printer.show(document, *_plan_text(state, plan, sizes))
         _refuse_leaderless(plan)
 
-    async def cancel(self) -> None:
+    async def cancel(self, *, may_have_ended: bool = False) -> None:
         with self._open_state_file(await self.session.cluster_id()) as file:
-            if not self.path.exists():
+            if not may_have_ended and not self.path.exists():
                 raise Refused(
                     f"There is no interrupted {self.goal.noun} to cancel.",
                     where=str(self.path.absolute()),

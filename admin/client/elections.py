@@ -7,12 +7,12 @@ cluster needs more elections than that, so they are then requested in batches.
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
+from quorate.admin.client.marks import read_preferred_leaders
 from quorate.admin.client.partitions import by_topic, read_partitions
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.topics import ElectLeadersRequest, ElectLeadersResponse, TopicPartitions
 
 PREFERRED: Final = 0
@@ -30,11 +30,13 @@ async def elect_all(session: Session, election_type: int) -> Outcomes:
     if response.error_code is not ErrorCode.policy_violation:
         return _outcomes(response, "No leader was elected.")
     partitions = await read_partitions(session)
-    candidates = [
-        topic_partition
-        for topic_partition, partition in partitions.items()
-        if _needs_election(election_type, partition)
-    ]
+    if election_type == PREFERRED:
+        preferred = await read_preferred_leaders(session, partitions)
+        candidates = [
+            name for name, partition in partitions.items() if partition.leader_id != preferred[name]
+        ]
+    else:
+        candidates = [name for name, partition in partitions.items() if partition.leader_id < 0]
     return await elect(session, election_type, candidates)
 
 
@@ -65,12 +67,6 @@ async def elect_preferred(
         for (topic, index), (code, message) in (await elect(session, PREFERRED, topic_partitions)).items()
         if code not in (*SUCCESSES, ErrorCode.unknown_topic_or_partition)
     }
-
-
-def _needs_election(election_type: int, partition: MetadataResponsePartition) -> bool:
-    if election_type == PREFERRED:
-        return partition.leader_id != partition.replica_nodes[0]
-    return partition.leader_id < 0
 
 
 async def _request(

@@ -8,7 +8,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.client.quorum_health import Kind, QuorumView
-from quorate.admin.client.quorum_view import call_nodes, describe_quorum
+from quorate.admin.client.quorum_view import call_nodes, describe_quorum, quorum_view
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import first_names
@@ -136,6 +136,13 @@ async def ask_voters(session: Session, view: QuorumView) -> VoterReports:
     if unknown:
         warnings.append(f"could not ask voter {first_names(unknown)} whether it enforces guardrails")
     return VoterReports(warnings, sorted(refusals, key=lambda refusal: -refusal["time_ms"]))
+
+
+async def enforcement_warnings(session: Session) -> list[str]:
+    """Returns no warning only if every voter enforces guardrails."""
+    with contextlib.suppress(*REQUEST_ERRORS):
+        return (await ask_voters(session, await quorum_view(session))).warnings
+    return ["could not ask the voters whether they enforce guardrails"]
 
 
 async def with_guardrail_warnings(session: Session, view: QuorumView) -> QuorumView:

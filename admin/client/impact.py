@@ -12,6 +12,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.client.guardrails import REQUEST_ERRORS, StoredGuardrails, read_guardrails
+from quorate.admin.client.marks import read_preferred_leaders
 from quorate.admin.client.partitions import has_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
@@ -168,6 +169,7 @@ async def election_impact(
         session, None if topic_partitions is None else (topic for topic, _ in topic_partitions)
     )
     warnings = await hidden_topic_warnings(session) if topic_partitions is None else []
+    preferred = {} if is_unclean else await read_preferred_leaders(session, partitions)
     targets, leaderless, missing = [], [], []
     for topic_partition in sorted(partitions if topic_partitions is None else topic_partitions):
         item = f"partition {topic_partition[0]}-{topic_partition[1]}"
@@ -179,8 +181,8 @@ async def election_impact(
             targets.append(
                 f"elect the first running replica of {item}, however short its log (see --longest-log)"
             )
-        elif not is_unclean and partition.leader_id != partition.replica_nodes[0]:
-            targets.append(f"ask for broker {partition.replica_nodes[0]} to lead {item}")
+        elif not is_unclean and partition.leader_id != preferred[topic_partition]:
+            targets.append(f"ask for broker {preferred[topic_partition]} to lead {item}")
     if leaderless:
         warnings.append(unclean_election_warning(leaderless))
     return Impact(targets=targets, warnings=warnings, missing=missing)

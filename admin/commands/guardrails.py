@@ -8,9 +8,13 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.client.guardrail_warnings import setting_warnings
-from quorate.admin.client.guardrails import REQUEST_ERRORS, Values, ask_voters, read_guardrails
+from quorate.admin.client.guardrails import (
+    REQUEST_ERRORS,
+    Values,
+    enforcement_warnings,
+    read_guardrails,
+)
 from quorate.admin.client.impact import hidden_topic_warnings
-from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.results import check_response
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
@@ -40,7 +44,7 @@ async def list_guardrails(session: CommandSession) -> None:
     """Lists the guardrails, and warns about voters that would not enforce them."""
     values = (await read_guardrails(session)).values
     rows = guardrail_rows(values, await _topics(session), await _brokers(session)) if values else []
-    warnings = await _voter_warnings(session) if values else []
+    warnings = await enforcement_warnings(session) if values else []
     if None in values.values():
         warnings.append(
             "Kafka and Quorate before 0.7.0 hide the values; name a newer controller with --bootstrap"
@@ -87,7 +91,7 @@ async def set_guardrails(
     warnings = await setting_warnings(session, Guardrails.of(values), topics or ())
     if unused := [row.name for row in rows if row.state == "unused"]:
         warnings.append(f"no topic or broker matches {first_names(unused)} yet; check the spelling")
-    warnings += await _voter_warnings(session)
+    warnings += await enforcement_warnings(session)
     if not dry_run:
         await _alter(session, values, dry_run=False)
     session.printer.show(
@@ -174,9 +178,3 @@ async def _brokers(session: CommandSession) -> set[int] | None:
         if has_fenced and response.error_code is ErrorCode.none:
             return {broker.broker_id for broker in response.brokers}
     return None
-
-
-async def _voter_warnings(session: CommandSession) -> list[str]:
-    with contextlib.suppress(*REQUEST_ERRORS):
-        return (await ask_voters(session, await quorum_view(session))).warnings
-    return ["could not ask the voters whether they enforce guardrails"]

@@ -17,6 +17,8 @@ throttle            the engine's throttles, beside those of others
 leftover_throttles  the throttles that remain after a reassignment from a file
 remaining_replicas  asks a drained broker what it still holds
 reorder             changes the replica order without copying data
+rejections          what the controller would reject in a reassignment file
+marking             sets and lifts the broker marks of a drain or a demotion
 demotion            moves leadership off brokers and back, with `demotion_plan` and `demotion_file`
 log_comparison      ranks the logs of a partition, with `replica_queries` and `epoch_search`
 longest_log         the unclean election of the best one

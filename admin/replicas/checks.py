@@ -10,6 +10,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.replicas.view import Move, View
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.admin.text.wording import plural
+from quorate.metadata.image.guardrails import Kind
 
 _MAX_NAMES: Final = 10
 
@@ -37,6 +38,20 @@ def require_acceptable(view: View, moves: Sequence[Move]) -> None:
             why=f"these brokers are cordoned: {broker_names(cordoned)}",
             remedy="remove their `cordoned.log.dirs`, or add them to --id of `quorate brokers drain`",
         )
+
+
+def require_unmarked(view: View, receivers: Iterable[int]) -> None:
+    """Refuses to give replicas to a broker that is marked `no.replicas`."""
+    if marked := view.no_replicas.intersection(receivers):
+        raise Refused(
+            f"Broker {broker_names(marked)} takes no new replicas.",
+            why=f"the guardrail {Kind.NO_REPLICAS.key(min(marked))} is set",
+            remedy=f"name other brokers, or run {unmark_command(marked)}",
+        )
+
+
+def unmark_command(brokers: Iterable[int]) -> str:
+    return f"`quorate guardrails remove {' '.join(f'{Kind.NO_REPLICAS}.{id}' for id in sorted(brokers))}`"
 
 
 def require_in_sync(view: View, moves: Iterable[Move]) -> None:

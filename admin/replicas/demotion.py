@@ -2,6 +2,7 @@
 replica orders, puts those brokers last, and runs a preferred leader election.
 
 The orders are saved before the first change and forgotten after the last, so an interrupted command can be repeated.
+A demotion that sets the mark `leads.last` reorders too, because a Kafka controller ignores the mark.
 """
 
 from collections.abc import Mapping, Sequence
@@ -10,6 +11,7 @@ import attrs
 
 from quorate.admin.client import elections
 from quorate.admin.client.impact import hidden_topic_warnings
+from quorate.admin.client.marks import read_marks
 from quorate.admin.client.partitions import partitions_of, read_partitions, read_topics
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
@@ -23,12 +25,14 @@ from quorate.admin.replicas.demotion_plan import (
     possible_leaders,
     why_still_leader,
 )
+from quorate.admin.replicas.marking import change_marks
 from quorate.admin.replicas.permissions import read_permission_warnings
 from quorate.admin.replicas.reorder import REASSIGNING, predict_failures, reorder, wait_until_visible
 from quorate.admin.replicas.requests import read_reassignments
 from quorate.admin.replicas.state import locked
 from quorate.admin.replicas.view import Move
 from quorate.admin.text.partition_files import TopicPartition
+from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 
 
@@ -50,6 +54,8 @@ class DemotionResult:
     superseded: Sequence[TopicPartition]
     demoted: frozenset[int]
     """All brokers in the state file afterwards."""
+    changed_marks: frozenset[int] = frozenset()
+    """The brokers whose mark was set, or lifted by an undo."""
 
 
 @attrs.frozen(kw_only=True)
@@ -60,10 +66,15 @@ class Demoter:
     file: DemotionFile
     brokers: frozenset[int]
     undo: bool
+    mark: bool = False
+    """Whether a demotion sets `leads.last`. An undo lifts the marks that it finds in any case."""
 
     async def preview(self) -> DemotionResult:
         """Returns the expected result of `run`, and changes nothing."""
-        cluster, plan = await self._plan()
+        marks = await self._marks_to_change()
+        cluster, plan = await self._plan(marks)
+        if marks:
+            await change_marks(self.session, Kind.LEADS_LAST, marks, lift=self.undo, validate_only=True)
         failures = await predict_failures(self.session, plan.orders)
         failures = _drop_failed(plan, cluster, failures)
         expected = dict(cluster.partitions)
@@ -73,12 +84,15 @@ class Demoter:
         self.session.reporter.warn(
             await read_permission_warnings(self.session, result.changes, is_throttled=False)
         )
-        return result
+        return attrs.evolve(result, changed_marks=marks)
 
     async def run(self) -> DemotionResult:
         """Changes every partition that allows it. An incomplete undo keeps its brokers in the state file."""
         with locked(self.file.path):
-            cluster, plan = await self._plan()
+            marks = await self._marks_to_change()
+            cluster, plan = await self._plan(marks)
+            if marks:
+                await change_marks(self.session, Kind.LEADS_LAST, marks, lift=self.undo)
             self.file.save(Demotions(brokers=plan.demoted | self.brokers, saved=plan.saved))
             failures = await reorder(self.session, plan.orders)
             failures = _drop_failed(plan, cluster, failures)
@@ -101,11 +115,16 @@ class Demoter:
                     if not result.demoted.isdisjoint(saved.original)
                 }
                 self.file.save(Demotions(brokers=result.demoted, saved=needed))
-            return result
+            return attrs.evolve(result, changed_marks=marks)
 
-    async def _plan(self) -> tuple[ClusterPartitions, DemotionPlan]:
+    async def _marks_to_change(self) -> frozenset[int]:
+        if self.mark:
+            return self.brokers
+        return (await read_marks(self.session.write, self.brokers if self.undo else ())).leads_last
+
+    async def _plan(self, changed_marks: frozenset[int]) -> tuple[ClusterPartitions, DemotionPlan]:
         state = self.file.read()
-        if self.undo and (unknown := self.brokers - state.brokers):
+        if self.undo and (unknown := self.brokers - state.brokers - changed_marks):
             raise Refused(
                 f"No demotion of broker {broker_names(unknown)} is recorded.",
                 where=str(self.file.path.absolute()),
@@ -119,8 +138,12 @@ class Demoter:
             # This fails for a topic that ACLs hide, whose saved orders would be dropped like a deleted topic's.
             topics |= await read_topics(self.session, unlisted)
         self.session.reporter.warn(await hidden_topic_warnings(self.session))
+        partitions = partitions_of(topics)
+        holders = (broker for partition in partitions.values() for broker in partition.replica_nodes)
+        marked = (await read_marks(self.session.write, holders)).leads_last
         cluster = ClusterPartitions(
-            partitions=partitions_of(topics),
+            partitions=partitions,
+            leads_last=marked - changed_marks if self.undo else marked | changed_marks,
             topic_ids={name: str(topic.topic_id) for name, topic in topics.items()},
             reassigning=reassigning,
         )
@@ -155,7 +178,7 @@ class Demoter:
     ) -> DemotionResult:
         must_not_lead = self.brokers & plan.demoted
         unresolved = {
-            topic_partition: why_still_leader(partition, plan.demoted)
+            topic_partition: why_still_leader(partition, plan.demoted, cluster.leads_last)
             for topic_partition, partition in afterwards.items()
             if must_not_lead & possible_leaders(partition)
         }

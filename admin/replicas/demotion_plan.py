@@ -44,6 +44,8 @@ class ClusterPartitions:
     partitions: Mapping[TopicPartition, MetadataResponsePartition]
     topic_ids: Mapping[str, str]
     reassigning: Collection[TopicPartition]
+    leads_last: frozenset[int] = frozenset()
+    """The brokers that are marked `leads.last` when the elections run."""
 
 
 @attrs.define(kw_only=True)
@@ -81,7 +83,7 @@ def plan_demotion(
         if topic_partition in cluster.reassigning:
             plan.postponed.append(topic_partition)
         else:
-            _plan_partition(plan, topic_partition, partition, topic_id, brokers)
+            _plan_partition(plan, topic_partition, partition, topic_id, brokers, cluster.leads_last)
     return plan
 
 
@@ -97,7 +99,9 @@ def possible_leaders(partition: MetadataResponsePartition) -> set[int]:
     return set()
 
 
-def why_still_leader(partition: MetadataResponsePartition, demoted: AbstractSet[int]) -> str:
+def why_still_leader(
+    partition: MetadataResponsePartition, demoted: AbstractSet[int], leads_last: AbstractSet[int]
+) -> str:
     """Explains why a demoted broker leads this partition."""
     if len(partition.replica_nodes) == 1:
         return "it has no other replica"
@@ -107,6 +111,8 @@ def why_still_leader(partition: MetadataResponsePartition, demoted: AbstractSet[
         return "no other replica is in sync"
     if demoted >= {*partition.isr_nodes}:
         return "only demoted replicas are in sync"
+    if demoted | leads_last >= {*partition.isr_nodes}:
+        return "the other in-sync replicas are marked leads.last"
     if len(possible_leaders(partition)) > 1:
         return "its leader is unknown, because several replicas lack the listener of --bootstrap"
     return "it changed while the command ran"
@@ -118,31 +124,36 @@ def _plan_partition(
     partition: MetadataResponsePartition,
     topic_id: str,
     brokers: AbstractSet[int],
+    leads_last: AbstractSet[int],
 ) -> None:
     current = partition.replica_nodes
     saved = plan.saved.get(topic_partition) or SavedOrder(topic_id=topic_id, original=current)
-    order = _order(saved.original, partition, plan.demoted)
+    order = _order(saved.original, partition, plan.demoted, leads_last)
     # An order that seems to be in place is requested again, because the metadata may predate the last command.
     if order != current or topic_partition in plan.saved:
         plan.orders[topic_partition] = order
         plan.saved[topic_partition] = attrs.evolve(saved, requested=saved.requested | {order})
     preferred = order[0]
     leaders = possible_leaders(partition)
-    can_take_over = preferred in partition.isr_nodes and bool(leaders)
+    is_outranked = preferred in leads_last and not leads_last >= {*order}
+    can_take_over = preferred in partition.isr_nodes and bool(leaders) and not is_outranked
     is_affected = not leaders.isdisjoint(plan.demoted) or preferred in brokers or preferred != current[0]
     if can_take_over and is_affected and preferred not in plan.demoted:
         plan.leaders[topic_partition] = preferred
 
 
 def _order(
-    original: tuple[int, ...], partition: MetadataResponsePartition, demoted: AbstractSet[int]
+    original: tuple[int, ...],
+    partition: MetadataResponsePartition,
+    demoted: AbstractSet[int],
+    leads_last: AbstractSet[int],
 ) -> tuple[int, ...]:
     """Puts the demoted brokers last, so that a failover also prefers the others."""
     others = [broker for broker in original if broker not in demoted]
     if not others:
         return partition.replica_nodes
     if original[0] in demoted or not demoted.isdisjoint(possible_leaders(partition)):
-        successor = next((broker for broker in others if broker in partition.isr_nodes), others[0])
+        successor = min(others, key=lambda broker: (broker not in partition.isr_nodes, broker in leads_last))
         others.remove(successor)
         others.insert(0, successor)
     return (*others, *(broker for broker in original if broker in demoted))

@@ -123,7 +123,7 @@ def plan_rebalance(
     ]
     is_subset = len(partitions) < len(view.assignments)
     _spread(layout, _leaders_outside(view, topics), keepers=set(view.brokers), topics_first=is_subset)
-    while not is_subset and trade_leaders(layout):
+    while not is_subset and view.leads_last.isdisjoint(layout.totals) and trade_leaders(layout):
         balance_leaders(layout, Counter(), topics_first=False)
     return _moves(partitions, layout)
 
@@ -143,6 +143,7 @@ def plan_onto(
         if rack_aware
         else {id: attrs.evolve(broker, rack=None) for id, broker in view.brokers.items()},
         assignments={partition: view.assignments[partition] for partition in partitions},
+        leads_last=view.leads_last,
     )
     layout = _layout(topics_view, partitions, listed)
     running = listed & view.receivers
@@ -151,7 +152,9 @@ def plan_onto(
             if listed.issuperset(layout.replicas_of(topic)) and is_well_placed(layout, topic, running):
                 layout.allowed[topic.start : topic.stop] = [()] * len(topic)
     _spread(layout, Counter(), keepers=listed, topics_first=True)
-    return _moves(partitions, layout)
+    moves = _moves(partitions, layout)
+    checks.require_unmarked(view, (broker for move in moves for broker in move.receivers))
+    return moves
 
 
 def _lower_factor(
@@ -206,7 +209,9 @@ def _leaders_outside(view: View, topics: Collection[str] | None) -> Counter[int]
         return Counter()
     topic_names = set(topics)
     return Counter(
-        replicas[0] for (topic, _), replicas in view.assignments.items() if topic not in topic_names
+        view.preferred(replicas)
+        for (topic, _), replicas in view.assignments.items()
+        if topic not in topic_names
     )
 
 
@@ -227,6 +232,7 @@ def _layout(view: View, partitions: Sequence[TopicPartition], receivers: set[int
         allowed=[receivers] * len(partitions),
         pinned=[()] * len(partitions),
         totals=totals,
+        leads_last=view.leads_last,
     )
 
 
@@ -257,6 +263,7 @@ def _moves(partitions: Sequence[TopicPartition], layout: Layout) -> list[Move]:
 def _receivers(view: View, to: Collection[int] | None) -> set[int]:
     if to is None:
         return set(view.receivers)
+    checks.require_unmarked(view, to)
     unavailable = set(to) - view.receivers
     cordoned = unavailable & view.cordoned
     if unavailable - cordoned:
@@ -296,11 +303,13 @@ def _require_enough_brokers(
     short = [partition for partition in partitions if is_short(view.assignments[partition])]
     if short:
         lower = "lower the replication factor with `quorate topics alter --replication-factor`"
+        marked = view.no_replicas.difference(view.assignments[short[0]])
+        unmark = f"run {checks.unmark_command(marked)}, " if marked else ""
         raise Refused(
             f"The replication factor of {plural(len(short), 'partition')} cannot be {factor or 'kept'}.",
             where=partition_names(short),
             why=f"too few other brokers can take a replica. Those that can are: {broker_names(receivers)}",
-            remedy=f"start or add a broker, or {'ask for fewer replicas' if factor else lower}",
+            remedy=f"start or add a broker, {unmark}or {'ask for fewer replicas' if factor else lower}",
         )
 
 

@@ -114,7 +114,7 @@ class Planner:
         """Waits for the targets, and returns the moves that are still valid. The next plan takes up the others.
 
         Raises:
-            Refused: a target stays down, or has been drained, cordoned or unregistered.
+            Refused: a target stays down, or has been drained, cordoned, marked or unregistered.
         """
         targets = {broker for move in planned for broker in move.receivers}
         topics = {move.topic for move in planned} | limits.sampled_topics(targets)
@@ -154,6 +154,8 @@ class Planner:
                 raise outside_plan(f"target broker {broker_names(unregistered)} is no longer registered")
             if cordoned := down & view.cordoned:
                 raise outside_plan(f"target broker {broker_names(cordoned)} has been cordoned")
+            if marked := down & view.no_replicas:
+                raise outside_plan(f"target broker {broker_names(marked)} has been marked no.replicas")
             status = "fenced, or lacks the listener of --bootstrap" if down & view.unlisted else "fenced"
             if trio.current_time() >= deadline_s:
                 raise outside_plan(f"target broker {broker_names(down)} is {status}")

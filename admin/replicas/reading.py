@@ -10,6 +10,7 @@ import attrs
 
 from quorate.admin.client import running_brokers
 from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.marks import read_marks
 from quorate.admin.client.partitions import has_leader, read_partitions
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
@@ -122,8 +123,11 @@ async def read_cluster(
         if status is not BrokerStatus.UNREGISTERED:
             brokers[id] = Broker(fenced=True, is_listed=False)
             doubts.append(f"broker {id} is {unlisted[id].value}; its rack is unknown")
+    marks = await read_marks(session.write, brokers)
     view = View(
         brokers=brokers,
+        no_replicas=marks.no_replicas,
+        leads_last=marks.leads_last,
         assignments={topic_partition: replicas.target(topic_partition) for topic_partition in partitions},
         isr={topic_partition: partition.isr_nodes for topic_partition, partition in partitions.items()},
         leaders={topic_partition: partition.leader_id for topic_partition, partition in partitions.items()},

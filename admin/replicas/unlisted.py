@@ -62,8 +62,8 @@ def _status(result: CreatableTopicResult) -> BrokerStatus:
     """Interprets the messages that Kafka and Quorate share. Any other error, such as a missing ACL, proves nothing."""
     if result.error_code is ErrorCode.none:
         return BrokerStatus.RUNNING
-    if result.error_code is ErrorCode.policy_violation and PREFIX in (result.error_message or ""):
-        return BrokerStatus.RUNNING  # limits are checked after the assignment
+    if PREFIX in (result.error_message or ""):
+        return BrokerStatus.RUNNING  # guardrails are checked after the brokers' states
     if result.error_code is ErrorCode.invalid_replica_assignment:
         message = result.error_message or ""
         if "no such broker is registered" in message:

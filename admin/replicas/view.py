@@ -35,11 +35,18 @@ class View:
     """The leader of each partition, or -1. Partitions that their first replica leads may be omitted."""
     min_isr: Mapping[str, int] = attrs.field(factory=dict)
     """`min.insync.replicas` by topic. May lack the topics where it is 1."""
+    no_replicas: frozenset[int] = frozenset()
+    """The brokers that are marked to get no new replicas. Unlike cordoned ones, a move may keep them."""
+    leads_last: frozenset[int] = frozenset()
+    """The brokers that are marked to lead only as a last resort."""
 
     @property
     def receivers(self) -> frozenset[int]:
         """The brokers that can take a new replica."""
-        return frozenset(id for id, broker in self.brokers.items() if not (broker.fenced or broker.cordoned))
+        usable = frozenset(
+            id for id, broker in self.brokers.items() if not (broker.fenced or broker.cordoned)
+        )
+        return usable - self.no_replicas
 
     @property
     def fenced(self) -> frozenset[int]:
@@ -56,6 +63,10 @@ class View:
     @property
     def racks(self) -> dict[int, str | None]:
         return {id: broker.rack for id, broker in self.brokers.items()}
+
+    def preferred(self, replicas: tuple[int, ...]) -> int:
+        """Returns the preferred leader among these replicas."""
+        return min(replicas, key=self.leads_last.__contains__) if self.leads_last else replicas[0]
 
     def in_sync(self, partition: TopicPartition) -> tuple[int, ...]:
         return self.isr.get(partition, self.assignments[partition])

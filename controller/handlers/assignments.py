@@ -73,6 +73,8 @@ def _check_marks(context: Context, topic: str, replicas: Sequence[int], present:
     refused = marked.intersection(replicas).difference(present)
     if not refused:
         return
+    if not present and not any(map(context.is_active, replicas)):
+        return  # `require_active` rejects it, and commands tell a fenced broker by that error
     if topic in INTERNAL_TOPICS and not (present and NewPartitions(context).avoids_marks(len(replicas))):
         return
     what = f"The assignment adds a replica on broker {min(refused)}, which takes no new replicas"

@@ -253,6 +253,7 @@ async def test_every_second_round_has_the_sides_in_reverse(tmp_path, monkeypatch
         ("--partitions 70", "a multiple of 50"),
         ("--brokers 12 --phases rack", "rack needs --clusters mixed"),
         ("--set key", "KEY=VALUE"),
+        ("--sides quorate --guardrails", "--phases among"),
     ],
 )
 def test_invalid_options_are_rejected(words, message):
@@ -297,6 +298,18 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
     assert figures["metadata"]["response_bytes"] > 200 * 30
     assert figures["restart"]["cpu_s"] > 0
     assert all(one["peak_mb"] > 10 for one in figures.values())
+
+
+@pytest.mark.full
+async def test_a_broker_is_fenced_with_and_without_guardrails(tmp_path):
+    plan = _plan_of("--sides quorate --guardrails --brokers 4 --phases fence --partitions 100 --times 1")
+
+    runs = (await rounds.run(tmp_path, plan=plan))["runs"]
+
+    assert [(run["side"], run.get("error")) for run in runs] == [
+        ("quorate+guardrails", None),
+        ("quorate", None),
+    ]
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import PlanOnly
 from quorate.admin.cli.move_steps import listed_ids, partition_documents
 from quorate.admin.client.brokers import avoid_brokers, read_brokers
+from quorate.admin.client.guardrails import enforcement_warnings
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas.checks import broker_names, grouped_reasons
 from quorate.admin.replicas.demotion import Demoter, DemotionResult
@@ -33,7 +34,10 @@ async def demote_brokers(
         typer.Option("--id", "-i", metavar="ID", help="Broker to demote; comma-separated or repeated."),
     ],
     undo: Annotated[
-        bool, typer.Option("--undo", help="Restore the replica order, and give the leaderships back.")
+        bool, typer.Option("--undo", help="Lift the mark, and restore replica order and leaders.")
+    ] = False,
+    mark: Annotated[
+        bool, typer.Option("--mark", help="Also set leads.last, which covers new partitions too.")
     ] = False,
     state_file: Annotated[
         pathlib.Path,
@@ -56,15 +60,19 @@ async def demote_brokers(
     if not undo:
         await require_known_brokers(session, registered, brokers)
     file = DemotionFile(state_file, await session.cluster_id())
-    demoter = Demoter(session=session, file=file, brokers=frozenset(brokers), undo=undo)
+    demoter = Demoter(session=session, file=file, brokers=frozenset(brokers), undo=undo, mark=mark)
+    if mark and not undo:
+        session.printer.warn(await enforcement_warnings(session))
     if dry_run:
         result = await demoter.preview()
-        session.printer.show(_document(brokers, "planned", result), *_plan_text(result))
+        marks = _marks_text(result, "Would lift" if undo else "Would set")
+        session.printer.show(_document(brokers, "planned", result), *marks, *_plan_text(result))
     else:
         result = await demoter.run()
         success = "restored" if undo else "demoted"
         document = _document(brokers, "incomplete" if result.left else success, result)
-        session.printer.show(document, *_result_text(result, state_file))
+        marks = _marks_text(result, "Lifted" if undo else "Set")
+        session.printer.show(document, *marks, *_result_text(result, state_file))
         if undo and not result.changes and not result.left:
             session.printer.warn([_NOTHING_RESTORED])
     if result.left:
@@ -80,6 +88,7 @@ def _document(brokers: list[int], state: str, result: DemotionResult) -> dict[st
         "brokers": brokers,
         "state": state,
         "demoted": sorted(result.demoted),
+        "changed_marks": sorted(result.changed_marks),
         "partitions": [
             {
                 "topic": change.topic,
@@ -97,6 +106,10 @@ def _document(brokers: list[int], state: str, result: DemotionResult) -> dict[st
         ],
         "superseded": partition_documents(result.superseded),
     }
+
+
+def _marks_text(result: DemotionResult, verb: str) -> list[str]:
+    return [f"{verb} the mark leads.last of broker {broker}." for broker in sorted(result.changed_marks)]
 
 
 def _plan_text(result: DemotionResult) -> list[str | Table]:

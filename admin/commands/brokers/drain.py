@@ -1,10 +1,9 @@
 """`quorate brokers drain`: reassigns all replicas off brokers, and confirms that they are empty. It can first
-cordon the brokers, so that they get no new replicas.
+cordon or mark the brokers, so that they get no new replicas.
 """
 
 import sys
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import Annotated, Final
 
 import typer
@@ -15,10 +14,13 @@ from quorate.admin.cli.move_steps import MoveCommand, listed_ids, partition_docu
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import announce
 from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.guardrails import enforcement_warnings
+from quorate.admin.client.marks import read_marks
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas import disks
-from quorate.admin.replicas.checks import partition_names
+from quorate.admin.replicas.checks import partition_names, unmark_command
 from quorate.admin.replicas.goals import Drain
+from quorate.admin.replicas.marking import change_marks
 from quorate.admin.replicas.planning import Plan
 from quorate.admin.replicas.reading import require_known_brokers
 from quorate.admin.replicas.remaining_replicas import read_hidden_replicas, wait_until_empty
@@ -26,6 +28,7 @@ from quorate.admin.replicas.state import MoveState
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
+from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.network.addresses import Address
 
 _KEEP_RUNNING: Final = "do not stop the broker yet. Repeat the command"
@@ -42,6 +45,9 @@ async def drain_brokers(
     cordon: Annotated[
         bool, typer.Option("--cordon", help="Cordon the broker first, so that it gets no new replicas.")
     ] = False,
+    mark: Annotated[
+        bool, typer.Option("--mark", help="Set the guardrail no.replicas first. With --cancel, lift it.")
+    ] = False,
     dry_run: PlanOnly = False,
     yes: YesOption = False,
 ) -> None:
@@ -49,7 +55,7 @@ async def drain_brokers(
     drained = sorted(set(parsing.broker_ids("--id", id)))
     if not drained:
         raise WrongUsage("Invalid --id.", why="it is empty", remedy="give broker ids, such as 101,102")
-    await drain(session, drained, options, cordon=cordon, dry_run=dry_run, yes=yes)
+    await drain(session, drained, options, cordon=cordon, mark=mark, dry_run=dry_run, yes=yes)
 
 
 async def drain(
@@ -60,6 +66,7 @@ async def drain(
     cordon: bool,
     dry_run: bool,
     yes: bool,
+    mark: bool = False,
 ) -> None:
     """Plans, cancels or runs the drain of these brokers, and prints the result."""
     command = MoveCommand(
@@ -72,7 +79,7 @@ async def drain(
     brokers = await read_brokers(session)
     cordons = await _read_cordons(session, brokers, drained)
     if options.cancel and not dry_run:
-        await command.cancel()
+        await _cancel(command, drained, lifts_mark=mark)
         session.printer.warn(
             f"broker {broker} stays cordoned. {_uncordon_hint(broker)}"
             for broker in cordons
@@ -84,16 +91,46 @@ async def drain(
     if cordon:
         await _require_cordons(session, [broker for broker in drained if broker not in cordons])
     uncordoned = {broker: brokers.running[broker] for broker in cordons if not cordons[broker]}
-    offer = partial(_offer_cordon, session, uncordoned, is_wanted=cordon, dry_run=dry_run, yes=yes)
+
+    async def keep_empty() -> None:
+        is_closed = mark and not options.cancel and await _mark(session, drained, dry_run=dry_run)
+        if cordon or not is_closed:
+            await _offer_cordon(session, uncordoned, is_wanted=cordon, dry_run=dry_run, yes=yes)
+
     if dry_run:
-        await offer()
+        await keep_empty()
         await command.show_plan()
         _refuse_hidden(await read_hidden_replicas(session, drained))
     else:
         if not command.path.exists():  # a resumed drain has a batch to finish and a throttle to remove
             await _require_visible_replicas(command, drained)
-        state, completed = await command.move(yes=yes, once_confirmed=offer)
+        state, completed = await command.move(yes=yes, once_confirmed=keep_empty)
         await _show_result(command, state, completed)
+
+
+async def _mark(session: CommandSession, drained: Sequence[int], *, dry_run: bool) -> bool:
+    """Sets `no.replicas`, and returns whether all voters enforce it."""
+    await change_marks(session, Kind.NO_REPLICAS, drained, lift=False, validate_only=dry_run)
+    announce(
+        f"{'Would set' if dry_run else 'Set'} the mark no.replicas of broker {listed_ids(drained)}. "
+        f"To lift it, run {unmark_command(drained)}."
+    )
+    warnings = await enforcement_warnings(session)
+    session.printer.warn(warnings)
+    return not warnings
+
+
+async def _cancel(command: MoveCommand, drained: Sequence[int], *, lifts_mark: bool) -> None:
+    """Cancels a drain. The mark can also be lifted after the drain has ended."""
+    session = command.session
+    marked = (await read_marks(session.write, drained)).no_replicas
+    if lifts_mark:
+        await change_marks(session, Kind.NO_REPLICAS, drained, lift=True)
+        if marked:
+            announce(f"Lifted the mark no.replicas of broker {listed_ids(sorted(marked))}.")
+    elif marked:
+        session.printer.warn([f"the mark no.replicas stays. To lift it, run {unmark_command(marked)}"])
+    await command.cancel(may_have_ended=lifts_mark and bool(marked))
 
 
 async def _require_visible_replicas(command: MoveCommand, drained: Sequence[int]) -> None:

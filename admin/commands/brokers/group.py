@@ -16,6 +16,7 @@ from quorate.admin.cli.options import command_group
 from quorate.admin.client import early_fencing, impact
 from quorate.admin.client.adding_replicas import try_read_adding_replicas
 from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.marks import read_marks
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.commands.brokers.demote import demote_brokers
 from quorate.admin.commands.brokers.drain import drain_brokers
@@ -28,6 +29,7 @@ from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_
 from quorate.library.cluster.node_client import call_node
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NeedsBroker, NoResponse
 from quorate.metadata.network.connection import Failure
@@ -58,15 +60,17 @@ IdsOption = Annotated[
 async def list_brokers(session: CommandSession) -> None:
     """Lists the registered brokers, including fenced ones."""
     brokers = (await _registered(session)).by_id.values()
+    marks = await _marks(session, [broker.broker_id for broker in brokers])
     rows = [
         (broker.broker_id, f"{broker.host}:{broker.port}", broker.rack, _state(broker), broker.kind or None)
         for broker in brokers
     ]
     fenced = sum(broker.is_fenced for broker in brokers)
     session.printer.show(
-        {"brokers": [_document(broker) for broker in brokers]},
+        {"brokers": [_document(broker, marks) for broker in brokers]},
         Table(("BROKER", "ADDRESS", "RACK", "STATE", "KIND"), rows),
         f"{plural(len(brokers), 'broker')}, {fenced} fenced" if brokers else "No registered brokers.",
+        *_marks_text(marks),
     )
 
 
@@ -88,6 +92,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     adding = await try_read_adding_replicas(session) if reported else {}
     fencing = early_fencing.states_by_broker(reported, metadata.topics, adding)
     shown = sorted(registered) if requested is None else requested
+    marks = await _marks(session, shown)
     documents: list[dict[str, Any]] = []
     rows, errors = [], []
     for broker_id in shown:
@@ -106,7 +111,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
             "problems": problems.get(broker_id, []),
             "error": None,
         }
-        documents.append({**_document(broker), **details})
+        documents.append({**_document(broker, marks), **details})
         address = f"{broker.host}:{broker.port}"
         state = "cordoned" if broker_id in cordoned else _state(broker)
         counts = leads[broker_id], holds[broker_id]
@@ -114,6 +119,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     session.printer.show(
         {"brokers": documents},
         Table(("BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "EARLY-FENCING"), rows),
+        *_marks_text(marks),
         *early_fencing.explanations(map(fencing.get, shown)),
         *(
             text
@@ -204,7 +210,17 @@ def _problems(observed: dict[str, dict[int, str]]) -> dict[int, list[str]]:
     return problems
 
 
-def _document(broker: DescribeClusterBroker) -> dict[str, Any]:
+async def _marks(session: CommandSession, ids: list[int]) -> dict[int, list[str]]:
+    """Returns the names of each broker's marks. Any node can tell them, also without an active controller."""
+    marks = await read_marks(lambda request: session.client.call_any(request, session.timeout_ms), ids)
+    return {id: [kind.value for kind in BROKER_KINDS if str(id) in marks.subjects(kind)] for id in ids}
+
+
+def _marks_text(marks: dict[int, list[str]]) -> list[str]:
+    return [f"Broker {id} is marked {' and '.join(names)}." for id, names in marks.items() if names]
+
+
+def _document(broker: DescribeClusterBroker, marks: dict[int, list[str]]) -> dict[str, Any]:
     return {
         "id": broker.broker_id,
         "host": broker.host,
@@ -212,6 +228,7 @@ def _document(broker: DescribeClusterBroker) -> dict[str, Any]:
         "rack": broker.rack,
         "fenced": broker.is_fenced,
         "kind": broker.kind or None,
+        "marks": marks[broker.broker_id],
     }
 
 

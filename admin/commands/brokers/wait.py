@@ -11,6 +11,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_steps import partition_documents
 from quorate.admin.cli.output import announce
 from quorate.admin.client import broker_wait, elections
+from quorate.admin.client.marks import read_preferred_leaders
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
 from quorate.admin.errors import TimedOut
@@ -65,8 +66,10 @@ async def wait_for_broker(
         session.printer.show(document, *lines)
         return
     elected, errors = await return_leaderships(session, id, observation)
-    if in_sync and all(partition.replica_nodes[0] != id for partition in observation.partitions.values()):
-        lines.insert(0, "It is not the preferred replica of any partition. If it is demoted, undo that.")
+    if in_sync and id not in (await read_preferred_leaders(session, observation.partitions)).values():
+        lines.insert(
+            0, "It is not the preferred replica of any partition. If it is demoted, undo that."
+        )
     if errors:
         lines = []
         document |= {
@@ -83,10 +86,11 @@ async def return_leaderships(
     session: Session, broker: int, observation: broker_wait.Observation
 ) -> tuple[list[TopicPartition], list[ItemError]]:
     """Elects the broker where it is the preferred replica and in sync. Returns those partitions, and the errors."""
+    preferred = await read_preferred_leaders(session, observation.partitions)
     topic_partitions = [
         topic_partition
         for topic_partition, partition in observation.partitions.items()
-        if partition.replica_nodes[0] == broker != partition.leader_id and broker in partition.isr_nodes
+        if preferred[topic_partition] == broker != partition.leader_id and broker in partition.isr_nodes
     ]
     errors = await elections.elect_preferred(session, topic_partitions)
     accepted = [topic_partition for topic_partition in topic_partitions if topic_partition not in errors]

@@ -48,6 +48,7 @@ from quorate.admin.replicas.reading import (
     shrinking_topics,
     with_min_isr,
 )
+from quorate.admin.replicas.rejections import predict_rejections
 from quorate.admin.replicas.unlisted import BrokerStatus
 from quorate.admin.replicas.view import Move
 from quorate.admin.text import parsing
@@ -220,7 +221,7 @@ async def _start(
     """Validates the whole plan and then starts it, because the controller would start the valid part of an invalid
     one.
     """
-    if rejections := _predict_rejections(reading, requested, may_resize=may_resize):
+    if rejections := predict_rejections(reading, requested, may_resize=may_resize):
         if not dry_run:
             skipped = (ErrorCode.operation_not_attempted, "another partition of the plan is invalid")
             _show_started(
@@ -284,37 +285,6 @@ def _moves(reading: Reading, requested: Assignments) -> list[Move]:
         for (topic, index), replicas in sorted(requested.items())
         if (topic, index) in reading.view.assignments
     ]
-
-
-def _predict_rejections(reading: Reading, requested: Assignments, *, may_resize: bool) -> _Outcomes:
-    """Returns the errors that the controller would give. Its request has no way to only validate."""
-    view = reading.view
-    unusable = dict.fromkeys(view.cordoned, "cordoned, or lightweight beside Kafka brokers")
-    for id, status in reading.unlisted.items():
-        # Kafka 3.9 does not list a fenced broker, which may keep its replicas.
-        may_be_fenced = not reading.brokers.has_fenced and any(
-            id in replicas for replicas in view.assignments.values()
-        )
-        if status is BrokerStatus.UNREGISTERED:
-            unusable[id] = status.value
-        elif status is BrokerStatus.UNKNOWN and not may_be_fenced:
-            unusable[id] = "not listed: check its id, and that it runs with the listener of --bootstrap"
-    rejections: dict[TopicPartition, tuple[ErrorCode, str | None]] = {}
-    for topic_partition, replicas in requested.items():
-        if topic_partition not in view.assignments:
-            rejections[topic_partition] = (
-                ErrorCode.unknown_topic_or_partition,
-                "the topic has no such partition",
-            )
-        elif reasons := [f"broker {id} is {unusable[id]}" for id in replicas if id in unusable]:
-            rejections[topic_partition] = (ErrorCode.invalid_replica_assignment, "; ".join(reasons))
-        elif not may_resize and len(replicas) != len(view.assignments[topic_partition]):
-            change = (
-                f"the replication factor would change from {len(view.assignments[topic_partition])} "
-                f"to {len(replicas)}"
-            )
-            rejections[topic_partition] = (ErrorCode.invalid_replication_factor, change)
-    return rejections
 
 
 async def _move_warnings(session: CommandSession, reading: Reading, moving: Assignments) -> list[str]:

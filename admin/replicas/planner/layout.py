@@ -75,6 +75,8 @@ class Layout:
     """The replicas that stay although their broker is allowed."""
     totals: Counter[int]
     """The replicas of each broker, including those of topics that are not in the layout."""
+    leads_last: frozenset[int] = frozenset()
+    """The brokers that are left out of the balance of leaders."""
     _counts: dict[range, Counter[int]] = attrs.field(factory=dict, init=False)
 
     def replicas_of(self, topic: range) -> Iterable[int]:

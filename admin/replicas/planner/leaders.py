@@ -15,10 +15,15 @@ from quorate.admin.replicas.planner.layout import Layout, Racks
 def balance_leaders(layout: Layout, other_leaders: Counter[int], *, topics_first: bool) -> None:
     """Reorders replicas. `other_leaders` counts the preferred leaders of the topics that are not in the layout."""
     alone = {broker: (broker,) for broker in layout.racks.of}
-    first: list[tuple[int, ...]] = [alone[replicas[0]] for replicas in layout.replicas]
+    candidates = layout.replicas
+    if marked := layout.leads_last:
+        candidates = [
+            tuple(id for id in replicas if id not in marked) or replicas[:1] for replicas in candidates
+        ]
+    first: list[tuple[int, ...]] = [alone[replicas[0]] for replicas in candidates]
     leaders = Layout(
         racks=Racks(dict.fromkeys(layout.racks.of)),
-        brokers=layout.brokers,
+        brokers=layout.brokers - marked if marked else layout.brokers,
         topics=layout.topics,
         topic_of=layout.topic_of,
         replicas=first,
@@ -28,8 +33,7 @@ def balance_leaders(layout: Layout, other_leaders: Counter[int], *, topics_first
             for leader, current, before in zip(first, layout.replicas, layout.before, strict=True)
         ],
         allowed=[
-            current if allowed else ()
-            for current, allowed in zip(layout.replicas, layout.allowed, strict=True)
+            current if allowed else () for current, allowed in zip(candidates, layout.allowed, strict=True)
         ],
         pinned=[()] * len(first),
         totals=other_leaders + Counter(leader for (leader,) in first),
@@ -37,7 +41,7 @@ def balance_leaders(layout: Layout, other_leaders: Counter[int], *, topics_first
     balance(leaders, topics_first=topics_first)
     for partition, (leader,) in enumerate(leaders.replicas):
         replicas = layout.replicas[partition]
-        if leader != replicas[0]:
+        if leader != candidates[partition][0]:
             layout.replicas[partition] = (leader, *(broker for broker in replicas if broker != leader))
 
 

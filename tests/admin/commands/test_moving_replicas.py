@@ -36,6 +36,25 @@ def test_a_drain_is_planned_confirmed_and_carried_out(ask, settled, topic, tmp_p
     assert not [*tmp_path.iterdir()]
 
 
+def test_a_drain_sets_its_mark_once_confirmed_and_lifts_it(ask, settled, topic, tmp_path):
+    assert ask(f"topics create --topic {topic} --replica-assignment 101")[0] == 0
+    settled(f"topics describe --topic {topic}", lambda _: True)
+    back = {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [101]}]}
+    (tmp_path / "back.json").write_text(json.dumps(back))
+    assert [ask(f"brokers drain --id 101 --mark {option}")[0] for option in ("--dry-run", "")] == [0, 2]
+    assert ask("brokers list")[1]["brokers"][0]["marks"] == []
+
+    for _ in ("with a replica", "empty"):
+        try:
+            assert ask("brokers drain --id 101 --mark --yes")[0] == 0
+            settled("brokers list", lambda listed: listed["brokers"][0]["marks"] == ["no.replicas"])
+            code, refused = ask("partitions reassign execute --reassignment-json-file back.json --dry-run")
+            assert (code, "quorate.guard.no.replicas.101" in str(refused)) == (1, True)
+        finally:
+            assert ask("brokers drain --id 101 --mark --cancel")[1]["state"] == "cancelled"
+        settled("brokers list", lambda listed: listed["brokers"][0]["marks"] == [])
+
+
 @pytest.mark.parametrize(
     ("words", "code", "what"),
     [
@@ -182,3 +201,26 @@ def test_execute_starts_nothing_of_a_plan_with_a_mistyped_broker(ask, on_101):
     errors = [partition["error"]["code"] for partition in refused["partitions"]]
     assert (code, errors) == (1, ["OPERATION_NOT_ATTEMPTED", "INVALID_REPLICA_ASSIGNMENT"])
     assert ask(f"partitions reassign verify {plan_file(on_101, 101)}")[0] == 0
+
+
+def test_a_marked_broker_leads_no_new_partition_until_the_undo(ask, settled, topic):
+    def wait_for_leader(broker):
+        settled(
+            f"topics describe --topic {topic}",
+            lambda described: described["topics"][0]["partitions"][0]["leader"] == broker,
+        )
+
+    try:
+        assert ask("brokers demote --id 101 --mark")[1]["changed_marks"] == [101]
+        assert ask(f"topics create --topic {topic} --replica-assignment 101:102")[0] == 0
+        wait_for_leader(102)
+        assert ask("brokers describe --id 101")[1]["brokers"][0]["marks"] == ["leads.last"]
+        code, waited = ask("brokers wait --id 101 --stable 0 --elect")
+        assert (code, waited["elected"]) == (0, [])
+        code, planned = ask(
+            "partitions elect-leaders --election-type preferred --all-topic-partitions --dry-run"
+        )
+        assert (code, topic in str(planned)) == (0, False)
+    finally:
+        assert ask("brokers demote --id 101 --undo")[1]["changed_marks"] == [101]
+    wait_for_leader(101)

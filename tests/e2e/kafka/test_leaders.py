@@ -34,7 +34,7 @@ async def demote_under_load(cluster: Cluster) -> None:
         planned = await run(cluster, "brokers demote --id 101 --dry-run")
         assert await run(cluster, "brokers demote --id 101") == planned | {"state": "demoted"}
         await expect(cluster, "orders", "leader_id", [102, 102, 103])
-        await run(cluster, "brokers demote --id 102")
+        await run(cluster, "brokers demote --id 102 --mark")
         await expect(cluster, "orders", "leader_id", [103, 103, 103])
         await run(cluster, "brokers demote --id 101 --undo")
         await expect(cluster, "orders", "leader_id", [101, 103, 103])
@@ -45,8 +45,9 @@ async def demote_under_load(cluster: Cluster) -> None:
 
 
 async def recover_the_longest_log(cluster: Cluster) -> None:
-    """Brokers 102, 103 and 101 stop with 100, 200 and 300 messages, and the first two return."""
+    """Brokers 102, 103 and 101 stop with 100, 200 and 300 messages, and the first two return. 103 is marked."""
     await run(cluster, "topics create long --replica-assignment 101:102:103 --config min.insync.replicas=1")
+    await run(cluster, "guardrails set leads.last.103 no.replicas.103")
     for broker in (102, 103, 101):
         await write(cluster, "long", 100)
         await cluster.nodes[broker].stop(cluster.within_s)
@@ -85,6 +86,10 @@ async def test_demotion_longest_log_and_wait_move_leaders(
         await cluster.start()
         await demote_under_load(cluster)
         await recover_the_longest_log(cluster)
+        listed = (await run(cluster, "brokers list"))["brokers"]
+        assert {broker["id"]: broker["marks"] for broker in listed if broker["marks"]} == {
+            103: ["no.replicas", "leads.last"]
+        }
 
         await cluster.nodes[101].start()
         waited = await run(cluster, "brokers wait --id 101 --stable 0 --elect")
