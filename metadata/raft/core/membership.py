@@ -43,6 +43,8 @@ from quorate.metadata.records.control import Voter
 
 Rejection = tuple[ErrorCode, str]
 
+_NEW_LEADER_RETRY_MS: Final = 250
+"""A Kafka leader rejects UpdateRaftVoter until its first commit, and an upgrade often follows its election."""
 _UPDATE_INTERVAL_FETCH_TIMEOUTS: Final = 3
 """The interval between a follower's requests to update its own entry, in fetch timeouts (as in Kafka)."""
 _DUPLICATE_EXPIRY_FETCH_TIMEOUTS: Final = 3 * _UPDATE_INTERVAL_FETCH_TIMEOUTS
@@ -426,12 +428,15 @@ def _ask_for_update(core: CoreState, role: Follower, now_ms: int) -> None:
     core.send(addresses.leader_of(core, role), request, now_ms)
 
 
-def on_update_response(core: CoreState, response: Response) -> None:
+def on_update_response(core: CoreState, response: Response, now_ms: int) -> None:
+    role = core.role
+    if not isinstance(response, UpdateVoterResponse) or not isinstance(role, Follower):
+        return
     # UNSUPPORTED_VERSION comes from a leader that cannot upgrade a static quorum.
-    final_codes = (ErrorCode.none, ErrorCode.unsupported_version)
-    is_done = isinstance(response, UpdateVoterResponse) and response.error in final_codes
-    if is_done and isinstance(core.role, Follower):
-        core.role.has_updated_entry = True
+    if response.error in (ErrorCode.none, ErrorCode.unsupported_version):
+        role.has_updated_entry = True
+    elif response.error is ErrorCode.request_timed_out and core.log.voters.is_static:
+        role.update_at_ms = now_ms + _NEW_LEADER_RETRY_MS
 
 
 def _differs_only_in_order(core: CoreState) -> bool:

@@ -181,7 +181,12 @@ def test_a_former_leader_is_still_reached_on_a_new_disk():
 
 @pytest.mark.parametrize(
     ("error", "requests"),
-    [(ErrorCode.none, 1), (ErrorCode.unsupported_version, 1), (ErrorCode.request_timed_out, 2)],
+    [
+        (ErrorCode.none, 1),
+        (ErrorCode.unsupported_version, 1),
+        (ErrorCode.invalid_request, 2),
+        (ErrorCode.request_timed_out, 10),
+    ],
 )
 def test_each_leader_learns_the_directory_id(error, requests):
     rig = taken_over()
