@@ -216,7 +216,10 @@ class ControllerServer:
         return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:
-        if self._reject_unless_active(call) or not self._authorizer.authorize(call, self.handle):
+        if type(call.request) in _ONLY_FOR_ACTIVE and self._node.active_epoch is None:
+            call.reject(ErrorCode.not_controller, "This controller is not the active one.")
+            return
+        if not self._authorizer.authorize(call, self.handle):
             return
         if self._fitness is not None:
             self._fitness.on_authorized(call)
@@ -250,13 +253,6 @@ class ControllerServer:
                 self._migration_requests.submit(call)
         else:
             self._read(call)
-
-    def _reject_unless_active(self, call: Call) -> bool:
-        """Rejects a node's request unless this controller is active, and tells whether it has."""
-        if type(call.request) not in _ONLY_FOR_ACTIVE or self._node.active_epoch is not None:
-            return False
-        call.reject(ErrorCode.not_controller, "This controller is not the active one.")
-        return True
 
     def _on_other_cluster(self, replica_id: int, quorum_name: str | None) -> None:
         self._bootstrap.on_rejected_fetch(replica_id, quorum_name, self._node.now_ms())
@@ -357,7 +353,8 @@ class ControllerServer:
         if self._node.is_stalled:
             call.reject(ErrorCode.not_controller, "The disk of this controller has stalled; ask another one.")
             return
-        if self._is_unverified_registration(call):
+        is_registration = type(call.request) is brokers.ControllerRegistrationRequest
+        if is_registration and self._is_unverified_registration(call):
             call.reject(
                 ErrorCode.invalid_registration,
                 f"Node {call.request.controller_id} is a voter of cluster {self._cluster_id}, but no Kafka controller "
@@ -365,9 +362,9 @@ class ControllerServer:
                 "addresses.",
             )
             return
-        if call.own_tags and isinstance(call.request, brokers.ControllerRegistrationRequest):
+        if is_registration and call.own_tags:
             self._note_clashing_controller(call.request.controller_id)
-        is_heartbeat = isinstance(call.request, brokers.BrokerHeartbeatRequest)
+        is_heartbeat = type(call.request) is brokers.BrokerHeartbeatRequest
         wait_ms = _HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_ms(call.request)
         pending = PendingRequest(
             call.request,
@@ -394,7 +391,7 @@ class ControllerServer:
         retries a rejected registration, so a real voter only has to fetch first.
         """
         request = call.request
-        if call.own_tags or not isinstance(request, brokers.ControllerRegistrationRequest):
+        if call.own_tags:
             return False
         has_fetched = any(replica.id == request.controller_id for replica in self._kafka.replicas)
         return request.controller_id in self._node.voters.last.ids and not (

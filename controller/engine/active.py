@@ -240,9 +240,9 @@ class ActiveController:
             self._note_missed_deadline(now_ms)
         if now_ms > self._now_ms:
             self._now_ms = now_ms
+        if isinstance(event, Submitted):  # the most frequent event, and a class pattern is slow
+            return self._on_submitted(event.pending, now_ms)
         match event:
-            case Submitted():
-                return self._on_submitted(event.pending, now_ms)
             case Turn():
                 self._last_turn_ms = now_ms
                 if self._missed_deadline is None and self._has_nothing_to_do(now_ms):
@@ -275,7 +275,7 @@ class ActiveController:
             return ControllerEffects(
                 responses=(pending.reject_for(Situation.NOT_ACTIVE, self._leader_hint()),)
             )
-        if isinstance(pending.request, BrokerHeartbeatRequest):
+        if type(pending.request) is BrokerHeartbeatRequest:
             if self.crash_detector is not None:
                 self.crash_detector.on_heartbeat(pending, now_ms)
             outbound = self._on_heartbeat(leadership, pending, pending.request, now_ms)
@@ -286,7 +286,7 @@ class ActiveController:
         if is_queue_full or len(self._purgatory) >= self._config.max_parked_requests:
             self.counters.requests_over_limit += 1
             return ControllerEffects(responses=(pending.reject_for(Situation.TOO_BUSY),))
-        is_registration = isinstance(pending.request, BrokerRegistrationRequest)
+        is_registration = type(pending.request) is BrokerRegistrationRequest
         if is_registration and leadership.tasks.awaits_running_brokers(now_ms):
             return self._hold_during_roll_call(leadership, pending, now_ms)
         leadership.queue.append(pending)
@@ -466,7 +466,7 @@ class ActiveController:
 
     def _run_requests(self, leadership: Leadership, outcome: Outcome) -> None:
         """Runs queued requests until the turn is full, or until the first one has to wait or goes to the worker."""
-        queue = leadership.queue
+        queue, held = leadership.queue, leadership.held
         limits = self._limits
         if not queue or leadership.has_unfinished_operation():
             return
@@ -495,7 +495,7 @@ class ActiveController:
                 return
             outcome.cost += cost
             outbound = leadership.run_request(queue.popleft(), outcome)
-            is_held = leadership.held.hold_if_deferred(pending, outbound.response, outcome.responses)
+            is_held = held.hold_if_deferred(pending, outbound.response, outcome.responses)
             if leadership.has_unfinished_operation():
                 return
             if not is_held:
@@ -515,7 +515,7 @@ class ActiveController:
             self._purgatory.park(
                 Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, outbound)
             )
-        elif isinstance(pending.request, BrokerHeartbeatRequest):
+        elif type(pending.request) is BrokerHeartbeatRequest:
             outcome.responses.append(outbound)
         else:
             outcome.responses.append(pending.respond_unless_replaced(outbound.response, self._leader_hint()))

@@ -50,7 +50,7 @@ class HeldRegistrations:
         rejection of a request that it replaces is appended to `responses`.
         """
         if not (
-            isinstance(response, BrokerRegistrationResponse)
+            type(response) is BrokerRegistrationResponse
             and response.error_code is ErrorCode.request_timed_out
         ):
             return False

@@ -86,7 +86,7 @@ class Leadership(Operations[UncommittedState]):
         outcome.warnings += shared_ids(cluster, self.voters.last, (), context.kafka_voter_ids()).values()
 
     def _handle(self, context: Context, request: Any) -> Handled:
-        if isinstance(request, OwnOperation):
+        if type(request) is OwnOperation:
             if request.epoch != self.epoch:
                 raise rejection(Situation.NOT_ACTIVE, f"{request.name} belongs to epoch {request.epoch}.")
             result = request.run(context)
@@ -236,14 +236,14 @@ class Leadership(Operations[UncommittedState]):
     def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
         request = pending.request
         now_ms = outcome.now_ms
-        if isinstance(request, BrokerHeartbeatRequest):
+        if type(request) is BrokerHeartbeatRequest:
             self.tasks.directories_reported(
                 request.broker_id, request.offline_log_dirs, self.uncommitted.image
             )
             # A broker in controlled shutdown leads no partitions from this offset on.
             if self.sessions.are_partitions_done(request.broker_id):
                 self.sessions.partitions_done(request.broker_id, self.uncommitted.next_offset - 1, now_ms)
-        elif isinstance(request, BrokerRegistrationRequest):
+        elif type(request) is BrokerRegistrationRequest:
             has_session = self.sessions.touch(
                 request.broker_id, response.broker_epoch, NO_METADATA_OFFSET, now_ms, pending.connected
             )

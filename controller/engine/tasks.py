@@ -30,7 +30,7 @@ from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.scans import InSyncSearch, Slice, in_slices
 from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.image.configs import Resource
+from quorate.metadata.image.configs import CLUSTER, Resource
 from quorate.metadata.image.former_isrs import Entry
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
@@ -344,7 +344,8 @@ class Tasks:
         self, changed: Mapping[Resource, Mapping[str, object]], image: MetadataImage, now_ms: int
     ) -> None:
         """Elects leaders at once where unclean elections may be enabled now, or a mark has changed."""
-        self._follow_marks(image, now_ms)
+        if CLUSTER in changed:
+            self._follow_marks(image, now_ms)
         for (type_, name), keys in changed.items():
             if UNCLEAN_ELECTION not in keys:
                 continue

@@ -84,7 +84,7 @@ class UncommittedState:
     @property
     def is_pending(self) -> bool:
         """Whether `image` has uncommitted records."""
-        return bool(self._pending_batches or self._open.groups)
+        return self._open.count > 0 or len(self._pending_batches) > 0
 
     def follow_log_end(self, log_end: Offset) -> None:
         """Skips the offsets of records that Raft appends itself (voters)."""

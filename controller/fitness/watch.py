@@ -75,9 +75,9 @@ class FitnessWatch:
 
     def on_authorized(self, call: Call) -> None:
         request = call.request
-        if isinstance(request, brokers.BrokerHeartbeatRequest):
+        if type(request) is brokers.BrokerHeartbeatRequest:
             self._lockouts.on_heartbeat(request.broker_id, self._machine.image.cluster)
-        elif not call.own_tags and isinstance(request, (raft.VoteRequest, raft.BeginQuorumEpochRequest)):
+        elif not call.own_tags and type(request) in (raft.VoteRequest, raft.BeginQuorumEpochRequest):
             self.entry.on_contacted_by_kafka()
             self._mixed.denied.on_authorized(request)
 

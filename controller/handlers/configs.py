@@ -6,8 +6,8 @@ setting a keystore's path to the same value makes brokers reload the file (KAFKA
 """
 
 from collections import Counter
-from collections.abc import Container, Iterator, Mapping, Sequence
-from typing import Final, Protocol, TypeAlias
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from typing import Final, Protocol, TypeAlias, TypeVar
 
 import attrs
 
@@ -47,6 +47,7 @@ from quorate.metadata.protocol.configs import (
 from quorate.metadata.records import AnyDataRecord, ConfigRecord
 from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE, DEAD_LETTERS_SINCE, SHARE_VERSION
 
+_R = TypeVar("_R")
 Changes: TypeAlias = dict[str, str | None]
 """The new value of each key in a request; None: it is deleted."""
 
@@ -65,7 +66,7 @@ def incremental_alter_configs(
     context: Context, request: IncrementalAlterConfigsRequest
 ) -> ControllerResult[IncrementalAlterConfigsResponse]:
     """Sets, deletes, appends to and subtracts from single keys."""
-    alteration = _Alteration.of(context, request.resources)
+    alteration = _Alteration(context, _repeated(request.resources))
     results = []
     for resource in request.resources:
         try:
@@ -79,12 +80,12 @@ def incremental_alter_configs(
             results.append(_success_response(resource))
     records = () if request.validate_only else alteration.records
     response = IncrementalAlterConfigsResponse(tuple(results))
-    return ControllerResult(records, response, warning=_warning(alteration, records))
+    return _result(alteration, records, response)
 
 
 def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerResult[AlterConfigsResponse]:
     """Replaces all configs of each resource. This older API deletes the keys that are not in the request."""
-    alteration = _Alteration.of(context, request.resources)
+    alteration = _Alteration(context, _repeated(request.resources))
     results = []
     for resource in request.resources:
         try:
@@ -100,17 +101,19 @@ def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerR
             results.append(_success_response(resource))
     records = () if request.validate_only else alteration.records
     response = AlterConfigsResponse(responses=tuple(results))
-    return ControllerResult(records, response, warning=_warning(alteration, records))
+    return _result(alteration, records, response)
 
 
-def _warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
+def _result(
+    alteration: "_Alteration", records: Sequence[AnyDataRecord], response: _R
+) -> ControllerResult[_R]:
     if not alteration.may_warn:
-        return None
+        return ControllerResult(records, response)
     warnings = (
         _dead_letter_warning(alteration.context, records),
         _unchecked_values_warning(alteration, records),
     )
-    return " ".join(filter(None, warnings)) or None
+    return ControllerResult(records, response, warning=" ".join(filter(None, warnings)) or None)
 
 
 def _unchecked_values_warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
@@ -219,12 +222,19 @@ def _error_response(resource: _Resource, rejection: RequestRejected) -> AlterCon
 # --- common to both APIs --------------------------------------------------------------------------------------
 
 
+def _repeated(resources: Sequence[_Resource]) -> Collection[tuple[int, str]]:
+    if len(resources) < 2:
+        return ()
+    counts = Counter((r.resource_type, r.resource_name) for r in resources)
+    return {key for key, count in counts.items() if count > 1}
+
+
 @attrs.define
 class _Alteration:
     """The state of one request: the records so far, and its duplicate resources."""
 
     context: Context
-    repeated: frozenset[tuple[int, str]]
+    repeated: Collection[tuple[int, str]]
     records: list[AnyDataRecord] = attrs.Factory(list)
     guard: guardrails.ConfigGuard | None = None
     pattern_length: int = 0
@@ -234,13 +244,6 @@ class _Alteration:
     """
     may_warn: bool = False
     """Whether a broker, a group or an unchecked pattern is changed. No other change has a warning."""
-
-    @classmethod
-    def of(cls, context: Context, resources: Sequence[_Resource]) -> "_Alteration":
-        if len(resources) < 2:
-            return cls(context, frozenset())
-        counts = Counter((r.resource_type, r.resource_name) for r in resources)
-        return cls(context, frozenset(key for key, count in counts.items() if count > 1))
 
     def check(self, resource: _Resource) -> None:
         """Checks the resource, before its values are validated."""
@@ -286,7 +289,7 @@ class _Alteration:
                 ConfigsToAlter(resource_type=type_, resource_name=name, configs=policy_configs)
             )
         self.context.check_record_limit(self.records, len(changes), "this change of configs")
-        if self.context.guardrails:
+        if self.context.image.configs.guardrails:
             self.guard = self.guard or guardrails.ConfigGuard(self.context)
             self.guard.admit((type_, name), changes)
         for key, value in changes.items():

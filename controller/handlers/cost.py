@@ -13,6 +13,7 @@ from quorate.controller.handlers.elections import cost_of_electing_all
 from quorate.controller.handlers.guardrails import GUARDED_DEFAULTS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
+from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import acls, brokers, configs, features, tokens, topics
 
@@ -110,7 +111,7 @@ def _resource_cost(
         return LONG_REQUEST_COST + 1  # its regular expressions are compiled
     if has_unknown_key:
         cost += _SUGGESTION_COST
-    if resource.resource_type == ResourceType.BROKER and image.configs.guardrails:
+    if resource.resource_type == BROKER and image.configs.guardrails:
         named = {entry.name for entry in resource.configs}
         if any(key in named or key in current for key in GUARDED_DEFAULTS):
             cost += image.topics.topic_count  # the search for a protected topic that inherits it

@@ -95,10 +95,10 @@ class ConfigKey:
         except ValueError as error:
             reason = str(error)
         else:
-            to_validate = text if isinstance(self.validator, ThrottledReplicas) else value
+            to_validate = text if type(self.validator) is ThrottledReplicas else value
             reason = None if self.validator is None else self.validator.error_for(to_validate)
             if reason is None:
-                if isinstance(value, tuple) and isinstance(self.validator, ListOf):
+                if isinstance(value, tuple) and len(value) > 1 and isinstance(self.validator, ListOf):
                     return tuple(dict.fromkeys(value))
                 return value
         raise InvalidConfigValue(self.name, "[hidden]" if self.sensitive else text, reason)
@@ -275,7 +275,9 @@ def _parse_double(text: str) -> float:
 
 
 def _parse_list(text: str) -> tuple[str, ...]:
-    return tuple([part.strip(_AROUND_COMMAS) for part in text.split(",")]) if text else ()
+    if "," not in text:
+        return (text.strip(_AROUND_COMMAS),) if text else ()
+    return tuple([part.strip(_AROUND_COMMAS) for part in text.split(",")])
 
 
 def _parse_class(text: str) -> str:

@@ -14,6 +14,7 @@ MAX_FRAME_BYTES: Final = 100 * 1024 * 1024
 
 _LARGE_FRAME_BYTES: Final = 64 * 1024
 _LENGTH: Final = struct.Struct(">i")
+_LENGTH_BYTES: Final = _LENGTH.size
 
 _OTHER_PROTOCOLS: Final = {
     b"GET ": "an HTTP request",
@@ -40,7 +41,7 @@ class FrameBuffer:
     __slots__ = ("_data", "_limit", "_start", "size")
 
     def __init__(self, limit: int = MAX_FRAME_BYTES) -> None:
-        self._data = bytearray()
+        self._data: bytes | bytearray = b""
         self._start = 0  # the bytes before this offset have been consumed
         self._limit = limit
         self.size = 0
@@ -48,6 +49,13 @@ class FrameBuffer:
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
         """Appends received bytes."""
+        if (
+            not self.size and type(data) is bytes
+        ):  # most reads have whole frames, which then need only one copy
+            self._data, self._start, self.size = data, 0, len(data)
+            return
+        if not isinstance(self._data, bytearray):
+            self._data = bytearray(self._data)
         if self._start:
             del self._data[: self._start]
             self._start = 0
@@ -60,7 +68,7 @@ class FrameBuffer:
         Raises:
             RemoteProtocolError: a negative or too large length. No later frame can be found then.
         """
-        available = self.size - _LENGTH.size
+        available = self.size - _LENGTH_BYTES
         if available < 0:
             return None
         (length,) = _LENGTH.unpack_from(self._data, self._start)
@@ -68,11 +76,12 @@ class FrameBuffer:
             raise RemoteProtocolError(self._explain_length(length))
         if length > available:
             return None
-        begin = self._start + _LENGTH.size
+        begin = self._start + _LENGTH_BYTES
         self._start = begin + length
         self.size = available - length
         if length <= _LARGE_FRAME_BYTES:
-            return bytes(self._data[begin : self._start])
+            part = self._data[begin : self._start]
+            return part if type(part) is bytes else bytes(part)
         with memoryview(self._data) as view:  # one copy instead of two
             frame = bytes(view[begin : self._start])
         self._data, self._start = self._data[self._start :], 0  # the connection may be idle for long
@@ -80,13 +89,13 @@ class FrameBuffer:
 
     def peek(self, count: int) -> bytes:
         """The first bytes of the next frame, as far as they have arrived."""
-        begin = self._start + _LENGTH.size
+        begin = self._start + _LENGTH_BYTES
         return bytes(self._data[begin : begin + count])
 
     def rest(self) -> bytes:
         """Removes and returns the buffered bytes."""
         rest = bytes(self._data[self._start :])
-        self._data.clear()
+        self._data = b""
         self._start = self.size = 0
         return rest
 
@@ -106,7 +115,7 @@ class FrameBuffer:
 def with_correlation_id(frame: bytes, correlation_id: int) -> bytes:
     """A response frame with another correlation id."""
     return b"".join(
-        (frame[: _LENGTH.size], _LENGTH.pack(correlation_id), memoryview(frame)[2 * _LENGTH.size :])
+        (frame[:_LENGTH_BYTES], _LENGTH.pack(correlation_id), memoryview(frame)[2 * _LENGTH_BYTES :])
     )
 
 
