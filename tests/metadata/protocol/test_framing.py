@@ -87,3 +87,20 @@ def test_error_names_the_other_protocol(start: bytes, told: str) -> None:
 
     with pytest.raises(RemoteProtocolError, match=told):
         buffer.next_frame()
+
+
+@given(st.lists(st.tuples(st.sampled_from([bytes, bytearray]), st.binary(max_size=5), st.booleans())))
+def test_frames_are_bytes_and_survive_further_input_and_a_reused_chunk(steps) -> None:
+    buffer = FrameBuffer()
+    received = []
+
+    for kind, frame, drains in steps:
+        chunk = kind(framed(frame))
+        buffer.feed(chunk)
+        if kind is bytearray:
+            chunk.clear()
+        if drains:
+            received += drain(buffer)
+    received += drain(buffer)
+
+    assert [(type(frame), frame) for frame in received] == [(bytes, frame) for _, frame, _ in steps]
