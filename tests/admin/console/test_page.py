@@ -32,6 +32,7 @@ def hostile_log() -> Log:
     log.start_broker(106, rack=SCRIPT)
     log.create(SCRIPT)
     log.acl(SCRIPT, f"User:{SCRIPT}")
+    log.write(config("", f"quorate.guard.{SCRIPT}", SCRIPT, BROKER))
     log.quota(SCRIPT, float("inf"))
     for secret in (SECRET, SECRET + "2"):
         log.user(SCRIPT, secret.encode())
@@ -121,6 +122,7 @@ def test_scripts_stay_text_and_no_response_has_a_secret(page, stopped):
         "acls",
         "users",
         "quotas",
+        "guardrails",
     ):
         place = {"source": 1, "view": view, "topic": SCRIPT if view == "topic" else ""}
         page.goto("about:blank")
@@ -292,3 +294,24 @@ def test_console_refuses_a_directory_without_a_log(tmp_path):
     ran = quorate("console", "-d", str(tmp_path), "--no-browser")
     assert (ran.code, ran.out) == (1, "")
     assert "There is no metadata log" in ran.err
+
+
+def test_guardrails_and_their_refusals_are_shown(page, tmp_path):
+    with (
+        dev_cluster(
+            tmp_path / "c", ClusterSpec(controllers=1, brokers=1, controller_settings=PATIENT)
+        ) as ready,
+        served_command("console", "--bootstrap", ready["bootstrap"]) as served,
+    ):
+        for line in (
+            "topics create orders",
+            "guardrails set protect.prefix.ord leads.last.7",
+            "topics delete orders",
+        ):
+            quorate(*line.split(), "--bootstrap", ready["bootstrap"])
+        page.goto(served.entry_url("view=topic&topic=orders"))
+        follow(page, "protected")
+        expect(page.locator("#content tbody tr")).to_contain_text(
+            ["unused", "protects the topics", "DeleteTopics"]
+        )
+        page.screenshot(path="/tmp/guards.png")

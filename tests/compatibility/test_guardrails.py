@@ -1,0 +1,43 @@
+"""Guardrails survive a release that does not know them, a backup and an export."""
+
+import shutil
+
+import pytest
+import trio
+
+from quorate.admin.directories.offline_log import LogFiles
+from tests.compatibility.releases import check_out, command_of
+from tests.e2e.conftest import needs
+from tests.rigs.cluster import Cluster, Layout
+from tests.rigs.nodes import Kind
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+
+async def test_0_6_0_keeps_guardrails_and_the_status_warns_about_it(tmp_path, run):
+    needs("git")
+    async with Cluster(tmp_path / "cluster", Layout(controller_kind=Kind.QUORATE, controllers=1)) as cluster:
+        await cluster.start()
+        (node,) = cluster.voters
+        at = f"--bootstrap {cluster.bootstrap_controllers}"
+
+        async def quorate(line):
+            return (await trio.to_thread.run_sync(run, line))[0]
+
+        assert (await quorate(f"guardrails set max.partitions=7 {at}"))["warnings"] == []
+        await node.crash()
+        await quorate(f"storage downgrade {node.files.data} --to 0.6.0")
+        node.use_quorate(command_of(check_out("0.6.0", tmp_path / "release")))
+        await node.start()
+        await cluster.ready()
+        assert "1 (Quorate before 0.7.0)" in str((await quorate(f"quorum status {at}"))["warnings"])
+        voter = cluster.new_voter_list()
+        await quorate(f"snapshot save {tmp_path}/backup {at}")
+        await node.crash()
+        await quorate(
+            f"storage export-kraft {node.files.data} --into {tmp_path}/kafka --node-id 1 --dynamic {voter}"
+        )
+        shutil.rmtree(node.files.data)
+        await quorate(f"storage restore {tmp_path}/backup {node.files.config} --yes")
+        for directory in (node.files.data, tmp_path / "kafka"):
+            assert LogFiles.at(directory).image().configs.of(4, "")["quorate.guard.max.partitions"] == "7"
