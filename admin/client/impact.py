@@ -71,10 +71,10 @@ async def topic_deletion_impact(
     targets, warnings, missing, refused = [], [], [], []
     topics = await _topics(session, names)
     stored = StoredGuardrails()
-    try:
-        stored = await read_guardrails(session)
-    except REQUEST_ERRORS:
-        if dry_run:
+    if dry_run:
+        try:
+            stored = await read_guardrails(session)
+        except REQUEST_ERRORS:
             warnings.append("protected topics were not checked: that needs DESCRIBE_CONFIGS on the cluster")
     guardrails = stored.parsed()
     for topic in topics:
@@ -102,6 +102,10 @@ async def topic_deletion_impact(
             continue
         if topic.name in _INTERNAL_CONTENTS:
             warnings.append(f"{item} is internal: deleting it destroys {_INTERNAL_CONTENTS[topic.name]}")
+    if refused and None in stored.values.values():
+        warnings.append(
+            "could not ask the active controller; one that does not enforce guardrails deletes the topic"
+        )
     return Impact(targets=targets, warnings=warnings, missing=missing, refused=refused)
 
 

@@ -17,7 +17,7 @@ from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.session import Session
 from quorate.admin.kafka_disks.hold import HOLD, HOLD_MS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
-from quorate.metadata.configs.keys import key_for
+from quorate.metadata.configs.keys import GUARDRAIL_PREFIX, key_for
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
@@ -169,6 +169,17 @@ async def _may_have_defaults(session: Session) -> bool:
     if any(result.error_code is not ErrorCode.none for result in response.results):
         return True
     return any(config.name != _ALWAYS_SET for result in response.results for config in result.configs)
+
+
+async def has_guardrails(session: Session) -> bool:
+    """Tells whether this client can see a guardrail. It spares `quorum status` the imports for parsing them."""
+    try:
+        response = await session.client.call_any(_request(""), session.timeout_ms)
+    except _REQUEST_ERRORS:
+        return False
+    return any(
+        config.name.startswith(GUARDRAIL_PREFIX) for result in response.results for config in result.configs
+    )
 
 
 def _request(broker: str) -> DescribeConfigsRequest:

@@ -41,7 +41,7 @@ _DryRun = Annotated[
 @app.command("list")
 @cluster_command
 async def list_guardrails(session: CommandSession) -> None:
-    """Lists the guardrails, and warns about voters that would not enforce them."""
+    """Lists the guardrails. Warns about voters that would not enforce them."""
     values = (await read_guardrails(session)).values
     rows = guardrail_rows(values, await _topics(session), await _brokers(session)) if values else []
     warnings = await enforcement_warnings(session) if values else []

@@ -10,10 +10,9 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.command_line import with_target
 from quorate.admin.cli.explain import translate
-from quorate.admin.client.guardrails import with_guardrail_warnings
 from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, Replica
 from quorate.admin.client.quorum_view import quorum_view
-from quorate.admin.client.running_brokers import with_broker_findings
+from quorate.admin.client.running_brokers import has_guardrails, with_broker_findings
 from quorate.admin.errors import TimedOut, Unhealthy
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -27,7 +26,10 @@ from quorate.metadata.network import cluster_client
 async def status(session: CommandSession) -> None:
     """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
     view = await with_broker_findings(session, await quorum_view(session))
-    view = await with_guardrail_warnings(session, view)
+    if view.leader_id is not None and not view.is_ensemble and await has_guardrails(session):
+        from quorate.admin.client.guardrails import with_guardrail_warnings
+
+        view = await with_guardrail_warnings(session, view)
     lines: list[str | Table] = [headline(view), _table(view)]
     not_asked = [str(replica.id) for replica in view.replicas if replica.not_asked]
     if not_asked:
