@@ -147,7 +147,7 @@ async def enforcement_warnings(session: Session) -> list[str]:
 
 async def with_guardrail_warnings(session: Session, view: QuorumView) -> QuorumView:
     """Returns the quorum status with a warning if guardrails are set, and a voter would not enforce them."""
-    if view.is_ensemble or view.leader_id is None or not (await readable_guardrails(session)).parsed():
+    if not (await readable_guardrails(session)).parsed():
         return view
     return attrs.evolve(view, warnings=(*view.warnings, *(await ask_voters(session, view)).warnings))
 

@@ -26,7 +26,7 @@ async def test_0_6_0_keeps_guardrails_and_the_status_warns_about_it(tmp_path, ru
 
         assert (await quorate(f"guardrails set max.partitions=7 {at}"))["warnings"] == []
         await node.crash()
-        await quorate(f"storage downgrade {node.files.data} --to 0.6.0")
+        await quorate(f"storage downgrade {node.files.data}")
         node.use_quorate(command_of(check_out("0.6.0", tmp_path / "release")))
         await node.start()
         await cluster.ready()

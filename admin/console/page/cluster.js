@@ -90,8 +90,9 @@ export async function tableView(query, status) {
 
 export async function guardrailsView(query, status) {
   const live = !query.at && status.quorum?.guardrails;
-  const refusalRow = ({ time_ms, operation, key, count }) =>
-    ({ time: el("time", {}, dateTime(time_ms)), request: operation, guardrail: code(key), "refused items": number(count) }));
+  const refusalRow = ({ time_ms, operation, key, count }) => ({
+    time: el("time", {}, dateTime(time_ms)), request: operation, guardrail: code(key), "refused items": number(count),
+  });
   return [
     live && live.warnings.map((text) => el("div", { class: "card notice warn" }, `Warning: ${text}.`)),
     await tableView(query, status),

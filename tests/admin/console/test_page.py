@@ -314,4 +314,3 @@ def test_guardrails_and_their_refusals_are_shown(page, tmp_path):
         expect(page.locator("#content tbody tr")).to_contain_text(
             ["unused", "protects the topics", "DeleteTopics"]
         )
-        page.screenshot(path="/tmp/guards.png")
