@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import math
 import pathlib
 import random
 import socket
@@ -13,9 +12,9 @@ import trio
 
 from benchmarks.controllers.quorums import VOTERS, Quorum, Side
 from benchmarks.load import LoadFailed, find_writer
-from benchmarks.stall.replication import Replication
 from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_last_lines, java_command
+from quorate.admin.clusters.proxy import Network, Party, Rule
 from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, node_settings
 from quorate.admin.directories.kafka_broker_files import write_meta
 from quorate.admin.ports import LOOPBACK, HeldPorts
@@ -64,7 +63,7 @@ class Cluster:
     """The servers of one side. The same broker fails each time, so that the JVMs that take over stay warm."""
 
     def __init__(self, quorum: Quorum, class_path: str, ports: HeldPorts, replica_lag_ms: int) -> None:
-        self.replication = Replication()
+        self.replication = Network(random.Random(), Party)
         self._replica_lag_ms = replica_lag_ms
         self._ports = ports
         self.quorum = quorum
@@ -98,7 +97,8 @@ class Cluster:
         """Gives each broker an inter-broker listener behind a relay. Call it before `start`."""
         for files in (broker.files for broker in self.brokers):
             port = self._ports.reserve(random.Random())
-            relay_port = await nursery.start(self.replication.serve, files.id, port)
+            relay_port = self._ports.reserve(random.Random())
+            await nursery.start(self.replication.serve, Party(files.name), relay_port, port)
             settings = self._settings(files)
             settings["advertised.listeners"] = (
                 f"{settings['listeners']},REPLICATION://{LOOPBACK}:{relay_port}"
@@ -106,6 +106,13 @@ class Cluster:
             settings["listeners"] += f",REPLICATION://{LOOPBACK}:{port}"
             settings["listener.security.protocol.map"] += ",REPLICATION:PLAINTEXT"
             files.write(settings | {"inter.broker.listener.name": "REPLICATION"})
+
+    def disturb_fetches(
+        self, followers: list[ServerProcess], leaders: list[ServerProcess], rule: Rule
+    ) -> None:
+        """Applies a rule to the fetch requests, which the relays recognize by their client id."""
+        client_ids = [Party(f"broker-{follower.files.id}-fetcher-0") for follower in followers]
+        self.replication.set(client_ids, [Party(leader.files.name) for leader in leaders], rule)
 
     async def set_guardrail_for(self, fault: str) -> None:
         """Sets the guardrail against this fault, if there is one. A Kafka controller only stores it."""
@@ -162,9 +169,9 @@ class Cluster:
 
     async def _interrupt_replication(self) -> None:
         """Blocks all fetches from one broker for twice as long as it may take to drop its followers."""
-        self.replication.delay_s = lambda leader, _: math.inf if leader == self._victim.files.id else 0
+        self.disturb_fetches(self._survivors, [self._victim], Rule(stalled=True))
         await trio.sleep(3 * self._replica_lag_ms / 1000)
-        self.replication.repair()
+        self.replication.heal()
 
     async def _stop_two_brokers(self) -> None:
         """Stops a second broker while the first is down, and then restarts the first."""

@@ -17,6 +17,7 @@ from benchmarks.stall.options import _with_dynamic_voters
 from benchmarks.stall.producers import DEFAULT_CLIENTS
 from benchmarks.stall.rounds import Workload
 from quorate.admin.clusters.kafka_distribution import from_maven
+from quorate.admin.clusters.proxy import Rule
 from tests.e2e.conftest import needs
 
 LAG_MS = 3_000
@@ -53,10 +54,10 @@ async def killed(cluster):
 
 @contextlib.asynccontextmanager
 async def slow(cluster):
-    healthy = cluster.brokers[0].files.id
-    cluster.replication.delay_s = lambda _, follower: 0 if follower == healthy else 2 * LAG_MS / 1000
+    delay_s = 2 * LAG_MS / 1000
+    cluster.disturb_fetches(cluster.brokers[1:], cluster.brokers, Rule(delay_s=(delay_s, delay_s)))
     await trio.sleep(2 * FAULT_S)
-    cluster.replication.repair()
+    cluster.replication.heal()
     yield
 
 
