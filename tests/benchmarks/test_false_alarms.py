@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 import signal
+import sys
 
 import pytest
 import trio
@@ -12,7 +13,7 @@ from benchmarks.__main__ import parse
 from benchmarks.controllers.options import chosen_sides
 from benchmarks.controllers.quorums import VOTERS
 from benchmarks.mixed.report import say
-from benchmarks.stall.cluster import UNREACHABLE, open_cluster
+from benchmarks.stall.cluster import SECOND_SHUTDOWN, UNREACHABLE, WITHIN_S, open_cluster
 from benchmarks.stall.options import _with_dynamic_voters
 from benchmarks.stall.producers import DEFAULT_CLIENTS
 from benchmarks.stall.rounds import Workload
@@ -78,6 +79,26 @@ def replacements(directory):
     return sum(map(int, re.findall(r"was replaced as the leader of (\d+)", controller_logs(directory))))
 
 
+async def until_a_delayed_shutdown_is_described(cluster):
+    await cluster.set_guardrail_for(SECOND_SHUTDOWN)
+    for broker in cluster.brokers[1:]:
+        broker.terminate()
+    command = [
+        sys.executable,
+        "-m",
+        "quorate",
+        "brokers",
+        "describe",
+        "--bootstrap",
+        cluster.brokers[0].files.address,
+    ]
+    output = ""
+    with trio.fail_after(WITHIN_S):
+        while "would fall below min.insync.replicas=2, and waits for broker" not in output:
+            output = (await trio.run_process(command, capture_stdout=True)).stdout.decode()
+    say(output)
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("side", ["quorate", "kafka"])
 async def test_no_false_alarm_loses_a_message_or_elects_a_dead_follower(tmp_path, side):
@@ -110,3 +131,6 @@ async def test_no_false_alarm_loses_a_message_or_elects_a_dead_follower(tmp_path
             if side == "quorate" and fault in (hung, killed):
                 assert "but is not replaced as its leader" in controller_logs(tmp_path)
                 assert "Broker 101 was replaced" not in controller_logs(tmp_path)
+        if side == "quorate":
+            await workload.restore()
+            await until_a_delayed_shutdown_is_described(cluster)
