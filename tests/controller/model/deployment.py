@@ -118,6 +118,8 @@ class Deployment:
         for id in [one.broker_id for one in batch if isinstance(one, UnregisterBrokerRecord)]:
             placed = [one for one in self.cluster.partitions.values() if id in one.replicas]
             self._is_ambiguous |= not all(self.cluster.is_online(one, id) for one in placed)
+            if self.hosts[id].is_running:  # its registration was sent before this record was committed
+                self.laws.doubt(id)
         self.laws.on_committed(batch)
         if self._is_mixed:
             self.laws.check_no_fenced_leader()
