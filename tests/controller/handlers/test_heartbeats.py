@@ -386,9 +386,9 @@ def test_reassignment_cannot_name_a_fully_cordoned_broker(newest: ClusterState) 
 
 def test_broker_gets_no_new_replicas_when_all_its_directories_are_cordoned(newest: ClusterState) -> None:
     send(newest, cordoned_log_dirs=(directory(1, 1),))
-    assert {r for replicas in NewPartitions(newest.context()).place(8, 1) for r in replicas} == {1, 2}
+    assert {r for replicas in NewPartitions(newest.context()).place("t", 8, 1) for r in replicas} == {1, 2}
     send(newest, cordoned_log_dirs=(directory(1, 0), directory(1, 1)))
-    assert {r for replicas in NewPartitions(newest.context()).place(8, 1) for r in replicas} == {2}
+    assert {r for replicas in NewPartitions(newest.context()).place("t", 8, 1) for r in replicas} == {2}
 
 
 def test_a_partition_at_its_last_epochs_does_not_prevent_fencing(cluster: ClusterState) -> None:

@@ -147,6 +147,7 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
     backend.image = cluster.image
     stands: Any = backend
     stands.flushes = SimpleNamespace(speed=DiskSpeed(100))
+    stands.latest_refusals = ()
     stands.active = SimpleNamespace(
         refused_brokers={9: "why"}, early_fencing=dict, delayed_shutdowns=lambda: {9: "waits"}
     )
