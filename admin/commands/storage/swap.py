@@ -3,7 +3,6 @@
 import contextlib
 import pathlib
 from collections.abc import AsyncIterator, Iterator
-from functools import partial
 from typing import Annotated, Any
 
 import trio
@@ -104,7 +103,7 @@ def take_over_storage(
             )
         printer.warn(map(str, findings))
 
-    result = swap_voter(swap, partial(trio.run, check), dry_run=dry_run)
+    result = swap_voter(swap, lambda voter: trio.run(check, voter), dry_run=dry_run)
     _show(printer, swap, result, f"Next, run `quorate controller start {quote(config)}`.", dry_run=dry_run)
 
 
@@ -166,7 +165,7 @@ def hand_back_storage(
                 if not dry_run:
                     await get_admission(session, voter, supported)
 
-    result = swap_voter(swap, partial(trio.run, check), dry_run=dry_run)
+    result = swap_voter(swap, lambda voter: trio.run(check, voter), dry_run=dry_run)
     _show(printer, swap, result, f"Next, start Kafka controller {result.meta.node_id}.", dry_run=dry_run)
 
 
