@@ -28,6 +28,9 @@ FAULTS = (
     "request of a dead sender arrives",
     "broker dies for good",
     "old disk restored",
+    "voter taken over",
+    "voter handed back",
+    "static voter wiped",
 )
 RAFT = (
     "becomes leader",
