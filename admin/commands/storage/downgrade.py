@@ -34,6 +34,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT
 from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
@@ -81,10 +82,7 @@ def downgrade_storage(
     directory = path if config is None else config.metadata_log_dir
     refuse_kafka_directory(directory)
     info = described(directory)  # before the lock file is created in a directory that is not a node's
-    if info.election is not None and info.election.has_lost_log and target.number < (0, 6, 0):
-        printer.warn([_LOST_LOG])
-    if info.meta.static_voters and info.kraft_version == 0 and target.number < (0, 7, 0):
-        printer.warn([_STATIC_VOTER])
+    printer.warn(_voter_warnings(info, target))
     settings = {} if config is None else _unsupported_settings(config, target)
     printer.warn(settings.values())
     reminder = _settings_reminder(target) if config is None else []
@@ -115,6 +113,14 @@ def downgrade_storage(
         *_log_lines(wrapped),
         *reminder,
     )
+
+
+def _voter_warnings(info: DirectoryInfo, target: Release) -> list[str]:
+    if info.meta.static_voters and info.kraft_version == 0 and target.number < (0, 7, 0):
+        return [_STATIC_VOTER]
+    if info.election is not None and info.election.has_lost_log and target.number < (0, 6, 0):
+        return [_LOST_LOG]
+    return []
 
 
 def _target(release: str | None) -> Release:
