@@ -52,7 +52,6 @@ class QuorumPortSecurity:
             NO_USERS,
             wall_ms=wall_ms,
             extra_mechanisms={settings.admission.mechanism: partial(settings.admission.begin, hosts)},
-            # Kerberos reads the keytab, and locks the replay cache.
         )
 
     async def authenticate(

@@ -10,6 +10,7 @@ Certificates are read from JKS, PKCS12 or PEM files, or from the configuration i
 its format. A value may also come from a file or the environment (`config.providers`, KIP-297).
 """
 
+import contextlib
 import pathlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
@@ -467,10 +468,10 @@ def _default_mechanism(config: SecurityValues) -> str:
         config.within("gssapi.").text("sasl.jaas.config") or ""
     ):
         return GSSAPI
-    try:
-        return GSSAPI if config.file_entry(KERBEROS_MODULE) else ""
-    except ValueError:
-        return "" if config.text("sasl.jaas.config") else GSSAPI  # whose entry then reports the problem
+    for module in (KERBEROS_MODULE, *MODULES, OAUTH_MODULE):
+        with contextlib.suppress(ValueError):
+            return GSSAPI if config.file_entry(module) and module == KERBEROS_MODULE else ""
+    return "" if config.text("sasl.jaas.config") else GSSAPI  # whose entry then reports the file's problem
 
 
 def _listed(config: SecurityValues, key: str) -> Sequence[str]:

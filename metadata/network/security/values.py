@@ -40,11 +40,13 @@ class SecurityValues:
         )
 
     def file_entry(self, module: str) -> LoginEntry | None:
-        """Returns the module's entry for this listener or client, or None without a JAAS file. Raises ValueError."""
+        """Returns the module's entry for this listener or client; None if no JAAS file applies. Raises ValueError."""
         listeners = [prefix for prefix in self._prefixes if prefix.startswith("listener.name.")]
         sections = ["KafkaClient"]
         if listeners:
             sections = [f"{listeners[-1].removeprefix('listener.name.')}KafkaServer", "KafkaServer"]
+        elif self.text("sasl.jaas.config"):
+            return None  # As in Kafka, it replaces a client's file, which may have another user.
         return None if self._jaas_file is None else self._jaas_file(self.text(FILE_KEY), sections, module)
 
     def key_of(self, key: str) -> str:

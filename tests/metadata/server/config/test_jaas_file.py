@@ -73,7 +73,8 @@ def test_command_reads_the_section_of_clients(file):
     [
         (None, "cannot be read"),
         (f"Client {{ {USERS} }};", "no section c.KafkaServer or KafkaServer"),
-        (f"KafkaServer {{ {USERS} }};", f"one entry that begins with {KERBEROS}"),
+        (f"KafkaServer {{ {USERS} }};", "sasl.enabled.mechanisms"),
+        ("KafkaServer { Other required; };", f"one entry that begins with {KERBEROS}"),
         (f"KafkaServer {{ {USERS}", "closing brace"),
         (f"KafkaServer {{ {KERBEROS} required useTicketCache=true; }};", "useKeyTab=true"),
     ],
@@ -86,3 +87,15 @@ def test_unusable_file_is_reported_without_its_passwords(file, text, why):
         ControllerConfig.of(NODE)
 
     assert "hush" not in str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("keys", "why"), [({}, "needs a mechanism"), ({"sasl.mechanism": "GSSAPI"}, "login module")]
+)
+def test_command_with_its_own_entry_never_becomes_the_files_user(file, keys, why):
+    file.write_text(f"KafkaClient {{ {entry('admin')} }};")
+    own = f'{PLAIN} required username="bob" password="hush";'
+    raw = RawSettings.of({"security.protocol": "SASL_PLAINTEXT", "sasl.jaas.config": own} | keys)
+
+    with pytest.raises(InvalidSettings, match=why):
+        client_settings_from(raw, list)
