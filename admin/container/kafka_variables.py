@@ -20,6 +20,7 @@ from quorate.admin.container.variables import (
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.configs.keys import base_name
+from quorate.metadata.network.addresses import canonical_voters
 from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY
 from quorate.metadata.raft.log.errors import new_cluster_advice
 from quorate.metadata.server.config import jaas_file
@@ -165,7 +166,7 @@ def _with_cluster_id(environment: Mapping[str, str], texts: dict[str, Text]) -> 
 
 def _quorum_defaults(voters: Text, texts: Mapping[str, Text], *, is_successor: bool) -> dict[str, Text]:
     """Returns the defaults for Kafka's static voters. Only a Kafka voter's successor keeps them static."""
-    entries = [entry.strip().rpartition("@") for entry in voters.cleaned.split(",") if entry.strip()]
+    entries = [entry.rpartition("@") for entry in canonical_voters(voters.cleaned.split(","))]
     addresses = {_canonical(node_id): address for node_id, _, address in entries}
     defaults = {
         "quorate.bootstrap.voters": voters,

@@ -25,7 +25,13 @@ from quorate.controller.mixed.findings import broker_id
 from quorate.metadata.configs.java_values import listener_name, split_list, split_listener
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.network.addresses import Address, is_wildcard, parse_server, servers_of_voters
+from quorate.metadata.network.addresses import (
+    Address,
+    canonical_voters,
+    is_wildcard,
+    parse_server,
+    servers_of_voters,
+)
 from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.settings import listener_prefix
 from quorate.metadata.server.config import jaas_file, providers
@@ -319,7 +325,7 @@ def _lacks_host(listener: str) -> bool:
 
 def _static_endpoints(kafka: KafkaFile, listener: str) -> list[Endpoint]:
     """Returns the node's own entry in controller.quorum.voters, if it has one."""
-    for voter in split_list(kafka.texts.get(_VOTERS)):
+    for voter in canonical_voters(split_list(kafka.texts.get(_VOTERS))):
         voter_id, _, text = voter.partition("@")
         if voter_id == str(kafka.node_id):
             with contextlib.suppress(ValueError):

@@ -184,10 +184,25 @@ def parse_protocol_map(text: str) -> Mapping[str, SecurityProtocol]:
     return MappingProxyType(protocols)
 
 
+def canonical_voters(texts: Iterable[str]) -> list[str]:
+    """Rewrites static voters as ID@HOST:PORT. Kafka also accepts a `NAME://`, IPv6 without brackets, and repetitions.
+
+    An invalid entry stays unchanged.
+    """
+    entries = []
+    for text in filter(None, map(str.strip, texts)):
+        node_id, _, address = text.partition("@")
+        try:
+            entries.append(f"{node_id}@{Address(*_host_and_port(_SCHEME.sub('', address)))}")
+        except ValueError:
+            entries.append(text)
+    return list(dict.fromkeys(entries))
+
+
 def servers_of_voters(texts: Iterable[str]) -> str | None:
     """The addresses in a list of static voters (`1@host:9093,...`) as bootstrap servers, if they are valid."""
     try:
-        servers = [parse_server(text.partition("@")[2]) for text in texts if text]
+        servers = [parse_server(text.partition("@")[2]) for text in canonical_voters(texts)]
     except ValueError:
         return None
     return ",".join(map(str, servers))

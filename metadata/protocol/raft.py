@@ -254,6 +254,7 @@ class FetchRequest:
     objects: bool = own_tag(10_005, "bool", default=False)
     read_round: int = own_tag(10_006, "int64", default=0)
     """Echoes the read round of the last response, which confirms the leadership (`raft.core.read_index`)."""
+    is_static_voter: bool = own_tag(10_007, "bool", default=False)
 
 
 @attrs.frozen(kw_only=True)

@@ -237,6 +237,7 @@ class _SentTemplate:
             and request.accepted_by == sample.accepted_by
             and request.last_append_ms == sample.last_append_ms
             and request.objects is sample.objects
+            and request.is_static_voter is sample.is_static_voter
             and version == self.version
         )
 
@@ -283,6 +284,7 @@ class _ReceivedTemplate:
             last_append_ms=sample.last_append_ms,
             objects=sample.objects,
             read_round=sample.read_round,
+            is_static_voter=sample.is_static_voter,
         )
 
 
@@ -342,6 +344,7 @@ def _with_numbers(sample: wire.FetchRequest, wait_ms: int, offset: int, watermar
         last_append_ms=sample.last_append_ms,
         objects=sample.objects,
         read_round=sample.read_round,
+        is_static_voter=sample.is_static_voter,
         history_id=sample.history_id,
     )
 

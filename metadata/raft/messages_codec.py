@@ -260,6 +260,7 @@ def _fetch_to_wire(request: raft.FetchRequest, cluster_id: str) -> wire.FetchReq
         last_append_ms=_time_to_wire(request.last_append_ms),
         objects=request.objects,
         read_round=request.read_round,
+        is_static_voter=request.is_static_voter,
         max_bytes=request.max_bytes,
         topics=(wire.FetchTopic(topic_id=QUORATE_TOPIC_ID, partitions=(partition,)),),
     )
@@ -288,6 +289,7 @@ def fetch_from_wire(request: wire.FetchRequest, topic_id: uuid.UUID = QUORATE_TO
         last_append_ms=_time_from_wire(request.last_append_ms),
         objects=request.objects,
         read_round=request.read_round,
+        is_static_voter=request.is_static_voter,
         history_id=_time_from_wire(request.history_id),
     )
 

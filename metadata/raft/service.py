@@ -104,14 +104,33 @@ class RaftService:
         if isinstance(message, UpdateVoterRequest) and not call.own_tags:
             message = attrs.evolve(message, is_from_kafka=True)
         if isinstance(message, FetchRequest) and call.request.cluster_id == self._quorum_name:
+            if self._has_static_voters_id(message):
+                leader = LeaderAndEpoch(self._node.election.epoch)
+                respond(FetchResponse(leader=leader, error=ErrorCode.duplicate_voter))
+                return
             self.on_fetch(message, call.connected)
         elif isinstance(message, FetchRequest):
             self.on_other_cluster(message.replica.id, call.request.cluster_id)
         self._node.receive(message, call.request.cluster_id, respond)
 
+    def _has_static_voters_id(self, request: FetchRequest) -> bool:
+        """Tells whether a standby or a broker fetches with the id of a static voter, which has no directory id.
+
+        Safety rule: such a Fetch never reaches the core. Otherwise: a standby with B's id fetches x. Leader A counts
+        that as B's acknowledgement, commits x and crashes. B and C elect a leader that lacks x.
+        """
+        voters = self._node.voters
+        return voters.is_static and not request.is_static_voter and voters.last.contains(request.replica)
+
 
 def leader_at(node: RaftNode, call: Call, leader: LeaderAndEpoch) -> LeaderAndEpoch:
     """Returns the leader with its endpoint for the listener that the caller uses. Raft knows only the first."""
+    if node.voters.is_static and call.listener_name != node.config.listener:
+        # The list of static voters has only that one, so each voter knows just its own additional listeners.
+        if leader.leader_id != node.config.replica.id:
+            return attrs.evolve(leader, endpoint=None)
+        own = (endpoint for endpoint in node.config.endpoints if endpoint.name == call.listener_name)
+        return attrs.evolve(leader, endpoint=next(own, leader.endpoint))
     voters = node.voters.last
     endpoint = None if leader.leader_id is None else voters.endpoint(leader.leader_id, call.listener_name)
     return leader if endpoint is None else attrs.evolve(leader, endpoint=endpoint)

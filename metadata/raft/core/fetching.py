@@ -43,7 +43,7 @@ from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.records.batch import RecordBatch
 
 _RETRY_WITHOUT_LEADER_MS: Final = 50
-_RETRY_WITH_LEADERS_ID_MS: Final = 1_000
+_RETRY_WITH_USED_ID_MS: Final = 1_000
 
 
 def poll(core: CoreState, now_ms: int) -> None:
@@ -100,6 +100,7 @@ def _fetch(core: CoreState, now_ms: int) -> None:
         accepted_by=role.accepted_by if isinstance(role, Follower) else None,
         objects=isinstance(role, Follower) and role.objects,
         read_round=role.read_round if isinstance(role, Follower) else 0,
+        is_static_voter=bool(core.config.static_voters),
     )
     core.send(peer, request, now_ms)
 
@@ -162,11 +163,9 @@ def on_fetch_response(
     role = core.role
     if core.election.epoch != epoch_before:
         return  # the response belongs to an epoch that this replica had not joined when it sent the request
-    if _has_leaders_id(core, response):
-        core.warn_once(
-            f"cannot follow the leader, which has the same node.id {core.id}. Give this node an unused one"
-        )
-        core.fetch_at_ms = now_ms + _RETRY_WITH_LEADERS_ID_MS
+    if (problem := _id_conflict(core, response)) is not None:
+        core.warn_once(f"cannot follow {problem} the same node.id {core.id}. Give this node an unused one")
+        core.fetch_at_ms = now_ms + _RETRY_WITH_USED_ID_MS
         return
     if response.leader.epoch < core.election.epoch or response.error is not ErrorCode.none:
         _on_fetch_error(core, peer, response, now_ms)
@@ -216,10 +215,12 @@ def _on_fetch_error(core: CoreState, peer: Peer, response: FetchResponse, now_ms
         addresses.on_advertised(core, core.leader_key(role), response.leader.endpoint)
 
 
-def _has_leaders_id(core: CoreState, response: FetchResponse) -> bool:
-    """Whether a live leader with this replica's id has responded. A Kafka leader does so with an error."""
+def _id_conflict(core: CoreState, response: FetchResponse) -> str | None:
+    """Says who has this replica's id: a static voter, or a live leader. A Kafka leader responds with an error."""
+    if response.error is ErrorCode.duplicate_voter:
+        return "a static quorum in which a voter has"
     is_from_leader = response.error in (ErrorCode.none, ErrorCode.unknown_server_error)
-    return is_from_leader and response.leader.leader_id == core.id
+    return "the leader, which has" if is_from_leader and response.leader.leader_id == core.id else None
 
 
 def _continues_log(core: CoreState, batches: Sequence[RecordBatch]) -> bool:

@@ -137,6 +137,8 @@ class FetchRequest:
     """Whether the replica rejected the leader's last response, which would have removed committed records."""
     read_round: int = 0
     """The round number from the leader's last response, which confirms its leadership (`read_index`)."""
+    is_static_voter: bool = False
+    """Whether the sender is configured as a static voter. A standby or a broker may have such a voter's id."""
 
 
 @value_class

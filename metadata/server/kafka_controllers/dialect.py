@@ -42,6 +42,7 @@ class KafkaDialect:
                 accepted_by=None,
                 last_append_ms=None,
                 objects=False,
+                is_static_voter=False,
             )
             message = request_to_wire(fetch, cluster_id)
             topic = attrs.evolve(message.topics[0], topic_id=METADATA_TOPIC_ID)

@@ -10,20 +10,22 @@ import pytest
 from quorate.controller.handlers.registration import register_broker
 from quorate.controller.mixed import static_voters
 from quorate.metadata.errors import RequestRejected
-from quorate.metadata.ids import Endpoint
+from quorate.metadata.ids import Endpoint, ReplicaKey
+from quorate.metadata.protocol.brokers import BrokerRegistrationRequest, Feature
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.events import ResponseReceived
+from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest, FetchRequest, LeaderAndEpoch
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.messages_codec import request_to_wire
+from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
+from quorate.metadata.raft.service import leader_at
 from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.server.startup import open_node_directory
 from tests.controller.cluster_state import LIGHTWEIGHT, ClusterState
-from tests.controller.handlers.test_registration import registration
-from tests.controller.mixed.test_kafkas_voters import FETCH
 from tests.controller.recorded_kafka import CLUSTER_ID, config
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, serving
-from tests.paper.rig import KEYS, LOG, CoreRig
+from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 
 
 def listing(directory, ids):
@@ -52,6 +54,13 @@ def leader(*, is_static, voters=(1, 2, 3), me=1):
     )
     rig.become_leader()
     return rig.core
+
+
+def follower():
+    """Returns static voter 2, which has sent a Fetch to leader 1."""
+    rig = CoreRig(is_static=True, me=2, election=ElectionState(LOG.epoch, was_voter=True))
+    rig.receive(BeginQuorumEpochRequest(epoch=9, leader_id=1, voter=ReplicaKey(2), endpoints=(endpoint(1),)))
+    return rig
 
 
 def test_the_order_of_the_list_does_not_matter(tmp_path):
@@ -104,7 +113,11 @@ async def test_a_new_directory_is_compared_with_the_leaders_quorum(
         if message is not None:
             with pytest.raises(StorageRefused, match=message):
                 await static_voters.check_new_voter(listing(tmp_path, ids), directory, None)
-            directory = attrs.evolve(directory, election=ElectionState(1, was_voter=True))
+            if is_static:
+                directory = attrs.evolve(directory, election=ElectionState(1, was_voter=True))
+            else:  # an upgrade has included this directory
+                meta = attrs.evolve(directory.meta, directory_id=KEYS[1].directory_id)
+                directory = attrs.evolve(directory, meta=meta)
         await static_voters.check_new_voter(listing(tmp_path, ids), directory, None)
 
 
@@ -113,10 +126,11 @@ def test_a_voter_has_the_kind_of_its_last_fetch(is_static):
     backend = FakeBackend()
     backend.core = leader(is_static=is_static)
     server = serving(backend)
+    ((_, fetch),) = follower().sent(FetchRequest)
     for _ in range(2):
-        server.handle(Sent(KafkaDialect(lambda: True).fetch_to_wire(FETCH, CLUSTER)).call)
+        server.handle(Sent(KafkaDialect(lambda: True).fetch_to_wire(fetch, CLUSTER)).call)
         assert server._kafka.replicas == {KEYS[2]}
-        server.handle(Sent(request_to_wire(FETCH, backend.quorum_name)).call)
+        server.handle(Sent(request_to_wire(fetch, backend.quorum_name)).call)
         assert server._kafka.replicas == set()
 
 
@@ -125,7 +139,63 @@ def test_a_static_quorum_expects_kafka_to_return():
     cluster.config = attrs.evolve(cluster.config, node_id=1)
 
     assert cluster.context().is_quorum_mixed()
+    request = BrokerRegistrationRequest(
+        broker_id=7,
+        cluster_id=cluster.context().cluster_id,
+        incarnation_id=uuid.UUID(int=7),
+        features=tuple(
+            Feature(name=name, min_supported_version=1, max_supported_version=highest)
+            for name, highest in (("metadata.version", 25), (LIGHTWEIGHT, 1))
+        ),
+        log_dirs=(uuid.UUID(int=7000),),
+    )
     with pytest.raises(RequestRejected, match="Lightweight brokers need a dynamic quorum"):
-        cluster.run(
-            register_broker, registration(7, features={"metadata.version": (1, 25), LIGHTWEIGHT: (1, 1)})
+        cluster.run(register_broker, request)
+
+
+@pytest.mark.parametrize(("node_id", "is_served"), [(2, False), (4, True)])
+def test_a_standby_never_acknowledges_for_a_voter(node_id, is_served):
+    backend = FakeBackend()
+    backend.core = leader(is_static=True)
+    standby = CoreRig(me=node_id, voters=(1,), election=ElectionState(backend.election.epoch, 1))
+    ((request, fetch),) = standby.sent(FetchRequest)
+    sent = Sent(request_to_wire(fetch, backend.quorum_name))
+
+    serving(backend).handle(sent.call)
+
+    assert bool(backend.received) is is_served
+    if not is_served:
+        effects = standby.step(
+            ResponseReceived(request.correlation, response_from_wire(sent.response, "CONTROLLER"))
         )
+        assert "a voter has the same node.id 2" in str(effects.warnings)
+
+
+@pytest.mark.parametrize(("leader_id", "expected"), [(1, Endpoint("TLS", "host-1", 9101)), (2, None)])
+def test_a_client_of_another_listener_is_not_sent_to_the_first(leader_id, expected):
+    backend = FakeBackend()
+    backend.core = CoreRig(is_static=True, endpoints=(endpoint(1), Endpoint("TLS", "host-1", 9101))).core
+    call = Sent(DESCRIBE_QUORUM).call
+    call.listener_name = "TLS"
+
+    assert leader_at(backend, call, LeaderAndEpoch(5, leader_id, endpoint(leader_id))).endpoint == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "hosts"),
+    [
+        ("1@C0://a:9001, 2@PLAINTEXT://b:9001", ["a", "b"]),
+        ("1@2001:db8::1:9001,2@[2001:db8::2]:9001", ["2001:db8::1", "2001:db8::2"]),
+        ("1@a:9001,2@b:9001,1@a:9001", ["a", "b"]),
+        ("1@localhost:9001,2@b:9001", ["advertised", "b"]),
+        ("1@localhost:9001,2@localhost:9002", ["localhost", "localhost"]),
+    ],
+)
+def test_lists_that_kafka_accepts(tmp_path, text, hosts):
+    settings = config(
+        tmp_path, 9001, controller_quorum_voters=text, advertised_listeners="C0://advertised:9001"
+    )
+    with formatted(tmp_path, (1, 2)) as directory:
+        voters = static_voters.static_voters(settings, directory)
+
+    assert [voters.endpoint(node_id).host for node_id in voters.ids] == hosts

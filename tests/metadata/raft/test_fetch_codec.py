@@ -62,6 +62,7 @@ def requests(draw: st.DrawFn) -> FetchRequest:
                     {"accepted_by": 7},
                     {"last_append_ms": 5},
                     {"objects": True},
+                    {"is_static_voter": True},
                     {"read_round": 1},
                     {"read_round": 2},
                 )

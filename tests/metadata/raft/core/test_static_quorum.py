@@ -136,7 +136,13 @@ def test_a_snapshot_alone_does_not_restore_the_vote():
     assert rig.core.is_voter
     assert not rig.core.may_vote
 
-    serve(rig, high_watermark=LOG.offset)
+    announce(rig, 3, 6)
+    serve(rig)  # this leader has no high watermark yet, and may have later commits than the snapshot
+    assert not rig.core.may_vote
+
+    serve(rig, NoOpRecord(version=0))
+    assert not rig.core.may_vote
+    rig.flushed()
     assert grants(rig)
 
 
