@@ -27,6 +27,8 @@ THREADS: Final = 20
 """How many authentications may wait for the KDC at once, by default."""
 _COMMAND_WAIT_S: Final = 10.0
 """How long a command waits before it reports an unresponsive KDC. Its own timeout would blame the member."""
+_REFUSAL_PAUSE_S: Final = 0.5
+"""Raft retries within milliseconds, and each attempt with a wrong key is a failed login at the KDC."""
 _WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
 """Without a rule, the identity of a principal is its whole name."""
 _CHECK_KDC: Final = "Check that the KDC runs, and its address in krb5.conf"
@@ -130,6 +132,8 @@ def kerberos_account(
             )
         except sasl.KerberosError as error:
             is_outage = isinstance(error, sasl.KdcUnreachable)
+            if is_retried and not is_outage:
+                await trio.sleep(_REFUSAL_PAUSE_S)
             failure = Disconnected if is_outage and is_retried else AuthenticationFailed
             remedy = _CHECK_KDC if is_outage else advice.rejected
             raise failure(f"cannot authenticate to {address}", why=str(error), remedy=remedy) from None

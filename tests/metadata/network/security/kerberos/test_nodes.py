@@ -16,9 +16,9 @@ from quorate.controller.mixed.settings_check import settings_findings
 from quorate.library.cluster.client_settings import client_settings_from
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ConnectFailed, FailureKind, negotiate
+from quorate.metadata.network.connection import AuthenticationFailed, ConnectFailed, FailureKind, negotiate
 from quorate.metadata.network.security import jaas
-from quorate.metadata.network.security.kerberos import library, sasl
+from quorate.metadata.network.security.kerberos import library, quorum_port, sasl
 from quorate.metadata.network.security.sasl_server import SaslServer
 from quorate.metadata.network.security.settings import KERBEROS_RULES, KERBEROS_SERVICE
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
@@ -226,3 +226,16 @@ def test_three_voters_and_a_broker_use_kerberos(tmp_path):
 
     assert results[0].code == 0, results[0]
     assert "AUTHORIZATION_FAILED" in results[1].err
+
+
+async def test_node_with_a_wrong_key_does_not_flood_the_kdc(monkeypatch, autojump_clock):
+    def refuse(key, host, patience_s):
+        raise sasl.KerberosError("Preauthentication failed")
+
+    monkeypatch.setattr(library.ClientKey, "new_context", refuse)
+    account = quorum_port.kerberos_account(library.ClientKey(), quorum_port.CLIENT_ADVICE, 1, is_retried=True)
+
+    with pytest.raises(AuthenticationFailed, match="Preauthentication"):
+        await account.begin(Address("localhost", 9093))
+
+    assert trio.current_time() == 0.5
