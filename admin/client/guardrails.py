@@ -146,9 +146,7 @@ async def enforcement_warnings(session: Session) -> list[str]:
 
 
 async def with_guardrail_warnings(session: Session, view: QuorumView) -> QuorumView:
-    """Returns the quorum status with a warning if guardrails are set, and a voter would not enforce them."""
-    if not (await readable_guardrails(session)).parsed():
-        return view
+    """Returns the quorum status with a warning if a voter would not enforce guardrails."""
     return attrs.evolve(view, warnings=(*view.warnings, *(await ask_voters(session, view)).warnings))
 
 
