@@ -32,6 +32,8 @@ ARGUMENTS = {
     "features disable": "--feature group.version",
     "features downgrade": "--feature group.version=0",
     "features upgrade": "--feature group.version=1",
+    "guardrails remove": "protect.topic.t",
+    "guardrails set": "protect.topic.t",
     "image cat": "/",
     "migrate verify": "--dump empty",
     "partitions elect-leaders": "--election-type preferred --all-topic-partitions",
