@@ -66,7 +66,9 @@ NEED_MORE = (
     "kafka up",
     "migrate offline",
     "quorum check-controller",
+    "storage hand-back",
     "storage recover",
+    "storage take-over",
 )
 """They serve until they are stopped, or first need Kafka's archives or a node's files."""
 OPTIONS = {
