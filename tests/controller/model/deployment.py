@@ -192,6 +192,10 @@ class Deployment:
             self.send_heartbeats()
             self.quorum.pass_time(SESSION_MS * 2 // 3)
         self._proceed()
+        if in_order and self.silent_brokers():  # `pass_time` stops at a fence that takes several turns
+            self.send_heartbeats()
+            self.quorum.pass_time(SESSION_MS * 2 // 3)
+            self._proceed()
         for id in silent:
             self.tell_model(self.plain.fence, id)
 
