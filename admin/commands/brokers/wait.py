@@ -67,9 +67,7 @@ async def wait_for_broker(
         return
     elected, errors = await return_leaderships(session, id, observation)
     if in_sync and id not in (await read_preferred_leaders(session, observation.partitions)).values():
-        lines.insert(
-            0, "It is not the preferred replica of any partition. If it is demoted, undo that."
-        )
+        lines.insert(0, "It is not the preferred replica of any partition. If it is demoted, undo that.")
     if errors:
         lines = []
         document |= {
