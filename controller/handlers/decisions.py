@@ -100,6 +100,12 @@ class LeaderEligibility:
     context: Context
     joining: int | None = None
     leaving: int | None = None
+    avoided: frozenset[int] = frozenset()
+    """The brokers that this operation ranks like those that are marked `leads.last`."""
+
+    @property
+    def leads_last(self) -> frozenset[int]:
+        return self.context.leads_last | self.avoided
 
     def admits(self, replica: int, partition: PartitionView) -> bool:
         """Tells whether a replica may lead this partition."""
@@ -189,7 +195,7 @@ class _RoleNumbers(dict[tuple[int, bytes], int]):
             is_leaving=broker_id == self._electorate.leaving,
             stopped_uncleanly=broker_id in self._stopped_uncleanly,
             is_absent=broker_id in self._electorate.context.image.absent_brokers,
-            leads_last=broker_id in self._electorate.context.leads_last,
+            leads_last=broker_id in self._electorate.leads_last,
             served_until=self._electorate.served_until_in(broker_id, directory),
         )
         number = self._numbers.setdefault(role, len(self._numbers))
@@ -361,7 +367,7 @@ class Decisions:
             min_isr=mode.min_isr,
             stopped_uncleanly=self._stopped_uncleanly,
             served_until=partial(self._electorate.served_until, partition=placed),
-            leads_last=() if self._election is Election.UNCLEAN else self._context.leads_last,
+            leads_last=() if self._election is Election.UNCLEAN else self._electorate.leads_last,
         )
         return None if record is None else flat_change(record)
 

@@ -180,7 +180,7 @@ class _RequestedElections(Decisions):
 
 
 def _if_preferred_can_lead(electorate: LeaderEligibility) -> Rule:
-    leads_last = electorate.context.leads_last
+    leads_last = electorate.leads_last
 
     def target(partition: PartitionView) -> Target | None:
         complete = partition.isr if partition.isr else partition.eligible_leader_replicas
@@ -193,11 +193,11 @@ def _if_preferred_can_lead(electorate: LeaderEligibility) -> Rule:
 
 
 def _if_marked_leader_can_yield(electorate: LeaderEligibility) -> Rule:
-    leads_last = electorate.context.leads_last
+    marked, leads_last = electorate.context.leads_last, electorate.leads_last
     if_preferred_can_lead = _if_preferred_can_lead(electorate)
 
     def target(partition: PartitionView) -> Target | None:
-        if partition.leader not in leads_last or leads_last.issuperset(partition.replicas):
+        if partition.leader not in marked or leads_last.issuperset(partition.replicas):
             return None
         return if_preferred_can_lead(partition)
 
@@ -235,25 +235,32 @@ def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Elects preferred replicas that may lead."""
-    return _result(_balance(context, _if_preferred_can_lead, candidates))
+    return _result(_balance(LeaderEligibility(context), _if_preferred_can_lead, candidates))
 
 
 def replace_marked_leaders(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Moves leaderships from the brokers that are marked `leads.last` to unmarked replicas."""
-    return _result(_balance(context, _if_marked_leader_can_yield, candidates))
+    electorate = LeaderEligibility(context, avoided=_avoided(context))
+    return _result(_balance(electorate, _if_marked_leader_can_yield, candidates))
 
 
 def return_leaderships(broker_id: int, context: Context, candidates: Slice) -> ControllerResult[None]:
     """Runs the preferred elections that a broker wins after its mark was lifted."""
-    changes = _balance(context, _if_preferred_can_lead, candidates)
+    changes = _balance(LeaderEligibility(context), _if_preferred_can_lead, candidates)
     return _result([change for change in changes if change[NEW_LEADER] == broker_id])
 
 
-def _balance(context: Context, rule: Callable[[LeaderEligibility], Rule], rows: Slice) -> list[FlatChange]:
+def _avoided(context: Context) -> frozenset[int]:
+    """Returns the brokers to which automatic balancing gives no leaderships."""
+    return context.waiting_brokers | context.sessions.replaced_leaders.avoided(context.now_ms)
+
+
+def _balance(
+    electorate: LeaderEligibility, rule: Callable[[LeaderEligibility], Rule], rows: Slice
+) -> list[FlatChange]:
     """Returns the changes of the preferred elections that the controller starts by itself."""
-    electorate = LeaderEligibility(context)
     decisions = Decisions(electorate, rule(electorate), election=Election.PREFERRED)
-    avoided = context.waiting_brokers | context.sessions.replaced_leaders.avoided(context.now_ms)
+    avoided = _avoided(electorate.context)
     changes = filter(None, map(decisions.decide, rows))
     return [change for change in changes if change[NEW_LEADER] not in avoided]
 

@@ -7,6 +7,7 @@ import pytest
 
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.engine import held_shrinks
+from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.replaced_leaders import ReplacedLeaders, Replacement
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import Kind
@@ -250,6 +251,25 @@ def test_automatic_balancing_avoids_a_replaced_leader_for_an_hour():
     assert cluster.state()[0] == 1
 
 
+@pytest.mark.parametrize("is_waiting", [False, True])
+def test_a_leader_that_must_yield_skips_a_replaced_leader(is_waiting):
+    cluster = replaced_and_back_in_sync()
+    cluster.create("u", (2, 1, 3), (2, 4, 3))
+    cluster.create("pair", (2, 1))
+    cluster.create("needs-2", (3, 2, 4))
+    cluster.set_isr("needs-2", (3, 2))
+
+    if is_waiting:
+        cluster.stop(2)
+    else:
+        cluster.configure(Kind.LEADS_LAST.key(2), "true")
+    cluster.run()
+
+    assert cluster.state() == (3, (1, 2, 3))
+    assert [cluster.state(index, "u")[0] for index in range(2)] == [3, 4]
+    assert cluster.state(0, "pair")[0] == 2
+
+
 def test_an_operator_can_elect_a_replaced_leader():
     cluster = replaced_and_back_in_sync()
 
@@ -358,8 +378,13 @@ def test_no_broker_waits_for_a_waiting_broker_to_catch_up():
     assert cluster.fenced == [3, 4]
 
 
-@pytest.mark.parametrize("shared_index", [0, 3 * PAGE_ROWS])
-def test_only_one_of_two_brokers_gets_consent_although_the_work_is_sliced(shared_index):
+@pytest.mark.parametrize(
+    ("shared_index", "is_mixed"), [(0, False), (3 * PAGE_ROWS, False), (3 * PAGE_ROWS, True)]
+)
+def test_only_one_of_two_brokers_gets_consent_although_the_work_is_sliced(
+    shared_index, is_mixed, monkeypatch
+):
+    monkeypatch.setattr(Context, "is_quorum_mixed", lambda _: is_mixed)
     replica_lists = [(1, 3, 4), (2, 3, 4)] * (2 * PAGE_ROWS)
     replica_lists[shared_index] = (3, 1, 2)
     cluster = Cluster(*replica_lists)
