@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
+from quorate.admin.client.authorized_operations import may_describe_configs
 from quorate.admin.client.guardrails import (
     REQUEST_ERRORS,
     described,
@@ -22,8 +23,8 @@ async def read_marks(send: Callable[[Any], Awaitable[Any]], brokers: Iterable[in
     It asks only for their keys, because a move reads them before each batch.
     """
     keys = [kind.key(broker) for broker in sorted(set(brokers)) for kind in BROKER_KINDS]
-    if keys:
-        with contextlib.suppress(*REQUEST_ERRORS):
+    with contextlib.suppress(*REQUEST_ERRORS):
+        if keys and await may_describe_configs(send):
             return Guardrails.of(described(await send(node_configs_request("", *keys))) or {})
     return Guardrails()
 

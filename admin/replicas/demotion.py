@@ -118,9 +118,11 @@ class Demoter:
             return attrs.evolve(result, changed_marks=marks)
 
     async def _marks_to_change(self) -> frozenset[int]:
-        if self.mark:
-            return self.brokers
-        return (await read_marks(self.session.write, self.brokers if self.undo else ())).leads_last
+        requested = self.brokers if self.mark else frozenset[int]()
+        if not self.undo:
+            return requested
+        found = (await read_marks(self.session.write, self.brokers)).leads_last
+        return found | (requested & self.file.read().brokers)
 
     async def _plan(self, changed_marks: frozenset[int]) -> tuple[ClusterPartitions, DemotionPlan]:
         state = self.file.read()

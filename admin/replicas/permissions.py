@@ -4,17 +4,13 @@ throttles (KIP-430). Reassignments have no validate-only mode.
 
 from collections.abc import Sequence
 
+from quorate.admin.client.authorized_operations import lacks
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.replicas.view import Move
 from quorate.admin.text.wording import first_names
 from quorate.metadata.acls.permissions import Operation
-from quorate.metadata.protocol.cluster import (
-    AUTHORIZED_OPERATIONS_OMITTED,
-    DescribeClusterRequest,
-    MetadataRequest,
-    MetadataRequestTopic,
-)
+from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest, MetadataRequestTopic
 
 
 async def read_permission_warnings(
@@ -32,7 +28,7 @@ async def read_permission_warnings(
     missing = [
         f"{operation.name} on the cluster"
         for operation in needed
-        if _lacks(cluster.cluster_authorized_operations, operation)
+        if lacks(cluster.cluster_authorized_operations, operation)
     ]
     for part in in_parts(throttled):
         request = MetadataRequest(
@@ -43,10 +39,6 @@ async def read_permission_warnings(
         missing += [
             f"ALTER_CONFIGS on topic {topic.name}"
             for topic in (await session.write(request)).topics
-            if _lacks(topic.topic_authorized_operations, Operation.ALTER_CONFIGS)
+            if lacks(topic.topic_authorized_operations, Operation.ALTER_CONFIGS)
         ]
     return [f"this principal cannot run the plan: it lacks {first_names(missing)}"] if missing else []
-
-
-def _lacks(authorized: int, operation: Operation) -> bool:
-    return authorized != AUTHORIZED_OPERATIONS_OMITTED and not authorized & (1 << operation)

@@ -60,17 +60,15 @@ IdsOption = Annotated[
 async def list_brokers(session: CommandSession) -> None:
     """Lists the registered brokers, including fenced ones."""
     brokers = (await _registered(session)).by_id.values()
-    marks = await _marks(session, [broker.broker_id for broker in brokers])
     rows = [
         (broker.broker_id, f"{broker.host}:{broker.port}", broker.rack, _state(broker), broker.kind or None)
         for broker in brokers
     ]
     fenced = sum(broker.is_fenced for broker in brokers)
     session.printer.show(
-        {"brokers": [_document(broker, marks) for broker in brokers]},
+        {"brokers": [_document(broker) for broker in brokers]},
         Table(("BROKER", "ADDRESS", "RACK", "STATE", "KIND"), rows),
         f"{plural(len(brokers), 'broker')}, {fenced} fenced" if brokers else "No registered brokers.",
-        *_marks_text(marks),
     )
 
 
@@ -106,12 +104,13 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
         details = {
             "leads": leads[broker_id],
             "holds": holds[broker_id],
+            "marks": marks[broker_id],
             "cordoned": broker_id in cordoned,
             "early_fencing": fencing.get(broker_id),
             "problems": problems.get(broker_id, []),
             "error": None,
         }
-        documents.append({**_document(broker, marks), **details})
+        documents.append({**_document(broker), **details})
         address = f"{broker.host}:{broker.port}"
         state = "cordoned" if broker_id in cordoned else _state(broker)
         counts = leads[broker_id], holds[broker_id]
@@ -220,7 +219,7 @@ def _marks_text(marks: dict[int, list[str]]) -> list[str]:
     return [f"Broker {id} is marked {' and '.join(names)}." for id, names in marks.items() if names]
 
 
-def _document(broker: DescribeClusterBroker, marks: dict[int, list[str]]) -> dict[str, Any]:
+def _document(broker: DescribeClusterBroker) -> dict[str, Any]:
     return {
         "id": broker.broker_id,
         "host": broker.host,
@@ -228,7 +227,6 @@ def _document(broker: DescribeClusterBroker, marks: dict[int, list[str]]) -> dic
         "rack": broker.rack,
         "fenced": broker.is_fenced,
         "kind": broker.kind or None,
-        "marks": marks[broker.broker_id],
     }
 
 

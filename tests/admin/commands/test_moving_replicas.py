@@ -42,17 +42,17 @@ def test_a_drain_sets_its_mark_once_confirmed_and_lifts_it(ask, settled, topic, 
     back = {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [101]}]}
     (tmp_path / "back.json").write_text(json.dumps(back))
     assert [ask(f"brokers drain --id 101 --mark {option}")[0] for option in ("--dry-run", "")] == [0, 2]
-    assert ask("brokers list")[1]["brokers"][0]["marks"] == []
+    assert ask("brokers describe")[1]["brokers"][0]["marks"] == []
 
     for _ in ("with a replica", "empty"):
         try:
             assert ask("brokers drain --id 101 --mark --yes")[0] == 0
-            settled("brokers list", lambda listed: listed["brokers"][0]["marks"] == ["no.replicas"])
+            settled("brokers describe", lambda listed: listed["brokers"][0]["marks"] == ["no.replicas"])
             code, refused = ask("partitions reassign execute --reassignment-json-file back.json --dry-run")
             assert (code, "quorate.guard.no.replicas.101" in str(refused)) == (1, True)
         finally:
             assert ask("brokers drain --id 101 --mark --cancel")[1]["state"] == "cancelled"
-        settled("brokers list", lambda listed: listed["brokers"][0]["marks"] == [])
+        settled("brokers describe", lambda listed: listed["brokers"][0]["marks"] == [])
 
 
 @pytest.mark.parametrize(

@@ -161,6 +161,8 @@ class LaggingCluster:
                 name="metadata.version", max_version_level=self.state.image.features.metadata_version
             )
             return SimpleNamespace(finalized_features=[level])
+        if isinstance(request, cluster.DescribeClusterRequest):
+            return await self.read(request)
         self.requests += 1
         self.before_request(request)
         self._images.append(self.state.image)

@@ -13,7 +13,9 @@ from quorate.admin.replicas.plan import plan_drain, plan_factor, plan_onto, plan
 from quorate.admin.replicas.reading import read_cluster
 from quorate.admin.replicas.unlisted import BrokerStatus
 from quorate.metadata import system
+from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from tests.admin.replicas.rig import Killed, LaggingCluster
 from tests.controller.cluster_state import ClusterState
 
@@ -130,3 +132,23 @@ async def test_a_demotion_gives_no_leadership_to_a_marked_broker(cluster):
     assert result.left == {("b", 1): "the other in-sync replicas are marked leads.last"}
     assert not (await demoter(cluster, 1, undo=True).run()).left
     assert cluster.state.image.configs.guardrails.leads_last == {2}
+
+
+async def test_an_undo_with_a_mark_refuses_a_mistyped_broker(cluster):
+    await demoter(cluster, 1, mark=True).run()
+
+    with pytest.raises(Refused, match="No demotion of broker 11"):
+        await demoter(cluster, 11, mark=True, undo=True).run()
+
+    assert (await demoter(cluster, 1, mark=True, undo=True).run()).changed_marks == {1}
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+async def test_marks_are_not_requested_if_the_authorizer_would_log_a_denial(cluster, is_allowed):
+    cluster.cluster_operations = 1 << Operation.DESCRIBE | is_allowed << Operation.DESCRIBE_CONFIGS
+    requests = []
+    cluster.before_request = requests.append
+
+    await read_cluster(cluster)
+
+    assert (DescribeConfigsRequest in map(type, requests)) == is_allowed

@@ -86,7 +86,7 @@ async def test_demotion_longest_log_and_wait_move_leaders(
         await cluster.start()
         await demote_under_load(cluster)
         await recover_the_longest_log(cluster)
-        listed = (await run(cluster, "brokers list"))["brokers"]
+        listed = (await run(cluster, "brokers describe"))["brokers"]
         assert {broker["id"]: broker["marks"] for broker in listed if broker["marks"]} == {
             103: ["no.replicas", "leads.last"]
         }

@@ -73,7 +73,7 @@ async def test_both_recovery_commands_elect_the_longest_log_on_a_marked_broker(
         await recover_from_a_power_loss(cluster)
         await expect(cluster, "first", "leader_id", [-1])
         await expect(cluster, "first", "offline_replicas", [()])
-        listed = (await run(cluster, "brokers list"))["brokers"]
+        listed = (await run(cluster, "brokers describe"))["brokers"]
         assert [broker["marks"] for broker in listed] == [[], ["no.replicas", "leads.last"]]
 
         first = await run(cluster, f"{LONGEST_LOG} --topic first --partition 0")
