@@ -78,6 +78,8 @@ class Salvage:
     files: LogFiles
     info: DirectoryInfo
     """The directory's description, whose `log` covers only the usable part."""
+    is_retired: bool = False
+    """Whether a swap has moved the voter to another directory, where it may have acknowledged more."""
     has_identity: bool
     """Whether meta.properties was readable. If not, `info.meta` has `UNKNOWN_CLUSTER`, and `UNKNOWN_NODE` unless
     other files name the node.
@@ -220,6 +222,7 @@ def _salvage(directory: pathlib.Path) -> Salvage:
             process=process,
         ),
         has_identity=meta is not None,
+        is_retired=meta is not None and META_PROPERTIES in damage,
         snapshot=snapshot,
         known_epoch=max(walk.known_epoch, election.epoch if election else Epoch(0)),
         damage=tuple(f"{name} is damaged: {why}" for name, why in damage.items()),
