@@ -102,9 +102,19 @@ def has_kafka_data(directory: Path) -> bool:
     return _inspect(directory, _metadata_in) is _KAFKA
 
 
+def is_taken_over(directory: Path) -> bool:
+    """Tells whether a take-over has retired this directory, so that Kafka cannot start on it."""
+    with contextlib.suppress(OSError):
+        mark = SwapMark.find(_read(directory / layout.META_PROPERTIES).encode())
+        return mark is not None and (mark.command, mark.stage) == (TAKE_OVER, Stage.RETIRED)
+    return False
+
+
 def default_kafka_directory(root: Path) -> Path:
     """Returns the default directory of the Kafka image whose data this container has, or else the usual one."""
     directories = [root / path for path in _KAFKA_DIRECTORIES]
+    if _inspect(directories[0], _metadata_in) is _CONTROLLER:
+        return directories[0]
     return next(filter(has_kafka_data, directories), directories[0])
 
 

@@ -20,6 +20,7 @@ from quorate.admin.container.earlier_data import (
     enable_search,
     has_kafka_data,
     is_static_voter,
+    is_taken_over,
 )
 from quorate.admin.container.kafka_variables import controller_settings, kafka_variables
 from quorate.admin.container.variables import plain_value, rejected
@@ -32,6 +33,8 @@ from quorate.metadata.system import mount_point
 CONTROLLER_FILE: Final = "etc/quorate/controller.toml"
 MEMBER_FILE: Final = "etc/quorate/zoo.cfg"
 _KAFKA_FILE: Final = "mnt/shared/config/server.properties"
+_SWAP_COMMANDS: Final = frozenset({"check-controller", "take-over", "start", "hand-back"})
+"""Only these get a successor's directory while Kafka can start. A format or restore there would add a second voter."""
 _CONTROLLER_START: Final = ["controller", "start"]
 _MEMBER_START: Final = ["zookeeper", "start"]
 _LOOPBACK_WARNING: Final = (
@@ -112,8 +115,10 @@ def _describes_member(root: Path) -> bool:
 
 def _configure_controller(root: Path, args: Sequence[str]) -> None:
     kafka_file = root / _KAFKA_FILE
-    # An operator may format a new directory beside Kafka's data, for `quorum replace-controller`.
-    official = root / "var/lib/kafka/data" if "format" in args else default_kafka_directory(root)
+    official = default_kafka_directory(root)
+    if _SWAP_COMMANDS.isdisjoint(args) and not is_taken_over(official):
+        # An operator may format a new directory beside Kafka's data, for `quorum replace-controller`.
+        official = root / "var/lib/kafka/data"
     settings = controller_settings(
         os.environ,
         mounted=files.read_properties(kafka_file) if os.path.lexists(kafka_file) else {},
@@ -129,9 +134,11 @@ def _successor_directory(configured: str, node_id: str, args: Sequence[str]) -> 
 
     With unchanged variables, the configured directory is Kafka's. Only a subdirectory is sure to be on its volume.
     """
+    configured = plain_value(os.environ, "QUORATE_METADATA_LOG_DIR") or configured
     if has_kafka_data(Path(configured)):
-        # `storage format` gets Kafka's directory and refuses it. Otherwise both directories could start.
-        return configured if "format" in args else os.path.join(configured, f"quorate-{node_id}")
+        successor = os.path.join(configured, f"quorate-{node_id}")
+        has_moved = is_taken_over(Path(configured)) and os.path.isdir(successor)
+        return configured if _SWAP_COMMANDS.isdisjoint(args) and not has_moved else successor
     if is_static_voter(Path(configured)) or "take-over" in args or "check-controller" in args:
         return configured
     return None

@@ -60,7 +60,7 @@ class Container:
 
     def load(self, variables: dict[str, str], *args: str) -> ControllerConfig | MemberConfig:
         role, _, path = self.command(variables, *args)
-        return load_controller(Path(path)) if role == "controller" else read_zoo_cfg(Path(path))[0]
+        return load_controller(Path(path)) if role != "zookeeper" else read_zoo_cfg(Path(path))[0]
 
 
 @pytest.fixture
@@ -224,6 +224,42 @@ def test_the_successor_of_a_kafka_voter_never_bootstraps_or_formats(container, d
         assert not container.starts(variables)
     container.mount(f"{directory}/quorate-2/meta.properties", OWN_META)
     assert container.starts(variables)
+
+
+@pytest.mark.parametrize(("directory", "is_set"), [("mnt/kafka", True), ("tmp/kafka-logs", False)])
+def test_a_successor_whose_log_was_set_aside_can_be_formatted(container, directory, is_set) -> None:
+    variables = KAFKA | {"KAFKA_LOG_DIRS": str(container.root / directory) * is_set}
+    format_args = ("storage", "format", container.default_command[2], f"--cluster-id={CLUSTER_ID}")
+    container.mount(f"{directory}/quorate-2/.lock", "")
+    for stage in ("retiring", "retired"):
+        mark = f'quorate.format=retired\nquorate.swap={stage} take-over 1 "/peer"\n'
+        container.mount(f"{directory}/meta.properties", KAFKA_META + mark)
+
+        assert container.starts(variables, *format_args) == (stage == "retired")
+    assert "static.voters=1,2,3" in (container.root / directory / "quorate-2/meta.properties").read_text()
+    assert container.starts(variables)
+
+
+@pytest.mark.parametrize("is_overridden", [True, False])
+def test_a_replacement_beside_kafkas_data_is_no_successor(container, is_overridden) -> None:
+    own = container.root / "var/lib/kafka/data"
+    container.mount("tmp/kafka-logs/meta.properties", KAFKA_META)
+    container.mount("var/lib/kafka/data/meta.properties", OWN_META)
+    paths = {"KAFKA_LOG_DIRS": f"{container.root}/tmp/kafka-logs", "QUORATE_METADATA_LOG_DIR": str(own)}
+
+    config = container.load(KAFKA | (paths if is_overridden else {}))
+
+    assert (config.metadata_log_dir, config.static_voters, config.auto_join) == (own, (), True)
+
+
+@pytest.mark.parametrize("command", ["set-aside", "restore", "recover"])
+def test_before_a_take_over_other_commands_get_kafkas_directory(container, command) -> None:
+    directory = container.root / "var/lib/kafka/data"
+    container.mount("var/lib/kafka/data/meta.properties", KAFKA_META)
+
+    config = container.load(KAFKA, "storage", command, container.default_command[2])
+
+    assert config.metadata_log_dir == directory
 
 
 def test_a_directory_with_static_voters_keeps_them(container) -> None:
