@@ -304,7 +304,7 @@ def _plan_take_over(
         )
         return (plan, [unchecked]) if report.is_static else (None, [])
     findings = list(directory_findings(kafka_dir, config, cluster_id))
-    if report.is_static or not findings:
+    if report.is_static or not any(finding.severity.forbids(voting=True) for finding in findings):
         return plan, findings
     return None, [
         attrs.evolve(finding, severity=VoterSeverity.WARNING, remedy=f"for a take-over, {finding.remedy}")

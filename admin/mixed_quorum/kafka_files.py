@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.directories import kraft_log
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.mixed_quorum.new_directory import choose_directory
 from quorate.admin.text.config_text import properties_text, toml_text
@@ -51,7 +52,7 @@ _REPLACED_BECAUSE: Final = {
     "broker.id": "node.id has the id",
     "log.dir": "metadata.log.dir names the only directory",
     "log.dirs": "metadata.log.dir names the only directory",
-    _VOTERS: f"only a static voter needs it; this controller uses {_SERVERS}",
+    _VOTERS: f"this controller uses {_SERVERS}. Copy the key only to take over a static voter",
     AUTO_JOIN: "the controller would become a voter without the check",
 }
 
@@ -92,6 +93,12 @@ class KafkaFile:
         directories = self.listed(_DIRECTORY) or self.log_directories
         return pathlib.Path(os.path.realpath(directories[0]))
 
+    def has_static_log(self) -> bool:
+        """Tells whether the controller's directory is readable here, and its quorum-state lists static voters."""
+        with contextlib.suppress(Refused, OSError):
+            return len(kraft_log.read_election(self.metadata_directory / kraft_log.PARTITION)[1]) > 0
+        return False
+
     def is_inside_log_dirs(self, directory: pathlib.Path) -> bool:
         """Tells whether this resolved path is known to be in a log directory of the node's broker."""
         is_known = all(self.texts.get(key, "") is not None for key in ("log.dirs", "log.dir"))
@@ -112,8 +119,8 @@ class ControllerLocation:
     directory: pathlib.Path | None = None
     logged: Sequence[Endpoint] = ()
     """The endpoints that the quorum has for the voter that it replaces."""
-    is_dynamic: bool = False
-    """Whether the quorum is known to have its voters in the log."""
+    is_static: bool = True
+    """Whether the file is for a static quorum. A new directory cannot join a dynamic one with static voters."""
 
 
 @attrs.frozen(kw_only=True)
@@ -211,7 +218,7 @@ def write_from(
     if accepted:
         overrides[ACCEPTED] = ",".join(accepted)
     dropped = {key: why for key, why in _REPLACED_BECAUSE.items() if key in kafka.written}
-    if location.node_id in (None, kafka.node_id) and not location.is_dynamic:
+    if location.node_id in (None, kafka.node_id) and location.is_static:
         dropped.pop(_VOTERS, None)
     if "advertised.listeners" in kafka.written and "advertised.listeners" not in overrides:
         dropped["advertised.listeners"] = "listeners has the controller's address"

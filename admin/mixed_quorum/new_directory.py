@@ -34,7 +34,9 @@ def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partition
         if mount_point(UNIT_DIRECTORY) == volume:
             return UNIT_DIRECTORY
         why = f"the unit quorate@controller writes only in {UNIT_DIRECTORY}, which is on another volume"
-    elif mount_point(sibling) == volume and (has_partitions or not _is_confined_to(kafka_dir)):
+    elif mount_point(sibling) == volume and (
+        has_partitions or os.path.isdir(sibling) or not _is_confined_to(kafka_dir)
+    ):
         return sibling
     elif has_partitions:
         why = "it is a mount point, and the Kafka broker would take a folder inside it for a partition"

@@ -11,6 +11,7 @@ from quorate.admin.directories import kraft_log
 from quorate.admin.directories.swap_steps import Swap
 from quorate.admin.directories.voter_swap import source_identity
 from quorate.admin.mixed_quorum.nodes import DescribedNode
+from quorate.controller.audit.file import check_audit_path
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.metadata.configs.java_values import split_list
@@ -99,12 +100,36 @@ def directory_findings(
                 why="a voter can continue only with its own log and vote",
                 remedy=f"run the commands on the host of controller {config.node_id}",
             )
+        elif config.cluster_id not in (None, meta.cluster_id):
+            yield Incompatibility(
+                "other-cluster",
+                VoterSeverity.REFUSED,
+                f"The configuration is for cluster {config.cluster_id}, and {kafka_dir} belongs to {meta.cluster_id}.",
+                why="the controller would not start on the copy",
+                remedy="correct cluster.id, or CLUSTER_ID in a container",
+            )
+    yield from _audit_findings(config.audit_log_file, swap.target)
     if problem := _target_problem(swap, meta, size + _SPARE_BYTES):
         yield _blocking(
             "target-directory",
             f"The log cannot be copied to {swap.target}: {problem}.",
             why="the take-over would fail while the Kafka controller is stopped",
             remedy="set metadata.log.dir to an empty directory that this user owns, on a volume with enough space",
+        )
+
+
+def _audit_findings(path: Path | None, target: Path) -> Iterator[Incompatibility]:
+    if path is None or target.is_relative_to(path.absolute().parent):  # the take-over creates that folder
+        return
+    try:
+        check_audit_path(path)
+    except ExplainedError as error:
+        yield Incompatibility(
+            "audit-log",
+            VoterSeverity.WARNING,  # the service may have another user, or create the folder
+            f"User {os.getuid()} cannot open the audit log {path}: {error.why}.",
+            why="the controller does not start without its audit log",
+            remedy="make sure that the controller's user can write there",
         )
 
 

@@ -146,18 +146,20 @@ def _write(
     """Writes the Quorate controller's configuration from that of a Kafka controller.
 
     It writes twice if the result depends on the voter's address or on the kind of quorum, because the credentials to
-    ask for those are in that file.
+    ask for those are in that file. `--write-only` prepares a recovery or a replacement, so its quorum is dynamic.
     """
+    location = attrs.evolve(location, is_static=not write_only and kafka.has_static_log())
     written = write_from(kafka, config, location, accepted)
     is_derived = written.lacks_host or "advertised.listeners" in written.changed
-    may_be_upgraded = "controller.quorum.voters" in kafka.written and not write_only
-    file = load_file(config) if is_derived or may_be_upgraded else None
+    may_be_static = "controller.quorum.voters" in kafka.written and not write_only
+    file = load_file(config) if is_derived or may_be_static else None
     report = trio.run(_voter_report, printer, common, file) if isinstance(file, ControllerFile) else None
     if report is not None:
         logged = report.listeners.get(kafka.node_id, ())
+        is_static = report.is_static and not write_only
         config.unlink()
         written = write_from(
-            kafka, config, attrs.evolve(location, logged=logged, is_dynamic=not report.is_static), accepted
+            kafka, config, attrs.evolve(location, logged=logged, is_static=is_static), accepted
         )
     printer.warn(_assumption_warnings(kafka, written, location))
     return written

@@ -3,7 +3,7 @@
 import contextlib
 import pathlib
 from collections.abc import AsyncIterator, Iterator
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import trio
 import typer
@@ -19,7 +19,7 @@ from quorate.admin.directories.voter_swap import (
     StoppedVoter,
     Swapped,
     check_config,
-    check_node_id,
+    check_source_ids,
     replaced_kafka_level,
     swap_voter,
 )
@@ -36,6 +36,11 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.raft.log.retired import HAND_BACK, TAKE_OVER
 from quorate.metadata.records.features import kafka_levels, parse_metadata_version
+
+_NOT_ADMITTED: Final = (
+    "no leader has admitted this Kafka voter, so start it before the other voters. Otherwise a Quorate leader may "
+    "begin to fence a broker in steps, which Kafka would not finish"
+)
 
 OfflineOption = Annotated[
     bool, typer.Option("--offline", help="Do not ask the other voters, because they have no leader.")
@@ -84,13 +89,13 @@ def take_over_storage(
     printer.warn(file.warnings)
     kafka_files = [read_kafka_file(path) for path in kafka_config or ()]
     swap = Swap(TAKE_OVER, _kafka_directory(directory), file.config.metadata_log_dir.absolute())
-    check_node_id(swap, file.config)
+    check_source_ids(swap, file.config)
 
     async def check(voter: StoppedVoter) -> None:
         findings = refuse_take_over(image_findings(voter.image, voter.meta.node_id))
         check_config(voter, file.config)
         if not swap.has_partial_copy():  # its space would count as used
-            refuse_take_over(directory_findings(swap.source, file.config, None))
+            findings += refuse_take_over(directory_findings(swap.source, file.config, None))
         if offline:
             findings += await check_take_over(None, file, kafka_files, voter.meta.cluster_id)
         else:
@@ -159,7 +164,9 @@ def hand_back_storage(
     async def check(voter: StoppedVoter) -> None:
         supported = kafka_levels(level or replaced_kafka_level(swap, voter))
         check_log(voter, supported, is_offline=offline)
-        if not (offline or voter.is_static):
+        if offline and not voter.is_static:
+            printer.warn([_NOT_ADMITTED])
+        elif not voter.is_static:
             async with _quorum(printer, common, _client_settings(voter, config)) as session:
                 await check_is_voter(session, voter)
                 if not dry_run:

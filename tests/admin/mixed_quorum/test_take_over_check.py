@@ -109,3 +109,32 @@ async def test_a_log_that_does_not_fit_blocks_only_a_static_voter(run, tmp_path,
         sparse.truncate(shutil.disk_usage(tmp_path).total)
 
     assert await findings(run, tmp_path, kafka) == (code, ["target-directory"])
+
+
+@pytest.mark.parametrize(
+    ("state", "option", "is_kept"),
+    [
+        (', "currentVoters": [{"voterId": 70}]', "--timeout=0.1", True),
+        (', "currentVoters": [{"voterId": 70}]', "--write-only", False),
+        ("", "--timeout=0.1", False),
+        ("", "--write-only", False),
+    ],
+)
+def test_without_a_quorum_only_a_static_take_over_keeps_the_voters(run, tmp_path, state, option, is_kept):
+    kafka, path = kafka_voter(tmp_path), str(tmp_path / "written.properties")
+    (tmp_path / KAFKA_DIR / "__cluster_metadata-0/quorum-state").write_text(f'{{"leaderEpoch": 1{state}}}')
+
+    run(*CHECK, path, "--write-from", str(kafka.saved(tmp_path / "kafka.properties")), option)
+    ran = run("storage", "format", path, f"--cluster-id={CLUSTER_ID}", "--no-initial-controllers")
+
+    assert (ran.code, "static quorum" in ran.out) == (0, is_kept)
+
+
+async def test_settings_that_would_fail_the_first_start_are_found(run, tmp_path):
+    kafka, audit = kafka_voter(tmp_path), "quorate.audit.log.file"
+    for changes, expected in (
+        ({"cluster.id": "AbcdefghijklmnopqrstuA"}, (10, ["other-cluster"])),
+        ({audit: tmp_path / "missing/audit.log"}, (0, ["audit-log"])),
+        ({audit: tmp_path / "quorate/audit.log"}, (0, [])),
+    ):
+        assert await findings(run, tmp_path, kafka, changes) == expected

@@ -92,3 +92,13 @@ async def test_a_directory_among_partitions_and_another_voters_address_are_found
     assert ran.code == 10
     assert "inside a log directory of the Kafka broker" in ran.out
     assert "the address of voter 70" in ran.out
+
+
+def test_a_user_who_cannot_write_beside_kafkas_directory_gets_a_prepared_sibling(tmp_path, monkeypatch):
+    kafka, sibling = tmp_path / "kafka", tmp_path / "kafka-quorate-3"
+    kafka.mkdir()
+    monkeypatch.setattr("os.access", lambda path, _mode: path != tmp_path)
+
+    assert choose_directory(kafka, FILE, 3, has_partitions=False) == kafka / "quorate-3"
+    sibling.mkdir()
+    assert choose_directory(kafka, FILE, 3, has_partitions=False) == sibling

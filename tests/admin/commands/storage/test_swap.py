@@ -16,6 +16,9 @@ from quorate.admin.directories import kraft_import, kraft_log
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.swap_steps import Swap
 from quorate.admin.directories.voter_swap import swap_voter
+from quorate.admin.recovery.recover import choose
+from quorate.admin.recovery.recovery_text import loss_warnings
+from quorate.admin.recovery.sources import read_sources
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
@@ -133,7 +136,7 @@ def test_after_an_upgrade_of_kraft_version_the_log_names_the_voters(host, is_lis
         return
     host.take_over().checked()
     assert_refused(host, lambda: host.hand_back("--config", host.config, "--timeout", "0.1"), "--offline")
-    host.hand_back("--offline").checked()
+    assert "no leader has admitted" in host.hand_back("--offline").checked().err
     assert host.kafka_vote()["data_version"] == 1
 
 
@@ -143,6 +146,7 @@ TAKE_OVER_MISTAKES = {
     "older than the log": lambda host: host.set_kafka_vote(leaderEpoch=3),
     "vote of this controller is unknown": lambda host: (host.partition / "quorum-state").unlink(),
     "belongs to node 3001": lambda host: host.settings.update({"node.id": "3002"}),
+    "belongs to cluster": lambda host: host.settings.update({"cluster.id": uuid_to_text(ID)}),
     "combined mode": lambda host: append_in_kafka(host, broker(3001)),
     "x.version": lambda host: append_in_kafka(host, FeatureLevelRecord(name="x.version", feature_level=1)),
     "it has no __cluster_metadata-0": lambda host: shutil.rmtree(host.partition),
@@ -289,3 +293,13 @@ def test_commands_explain_a_retired_directory(host, tmp_path, side):
     ):
         assert_refused(host, lambda line=line: call_main(*line.split()), "This directory is retired")
     call_main("log", "dump", directory).checked()
+
+
+def test_a_recovery_from_a_retired_directory_warns_of_lost_writes(host):
+    host.set_kafka_vote(currentVoters=[{"voterId": 3001}])
+    host.swap(TAKE_OVER)
+
+    current, retired = (choose(read_sources([path]), None, 0) for path in (host.quorate, host.kafka))
+
+    assert loss_warnings(current) == []
+    assert "acknowledged writes may be missing" in loss_warnings(retired)[0]
