@@ -134,7 +134,6 @@ def _successor_directory(configured: str, node_id: str, args: Sequence[str]) -> 
 
     With unchanged variables, the configured directory is Kafka's. Only a subdirectory is sure to be on its volume.
     """
-    configured = plain_value(os.environ, "QUORATE_METADATA_LOG_DIR") or configured
     if has_kafka_data(Path(configured)):
         successor = os.path.join(configured, f"quorate-{node_id}")
         has_moved = is_taken_over(Path(configured)) and os.path.isdir(successor)
