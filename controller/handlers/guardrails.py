@@ -4,7 +4,7 @@ The guardrails from before a request apply to all of it, so lifting one always t
 """
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Final, NoReturn
 
@@ -27,9 +27,11 @@ from quorate.metadata.image.guardrails import (
 _Changes = Mapping[str, str | None]
 _STEM: Final = PREFIX.removesuffix(".")
 """It also matches misspellings such as `quorate.guardrails.`, which would pass for a plugin's keys."""
+_POLICY: Final = "cleanup.policy"
+_TIERED: Final = "remote.storage.enable"
 _HARMFUL_SWITCHES: Final = {
     UNCLEAN_ELECTION: True,
-    "remote.storage.enable": False,
+    _TIERED: False,
     "remote.log.delete.on.disable": True,
 }
 GUARDED_DEFAULTS: Final = {
@@ -42,6 +44,13 @@ GUARDED_DEFAULTS: Final = {
 }
 """The broker configs that can discard messages, with their topic configs. Their other synonyms are not dynamic."""
 _BROKER_KEYS: Final = {topic_key: broker_key for broker_key, topic_key in GUARDED_DEFAULTS.items()}
+_RETENTIONS: Final = ("retention.ms", "retention.bytes")
+_NEEDED_POLICIES: Final = {
+    **dict.fromkeys(_RETENTIONS, "delete"),
+    "delete.retention.ms": "compact",
+    "min.compaction.lag.ms": "compact",
+}
+"""The cleanup policy without which a config has no effect on local storage."""
 
 
 def refuse(context: Context, key: str, what: str, code: ErrorCode = ErrorCode.policy_violation) -> NoReturn:
@@ -58,12 +67,16 @@ def enforce(context: Context, violation: Violation | None) -> None:
 def check_partition_counts(context: Context, topic: str, *, in_topic: int, in_request: int) -> None:
     """Checks the caps. `in_request` counts the new partitions of this topic and of the accepted ones before it."""
     for kind, holder, count in (
-        (Kind.MAX_TOPIC_PARTITIONS, "it", in_topic),
-        (Kind.MAX_PARTITIONS, "the cluster", context.image.topics.partition_count + in_request),
+        (Kind.MAX_TOPIC_PARTITIONS, f"Topic '{topic}'", in_topic),
+        (
+            Kind.MAX_PARTITIONS,
+            f"With topic '{topic}', the cluster",
+            context.image.topics.partition_count + in_request,
+        ),
     ):
         cap = context.guardrails.limit(kind)
         if cap is not None and count > cap and topic not in INTERNAL_TOPICS:
-            what = f"Topic '{topic}' is too large: {holder} would have {count} partitions, and the limit is {cap}"
+            what = f"{holder} would have {count} partitions, and the limit is {cap}"
             refuse(context, kind.key(), what)
 
 
@@ -100,10 +113,13 @@ class ConfigGuard:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._accepted: dict[Resource, _Changes] = {}
+        # Caches by key. Without them a request would cost the product of its topics and the brokers.
+        self._node_values: dict[str, list[str | None]] = {}
+        self._heirs: dict[str, str | None] = {}
 
     def admit(self, resource: Resource, changes: _Changes) -> None:
         """Refuses the valid changes of a resource, or records them as accepted."""
-        type_, name = resource
+        type_ = resource[0]
         if type_ not in (TOPIC, BROKER):
             return
         for key, value in sorted(changes.items()):
@@ -113,20 +129,34 @@ class ConfigGuard:
                 for _, new in self._effective(resource, key, value):
                     check_min_isr(self._context, resource, new)
             elif type_ == TOPIC and (key in _BROKER_KEYS or key in _HARMFUL_SWITCHES):
-                self._check_loss(resource, key, value, [name])
+                self._check_loss(resource, key, value)
+                if key == _TIERED and _parsed(key, value):
+                    self._check_tiering(resource, changes)
             elif type_ == BROKER and key in GUARDED_DEFAULTS:
-                self._check_loss(resource, key, value, self._inheriting(GUARDED_DEFAULTS[key]))
+                self._check_loss(resource, key, value)
         self._accepted[resource] = changes
+        (self._heirs if type_ == TOPIC else self._node_values).clear()
 
-    def _check_loss(self, resource: Resource, key: str, value: str | None, topics: Iterable[str]) -> None:
+    def _check_loss(self, resource: Resource, key: str, value: str | None) -> None:
+        topic_key = GUARDED_DEFAULTS.get(key, key)
         for old, new in self._effective(resource, key, value):
-            if _keeps_messages(GUARDED_DEFAULTS.get(key, key), old, new):
-                continue
-            for topic in topics:
-                if protection := self._context.guardrails.protection(topic):
-                    change = f"changing {key} from {_shown(old)} to {_shown(new)}"
-                    what = f"Topic '{topic}' is protected, and {change} could discard its messages"
-                    refuse(self._context, protection, what)
+            if not _keeps_messages(topic_key, old, new):
+                topic = resource[1] if resource[0] == TOPIC else self._heir(topic_key)
+                self._refuse_if_protected(topic, f"changing {key} from {_shown(old)} to {_shown(new)}")
+
+    def _check_tiering(self, topic: Resource, changes: _Changes) -> None:
+        """Checks a topic that gets tiered storage, which applies the retention even without the policy `delete`."""
+        if any(_lacks(policy, "delete") for policy, _ in self._effective(topic, _POLICY, None)):
+            for key in _RETENTIONS:
+                values = self._effective(topic, key, changes.get(key, self._stored(topic, key)))
+                if not all(_keeps_messages(key, None, new) for _, new in values):
+                    self._refuse_if_protected(topic[1], f"enabling tiered storage without {key}=-1")
+
+    def _refuse_if_protected(self, topic: str | None, change: str) -> None:
+        if topic is not None and (key := self._context.guardrails.protection(topic)):
+            refuse(
+                self._context, key, f"Topic '{topic}' is protected, and {change} could discard its messages"
+            )
 
     def _effective(
         self, resource: Resource, key: str, value: str | None
@@ -142,7 +172,10 @@ class ConfigGuard:
         if not TOPIC_KEYS[GUARDED_DEFAULTS.get(key, key)].synonyms:
             defaults = [TOPIC_KEYS[key].default]
         elif resource[0] == TOPIC:
-            defaults += [self._stored(node, broker_key, default) for node in self._nodes]
+            if key not in self._node_values:
+                values = (self._stored(node, broker_key, default) for node in self._nodes)
+                self._node_values[key] = [*dict.fromkeys(values)]
+            defaults += self._node_values[key]
         for inherited in dict.fromkeys(defaults):
             yield self._stored(resource, key, inherited), inherited if value is None else value
 
@@ -151,11 +184,18 @@ class ConfigGuard:
         value = self._accepted.get(resource, {}).get(key, before)
         return default if value is None else value
 
-    def _inheriting(self, key: str) -> Iterator[str]:
-        """Yields the protected topics without an override. Their replicas can move, so every broker counts."""
-        for topic in self._protected:
-            if self._stored((TOPIC, topic), key) is None:
-                yield topic
+    def _heir(self, key: str) -> str | None:
+        """Returns a protected topic that a default affects. Its replicas can move, so every broker counts."""
+        if key not in self._heirs:
+            self._heirs[key] = next((name for name in self._protected if self._inherits(name, key)), None)
+        return self._heirs[key]
+
+    def _inherits(self, name: str, key: str) -> bool:
+        topic = (TOPIC, name)
+        if self._stored(topic, key) is not None:
+            return False
+        is_unused = key in _NEEDED_POLICIES and _lacks(self._stored(topic, _POLICY), _NEEDED_POLICIES[key])
+        return not is_unused or _parsed(_TIERED, self._stored(topic, _TIERED)) is True
 
     @cached_property
     def _protected(self) -> list[str]:
@@ -182,6 +222,12 @@ def _keeps_messages(key: str, old: str | None, new: str | None) -> bool:
             return _retention(after) >= _retention(before)
         case _:
             return False
+
+
+def _lacks(text: str | None, policy: str) -> bool:
+    """Whether a value of cleanup.policy is known, and lacks this policy."""
+    policies = _parsed(_POLICY, text)
+    return isinstance(policies, tuple) and policy not in policies
 
 
 def _retention(value: ConfigValue) -> float:

@@ -86,6 +86,9 @@ def why_invalid(key: str, value: str) -> str | None:
     if kind in LIMITS:
         is_valid = _is_number(value.strip(), 1, LIMITS[kind])
         return None if is_valid else f"the value must be a whole number from 1 to {LIMITS[kind]}"
+    if not subject:
+        placeholder = "ID" if kind in BROKER_KINDS else "TOPIC" if kind in TOPIC_KINDS else "PREFIX"
+        return f"the key must have the form {kind}.{placeholder}"
     if kind in BROKER_KINDS:
         if not _is_number(subject, 0, _MAX_INT32):
             return "the key must end with a broker id"

@@ -295,6 +295,6 @@ def test_a_refusal_is_logged_and_counted_unless_it_is_a_dry_run(node: Audited) -
     assert (line["refused_count"], len(line["refused"])) == (40, lines.MAX_ITEMS)
     assert line["refused"][0] == {
         "guardrail": key,
-        "reason": "Topic 't0' is too large: the cluster would have 4 partitions, and the limit is 3",
+        "reason": "With topic 't0', the cluster would have 4 partitions, and the limit is 3",
     }
     assert node.controller.counters.guardrail_refusals == 40

@@ -6,14 +6,14 @@ import pytest
 from quorate.controller.findings_values import InvalidValues
 from quorate.controller.handlers.configs import alter_configs, config_record
 from quorate.controller.handlers.feature_levels import update_features
-from quorate.controller.handlers.guardrails import GUARDED_DEFAULTS
+from quorate.controller.handlers.guardrails import GUARDED_DEFAULTS, ConfigGuard
 from quorate.controller.handlers.partitions import create_partitions
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.controller.handlers.topics import create_topics, delete_topics
 from quorate.metadata.configs.codes import Scope
 from quorate.metadata.configs.releases import KAFKA_3_9, KAFKA_4
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.guardrails import INTERNAL_TOPICS, PREFIX, Guardrails
+from quorate.metadata.image.guardrails import INTERNAL_TOPICS, PREFIX, Guardrails, why_invalid
 from quorate.metadata.protocol import configs, features, topics
 from quorate.metadata.records import FeatureLevelRecord
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
@@ -162,6 +162,29 @@ def test_a_protected_topic_is_deleted_only_after_its_guardrail(key, by_id):
         (f"orders:{UNCLEAN}=false 3000:{UNCLEAN}=true", f"orders:{UNCLEAN}", [REFUSED]),
         ("", "orders:remote.storage.enable=true", [OK]),
         ("", "orders:remote.storage.enable=false", [OK]),
+        ("orders:cleanup.policy=delete", "orders:remote.storage.enable=true", [OK]),
+        ("orders:cleanup.policy=", "orders:remote.storage.enable=true", [REFUSED]),
+        ("2:log.cleanup.policy= orders:retention.ms=-1", "orders:remote.storage.enable=true", [REFUSED]),
+        (
+            "orders:cleanup.policy= orders:retention.ms=-1 :log.retention.bytes=-1",
+            "orders:remote.storage.enable=true :log.retention.bytes=1",
+            [OK, REFUSED],
+        ),
+        (
+            "orders:cleanup.policy=compact",
+            ":log.retention.ms=1 1:log.cleaner.delete.retention.ms=1",
+            [OK, REFUSED],
+        ),
+        (
+            "orders:cleanup.policy=delete",
+            ":log.retention.ms=1 1:log.cleaner.delete.retention.ms=1",
+            [REFUSED, OK],
+        ),
+        (
+            ":log.retention.ms=20 orders:retention.ms=9",
+            "1:log.retention.ms=10 orders:retention.ms 2:log.retention.ms=1",
+            [OK, OK, REFUSED],
+        ),
         ("", "orders:remote.log.delete.on.disable=true", [REFUSED]),
         (
             "orders:remote.storage.enable=true orders:remote.log.delete.on.disable=true",
@@ -176,6 +199,39 @@ def test_configs_that_could_discard_protected_messages_are_refused(stored, text,
     assert change(cluster, text) == expected
     for (type_, name, key, value), code in zip(entries(text), expected, strict=True):
         assert (cluster.image.configs.of(type_, name).get(key) == value) == (code is OK)
+
+
+def test_tiered_storage_cannot_make_a_compacted_topic_expire():
+    cluster = guarded("protect.topic.orders=true", "orders:cleanup.policy=compact")
+    tiered = {"cleanup.policy": "", "remote.storage.enable": "true"}
+    assert replace(cluster, TOPIC, "orders", tiered) is REFUSED
+    assert replace(cluster, TOPIC, "orders", {**tiered, "retention.ms": "-1", "retention.bytes": "-1"}) is OK
+
+
+def test_the_work_of_a_request_is_not_the_product_of_its_topics_and_brokers(monkeypatch):
+    cluster, ids = guarded("protect.prefix.t=true", ":log.retention.ms=9"), range(10, 60)
+    for id in ids:
+        cluster.add_broker(id)
+        cluster.add_topic(f"t{id}", [1])
+    lookups, stored = [], ConfigGuard._stored
+    monkeypatch.setattr(ConfigGuard, "_stored", lambda *args: lookups.append(args) or stored(*args))
+    changes = [f"t{id}:retention.ms=9" for id in ids] + [f"{id}:log.retention.ms=1" for id in ids]
+    assert change(cluster, " ".join([*changes, "plain:segment.ms=5"])) == [OK] * 101
+    assert len(lookups) < 1000
+
+
+def test_each_topic_is_checked_against_the_defaults_that_the_request_has_left():
+    cluster = guarded("protect.topic.orders=true", ":log.retention.ms=9 orders:retention.ms=9")
+    assert change(cluster, "plain:retention.ms=5 1:log.retention.ms=1 orders:retention.ms") == [
+        OK,
+        OK,
+        REFUSED,
+    ]
+
+
+@pytest.mark.parametrize("example", ["protect.topic.TOPIC", "protect.prefix.PREFIX", "leads.last.ID"])
+def test_a_subject_that_is_given_as_the_value_gets_the_right_spelling(example):
+    assert example in why_invalid(PREFIX + example.rpartition(".")[0], "1")
 
 
 @pytest.mark.parametrize("release", [KAFKA_3_9, KAFKA_4])
