@@ -9,7 +9,7 @@ from quorate.admin.client.config_impact import broker_addresses
 from quorate.admin.client.guardrails import REQUEST_ERRORS, described, leader_address, node_configs_request
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.text.wording import first_names
+from quorate.admin.text.wording import first_names, plural
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.image.guardrails import Guardrails, Kind
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
@@ -40,6 +40,17 @@ async def setting_warnings(session: Session, new: Guardrails, topics: Sequence[s
             return warnings + await _min_isr_warnings(session, new, topics)
         warnings.append(f"could not compare the brokers' {_MIN_ISR} with the controller's")
     return warnings
+
+
+def limit_warnings(new: Guardrails, *, partitions: int, brokers: int) -> list[str]:
+    """Returns a warning for each limit that no new topic can satisfy. An unknown count is 0."""
+    cap, floor = new.limit(Kind.MAX_PARTITIONS), new.limit(Kind.MIN_REPLICATION_FACTOR)
+    counts = {}
+    if cap is not None and partitions >= cap:
+        counts[Kind.MAX_PARTITIONS] = plural(partitions, "partition")
+    if floor is not None and 0 < brokers < floor:
+        counts[Kind.MIN_REPLICATION_FACTOR] = plural(brokers, "broker")
+    return [f"the cluster has {count}, so {kind} refuses every new topic" for kind, count in counts.items()]
 
 
 async def _min_isr_warnings(session: Session, new: Guardrails, topics: Sequence[str]) -> list[str]:

@@ -7,7 +7,8 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.client.guardrail_warnings import setting_warnings
+from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.guardrail_warnings import limit_warnings, setting_warnings
 from quorate.admin.client.guardrails import (
     REQUEST_ERRORS,
     Values,
@@ -22,7 +23,6 @@ from quorate.admin.text.guardrails import guardrail_rows
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import first_names, printable
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
-from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import ON, PREFIX, Guardrails, Kind, why_invalid
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import (
@@ -43,7 +43,7 @@ _DryRun = Annotated[
 async def list_guardrails(session: CommandSession) -> None:
     """Lists the guardrails. Warns about voters that would not enforce them."""
     values = (await read_guardrails(session)).values
-    rows = guardrail_rows(values, await _topics(session), await _brokers(session)) if values else []
+    rows = guardrail_rows(values, (await _topics(session))[0], await _brokers(session)) if values else []
     warnings = await enforcement_warnings(session) if values else []
     if None in values.values():
         warnings.append(
@@ -86,9 +86,11 @@ async def set_guardrails(
                 remedy="see `quorate guardrails set --help`",
             )
     await _alter(session, values, dry_run=True)
-    topics = await _topics(session)
-    rows = guardrail_rows(values, topics, await _brokers(session))
-    warnings = await setting_warnings(session, Guardrails.of(values), topics or ())
+    topics, partitions = await _topics(session)
+    brokers, new = await _brokers(session), Guardrails.of(values)
+    rows = guardrail_rows(values, topics, brokers)
+    warnings = await setting_warnings(session, new, topics or ())
+    warnings += limit_warnings(new, partitions=partitions, brokers=len(brokers or ()))
     if unused := [row.name for row in rows if row.state == "unused"]:
         warnings.append(f"no topic or broker matches {first_names(unused)} yet; check the spelling")
     warnings += await enforcement_warnings(session)
@@ -162,19 +164,20 @@ async def _alter(session: CommandSession, values: Values, *, dry_run: bool) -> N
         check_response("The guardrails were not changed.", result.error_code, result.error_message)
 
 
-async def _topics(session: CommandSession) -> list[str] | None:
-    """Returns the sorted names of all topics, or None if this client cannot see them all."""
+async def _topics(session: CommandSession) -> tuple[list[str] | None, int]:
+    """Returns the sorted names of all topics and their partition count, or None and 0 if some may be hidden."""
     with contextlib.suppress(*REQUEST_ERRORS):
         if not await hidden_topic_warnings(session):
             response = await session.write(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-            return sorted(topic.name for topic in response.topics)
-    return None
+            names = sorted(topic.name for topic in response.topics)
+            return names, sum(len(topic.partitions) for topic in response.topics)
+    return None, 0
 
 
 async def _brokers(session: CommandSession) -> set[int] | None:
     """Returns the ids of all brokers, or None if the cluster does not list the fenced ones."""
     with contextlib.suppress(*REQUEST_ERRORS):
-        response, has_fenced = await session.brokers()
-        if has_fenced and response.error_code is ErrorCode.none:
-            return {broker.broker_id for broker in response.brokers}
+        brokers = await read_brokers(session)
+        if brokers.has_fenced:
+            return set(brokers.by_id)
     return None

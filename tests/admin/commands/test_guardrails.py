@@ -75,6 +75,14 @@ def test_set_states_the_costs_of_failover_rules_and_the_missing_config(ask, sett
     assert ask("guardrails list")[1]["guardrails"] == []
 
 
+def test_set_warns_of_limits_that_refuse_every_new_topic(ask, settled, topic):
+    ask(f"topics create --topic {topic} --partitions 50")
+    settled(f"topics describe --topic {topic}", bool)
+    _, result = ask("guardrails set max.partitions=50 min.replication.factor=3 --dry-run")
+    assert ["refuses every new topic" in warning for warning in result["warnings"]] == [True, True]
+    assert ask("guardrails set max.partitions=999 min.replication.factor=2 --dry-run")[1]["warnings"] == []
+
+
 def test_invalid_guardrails_are_usage_errors(ask):
     for line in (
         "set shutdown.delay.ms=120001",
