@@ -25,13 +25,14 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.directories.kraft_log import PARTITION
+from quorate.admin.directories.kraft_log import PARTITION, read_identity
 from quorate.admin.directories.set_aside import is_node_file, move_files
 from quorate.admin.errors import Refused
 from quorate.metadata import system
 from quorate.metadata.raft.log import ownership
+from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles, replace_file
-from quorate.metadata.raft.log.identity import MetaProperties, read_meta, read_swap_mark
+from quorate.metadata.raft.log.identity import MetaProperties, is_kafka_directory, read_meta, read_swap_mark
 from quorate.metadata.raft.log.layout import (
     LOCK,
     META_PROPERTIES,
@@ -92,6 +93,12 @@ class Swap:
         """Accepts a missing or empty directory, and one that this voter has retired or left unfinished."""
         source, target = self.source.resolve(), self.target.resolve()
         is_same = target.exists() and target.samefile(source)
+        if is_same and self.command == TAKE_OVER:
+            raise self._unusable(
+                "it is the source",
+                "give --config the Quorate controller's file, with a metadata.log.dir of its own.\n"
+                "`quorate quorum check-controller FILE --write-from KAFKA_FILE` writes one",
+            )
         if is_same or PARTITION in target.parts:
             raise self._unusable(
                 "it is the source" if is_same else f"{PARTITION} is reserved for Kafka's log"
@@ -99,14 +106,15 @@ class Swap:
         mark = read_swap_mark(target)
         if mark is not None:
             owner = read_meta(_FILES, target, RETIRED_FORMAT)
-            if (owner.cluster_id, owner.node_id) != (meta.cluster_id, meta.node_id):
-                raise self._unusable(f"it belongs to node {owner.node_id} of cluster {owner.cluster_id}")
+            self._check_owner(owner, meta)
             is_own_copy = (mark.stage, owner.directory_id) == (Stage.UNFINISHED, meta.directory_id)
             if mark.stage is not Stage.RETIRED and not is_own_copy:
                 raise RetiredDirectory(self.target, mark)
             return
         names = os.listdir(target) if target.exists() else []
         if META_PROPERTIES in names or SETTING_ASIDE in names:
+            if (occupant := _readable_identity(target)) is not None:
+                self._check_owner(occupant, meta)
             raise self._unusable(
                 "it is formatted, and a log is never overwritten",
                 f"check the path. If voter {meta.node_id} has run on it more recently than on {self.source}, keep "
@@ -115,6 +123,10 @@ class Swap:
         for name in occupants(names):
             if name != META_PROPERTIES + TEMPORARY_SUFFIX and not source.is_relative_to(target / name):
                 raise self._unusable(f"it holds {name}")
+
+    def _check_owner(self, owner: MetaProperties, meta: MetaProperties) -> None:
+        if (owner.cluster_id, owner.node_id) != (meta.cluster_id, meta.node_id):
+            raise self._unusable(f"it belongs to node {owner.node_id} of cluster {owner.cluster_id}")
 
     def _unusable(
         self, why: str, remedy: str = "name a new or empty directory, or this voter's retired one"
@@ -180,6 +192,13 @@ class Swap:
 
     def _target_files(self) -> list[str]:
         return [name for name in _FILES.names(self.target) if is_node_file(name) and name != META_PROPERTIES]
+
+
+def _readable_identity(directory: Path) -> MetaProperties | None:
+    try:
+        return read_identity(directory) if is_kafka_directory(directory) else read_meta(_FILES, directory)
+    except (StorageRefused, Refused):
+        return None
 
 
 def _mark(directory: Path, meta: MetaProperties, mark: SwapMark) -> None:

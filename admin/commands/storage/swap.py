@@ -173,7 +173,10 @@ def hand_back_storage(
                     await get_admission(session, voter, supported)
 
     result = swap_voter(swap, lambda voter: trio.run(check, voter), dry_run=dry_run)
-    _show(printer, swap, result, f"Next, start Kafka controller {result.meta.node_id}.", dry_run=dry_run)
+    next_step = f"Next, start Kafka controller {result.meta.node_id}."
+    if not swap.old_logs():
+        next_step += f" This directory is new to it, so set metadata.log.dir and log.dirs to {swap.target}."
+    _show(printer, swap, result, next_step, dry_run=dry_run)
 
 
 def _kafka_directory(path: pathlib.Path) -> pathlib.Path:

@@ -152,6 +152,8 @@ TAKE_OVER_MISTAKES = {
     "it has no __cluster_metadata-0": lambda host: shutil.rmtree(host.partition),
     "is damaged": lambda host: os.truncate(next(host.partition.glob("*.checkpoint")), 500),
     "it is the source": lambda host: setattr(host, "quorate", host.partition / ".."),
+    "--write-from": lambda host: setattr(host, "quorate", host.kafka),
+    "--config of the same controller": lambda host: host.settings.update({"node.id": "3003"}),
     "it is formatted": lambda host: shutil.copytree(host.kafka, host.quorate),
     "it holds notes": lambda host: (host.quorate / "notes").mkdir(parents=True),
 }
@@ -237,6 +239,22 @@ def test_hand_back_refuses_the_retired_directory_of_another_voter(host, tmp_path
     host.take_over().checked()
     host.kafka = other.kafka
     assert_refused(other, host.hand_back, f"belongs to node {other.meta.node_id} ")
+
+
+def test_another_voters_live_directory_is_named_as_such(host, tmp_path):
+    other = Host(tmp_path / "other", DYNAMIC)
+    host.swap(TAKE_OVER)
+    host.kafka = other.kafka
+    assert_refused(other, host.hand_back, f"belongs to node {other.meta.node_id} ")
+    other.quorate = host.quorate
+    assert_refused(host, other.take_over, "belongs to node 3001 ")
+
+
+@pytest.mark.parametrize("name", ["kafka", "mistyped"])
+def test_hand_back_points_out_a_new_directory(host, name):
+    host.swap(TAKE_OVER)
+    host.kafka = host.disk / name
+    assert ("is new to it" in host.hand_back().checked().out) == (name == "mistyped")
 
 
 def test_hand_back_refuses_lightweight_brokers(host):
