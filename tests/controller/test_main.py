@@ -61,6 +61,13 @@ async def test_a_directory_that_is_not_formatted_leaves_no_port_bound(tmp_path: 
     assert can_be_bound(port)
 
 
+async def test_a_static_voter_without_a_directory_is_told_to_take_over(tmp_path: pathlib.Path) -> None:
+    port = free_port()
+    settings = config(tmp_path / "none", port, controller_quorum_voters=f"1@127.0.0.1:{port}")
+    with pytest.raises(StorageRefused, match="first run `quorate storage take-over`"):
+        await run_controller(settings, stop=trio.Event())
+
+
 async def test_a_controller_refuses_another_nodes_directory_and_leaves_it_unlocked(
     formatted: ControllerConfig,
 ) -> None:
