@@ -226,3 +226,7 @@ def check(condition: bool, why: str) -> None:
     """Raises InvariantViolated(why) unless the condition holds."""
     if not condition:
         raise InvariantViolated(why)
+
+
+class StorageFailed(FatalError):
+    """Raised after a failed fsync, an I/O error or a full disk. The process exits."""

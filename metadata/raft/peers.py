@@ -82,7 +82,7 @@ _MIN_CONNECTION_AGE_S: Final = 0.25
 
 Submit = Callable[[Event], None]
 
-_log = structlog.get_logger(__name__)
+_log = structlog.get_logger("quorate.metadata.raft.peers")
 
 
 class Dialect(Protocol):

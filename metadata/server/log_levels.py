@@ -24,7 +24,9 @@ LOGGERS: Final = (
     "quorate.metadata.server.metrics.serving",
     "quorate.metadata.server.queries.read_scheduler",
 )
-"""The known loggers. structlog creates a logger at its first line, but an operator may set its level earlier."""
+"""The known loggers. structlog creates a logger at its first line, but an operator may set its level earlier.
+The long names are public, and do not follow their modules.
+"""
 
 
 class LogLevels:

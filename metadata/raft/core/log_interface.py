@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 import attrs
 
-from quorate.metadata.errors import FatalError
+from quorate.metadata.errors import StorageFailed as StorageFailed
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.declare import Record
@@ -18,10 +18,6 @@ from quorate.metadata.records.declare import Record
 ANY_COUNT: Final = 2**63
 MAX_BATCHES_PER_READ: Final = 1_000
 """The batch limit of a read on the event loop. Each batch has a cost, and a megabyte may have ten thousand."""
-
-
-class StorageFailed(FatalError):
-    """Raised after a failed fsync, an I/O error or a full disk. The process exits."""
 
 
 class SnapshotNotFound(LookupError):

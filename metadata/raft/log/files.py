@@ -1,4 +1,4 @@
-"""Defines the file system interface of the log, its real implementation, and helpers such as atomic file
+"""Defines a file system interface, its real implementation, and helpers such as atomic file
 replacement.
 
 Tests substitute the interface to simulate a failing disk. A background thread frees large deleted files gradually.
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final, Literal, Protocol
 
 from quorate.metadata import system
-from quorate.metadata.raft.core.log_interface import StorageFailed
+from quorate.metadata.errors import StorageFailed
 from quorate.metadata.raft.log import ownership
 
 Mode = Literal["read", "write", "update", "replace", "new"]

@@ -18,7 +18,7 @@ from quorate.metadata.server.metrics.page import CONTENT_TYPE, registry_of, rend
 from quorate.metadata.server.metrics.process_metrics import LoopLag, ProcessMetrics
 from quorate.metadata.server.startup import BoundMetrics
 
-_log = structlog.get_logger(__name__)
+_log = structlog.get_logger("quorate.metadata.server.metrics.serving")
 
 
 async def serve_metrics(
