@@ -16,9 +16,9 @@ from benchmarks.commands import measured
 from benchmarks.options import InvalidOptions
 from quorate.admin.clusters.ensemble import Ensemble, MemberFiles, plan_members, write_members
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.metadata.zookeeper.client.session import KazooZooKeeper, connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.znodes import Create, SessionState
+from quorate.zookeeper.client.session import KazooZooKeeper, connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.znodes import Create, SessionState
 
 _CHILDREN: Final = 1000
 _WITHIN_S: Final = 120

@@ -14,7 +14,7 @@ from benchmarks.options import add_times
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 
 _WITHIN_S: Final = 30.0
 _FAILURES: Final = {"kill": NodeProcess.kill, "pause": NodeProcess.suspend, "stop": NodeProcess.terminate}

@@ -18,12 +18,12 @@ from quorate.admin.directories.kafka_broker_files import (
 from quorate.admin.directories.kraft_log import read_identity
 from quorate.admin.ports import LOOPBACK
 from quorate.metadata.ids import LOG_START, METADATA_TOPIC, Endpoint, NodeId
-from quorate.metadata.raft.log.directory import first_snapshot
-from quorate.metadata.raft.log.layout import snapshot_name
 from quorate.metadata.records import Voter, VotersRecord, features
 from quorate.metadata.records.batch import decode_batches
 from quorate.metadata.records.control import KRAFT_VERSIONS
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
+from quorate.raft.log.directory import first_snapshot
+from quorate.raft.log.layout import snapshot_name
+from quorate.server.kafka_brokers.fetch import in_kafka_format
 
 LEVEL: Final = 25
 """The metadata.version of Kafka controllers, and of Quorate controllers beside them."""

@@ -6,13 +6,13 @@ from typing import Final
 import trio
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import CallFailed, ConnectFailed, connect
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResource,
 )
+from quorate.network.addresses import Address
+from quorate.network.connection import CallFailed, ConnectFailed, connect
 
 WITHIN_S: Final = 90.0
 """How long a cluster may take to start, or to elect a leader."""

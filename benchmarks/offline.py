@@ -33,9 +33,9 @@ from quorate.admin.clusters.kafka_process import MAIN_CLASS
 from quorate.admin.clusters.migrating_kafka import Release
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.ensemble import child
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.znodes import Create
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.znodes import Create
 
 _CLUSTER: Final = "k3hT0mWcQ1uV8yZb5xN2Lg"
 _KAFKA: Final = "4.4.0"

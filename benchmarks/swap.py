@@ -21,13 +21,13 @@ from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.writer import packed_snapshot_records
-from quorate.metadata.raft.core.voters import voter_entry
-from quorate.metadata.raft.log.layout import snapshot_name
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import format_records
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
+from quorate.raft.core.voters import voter_entry
+from quorate.raft.log.layout import snapshot_name
+from quorate.raft.log.snapshot_format import SnapshotComposer
+from quorate.server.kafka_brokers.fetch import in_kafka_format
+from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 
 _BROKERS: Final = 30
 _PER_TOPIC: Final = 50

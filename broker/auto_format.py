@@ -17,22 +17,22 @@ from quorate.broker.config import BrokerConfig
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import cluster_id_warning, split_quorum_name
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
-from quorate.metadata.network.connection import CallFailed, ClientSecurity
-from quorate.metadata.network.workers import run_blocking
-from quorate.metadata.raft.core.election_state import NOT_BEGUN
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.log.errors import HalfFormatted, NotFormatted
-from quorate.metadata.raft.log.files import RealFiles, failing_storage
-from quorate.metadata.raft.log.identity import read_meta
-from quorate.metadata.raft.log.layout import QUORUM_STATE, TEMPORARY_SUFFIX, occupants
-from quorate.metadata.server.authorizer_loading import load_custom_authorizer
-from quorate.metadata.server.bootstrap_check import identify
-from quorate.metadata.server.metrics.serving import serve_metrics
-from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.service_manager import check_writable, notify_started
-from quorate.metadata.server.startup import bound_sockets
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
+from quorate.network.connection import CallFailed, ClientSecurity
+from quorate.network.workers import run_blocking
+from quorate.raft.core.election_state import NOT_BEGUN
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.errors import HalfFormatted, NotFormatted
+from quorate.raft.log.files import RealFiles, failing_storage
+from quorate.raft.log.identity import read_meta
+from quorate.raft.log.layout import QUORUM_STATE, TEMPORARY_SUFFIX, occupants
+from quorate.server.authorizer_loading import load_custom_authorizer
+from quorate.server.bootstrap_check import identify
+from quorate.server.metrics.serving import serve_metrics
+from quorate.server.node_certificates import NodeCertificates
+from quorate.server.service_manager import check_writable, notify_started
+from quorate.server.startup import bound_sockets
 
 _RETRY_S: Final = 0.25
 _WAITING: Final = "waiting for the controllers to report their cluster id"

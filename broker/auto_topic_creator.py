@@ -13,9 +13,9 @@ import structlog
 from quorate.broker.config import BrokerConfig
 from quorate.broker.forwarder import Forwarder
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
-from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.table import decode_response, encode_request
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
+from quorate.network.call import Call
 
 MAX_IN_FLIGHT_TOPICS: Final = 100
 """Further topics are not created now; their clients retry."""

@@ -9,8 +9,8 @@ from typing import ClassVar
 import attrs
 
 from quorate.metadata.configs.codes import ConfigType
-from quorate.metadata.server.config.node import NodeConfig
-from quorate.metadata.server.config.settings import Reader, at_least, own_setting, setting
+from quorate.server.config.node import NodeConfig
+from quorate.server.config.settings import Reader, at_least, own_setting, setting
 
 
 @attrs.frozen(kw_only=True)

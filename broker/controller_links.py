@@ -14,8 +14,10 @@ import attrs
 import trio
 
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import (
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
+from quorate.metadata.protocol.table import reports_not_controller
+from quorate.network.addresses import Address
+from quorate.network.connection import (
     ClientSecurity,
     Connection,
     Failure,
@@ -23,9 +25,7 @@ from quorate.metadata.network.connection import (
     OnResponse,
     connect,
 )
-from quorate.metadata.network.link_pool import LinkPool
-from quorate.metadata.protocol.cluster import ApiVersionsResponse
-from quorate.metadata.protocol.table import reports_not_controller
+from quorate.network.link_pool import LinkPool
 
 CONNECT_MS: Final = 2_000
 """How long a request waits for a connection to a controller, ApiVersions included."""

@@ -35,11 +35,11 @@ from quorate.broker.step_driver import StepDriver
 from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
-from quorate.metadata.network.call import Call, ForwardingBroker, envelope_of
-from quorate.metadata.network.connection import Failure, FailureKind
-from quorate.metadata.network.connection_limits import Limits
 from quorate.metadata.protocol.table import APIS, timeout_of
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.network.call import Call, ForwardingBroker, envelope_of
+from quorate.network.connection import Failure, FailureKind
+from quorate.network.connection_limits import Limits
+from quorate.raft.core.messages import LeaderAndEpoch
 
 _ENVELOPE_BYTES: Final = 256
 """An upper bound on the size of an Envelope's header, client address and length fields."""

@@ -6,8 +6,8 @@ all brokers at once.
 
 from quorate.broker.lifecycle import BrokerState
 from quorate.metadata.image.cluster import BrokerRegistration
-from quorate.metadata.raft.disk.disk_speed import overdue
-from quorate.metadata.server.metrics.health import Checks
+from quorate.raft.disk.disk_speed import overdue
+from quorate.server.metrics.health import Checks
 
 
 def broker_checks(

@@ -39,9 +39,9 @@ from quorate.broker.loader import Publication
 from quorate.broker.step_driver import StepDriver
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Offset
-from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol import brokers
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.network.connection import Failure
+from quorate.raft.core.messages import LeaderAndEpoch
 
 _log = structlog.get_logger("broker")
 

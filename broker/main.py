@@ -25,21 +25,21 @@ from quorate.broker.state_machine import BrokerMachine
 from quorate.metadata.clock import now_ms
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Endpoint, random_uuid
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.supervision import supervise
 from quorate.metadata.protocol.brokers import BrokerRegistrationRequest
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import FeatureRange, features
-from quorate.metadata.server.bootstrap_check import check_bootstrap_servers
-from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
-from quorate.metadata.server.metrics.serving import serve_metrics
-from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.old_objects import freeze_as_topics_change
-from quorate.metadata.server.queries.read_scheduler import ReadScheduler
-from quorate.metadata.server.reported_quorums import SEVERAL_QUORUMS_REMEDY
-from quorate.metadata.server.startup import (
+from quorate.network.addresses import Address
+from quorate.network.supervision import supervise
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.log.directory import OpenDirectory
+from quorate.server.bootstrap_check import check_bootstrap_servers
+from quorate.server.image_machine import SNAPSHOT_FORMATS
+from quorate.server.metrics.serving import serve_metrics
+from quorate.server.node_certificates import NodeCertificates
+from quorate.server.old_objects import freeze_as_topics_change
+from quorate.server.queries.read_scheduler import ReadScheduler
+from quorate.server.reported_quorums import SEVERAL_QUORUMS_REMEDY
+from quorate.server.startup import (
     DRAIN_MS,
     BoundListener,
     BoundMetrics,

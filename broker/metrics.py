@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.broker.lifecycle import BrokerLifecycle, BrokerState
-from quorate.metadata.server.metrics.families import Sample, counter, gauge, state_set
+from quorate.server.metrics.families import Sample, counter, gauge, state_set
 
 STATE: Final = state_set(
     "broker_state",

@@ -17,21 +17,21 @@ from quorate.broker.forwarder import Forwarder
 from quorate.broker.log_dirs import describe_log_dirs
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.call import Call, respond_to_read
 from quorate.metadata.protocol import cluster, coordinators, groups, log_dirs
 from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.table import APIS
-from quorate.metadata.raft.status.quorum import QuorumStatus
-from quorate.metadata.server.access.actions import image_to_read
-from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
-from quorate.metadata.server.authorizer_loading import load_custom_authorizer
-from quorate.metadata.server.queries.api_versions import api_versions_response, rebootstrap_response
-from quorate.metadata.server.queries.configs import DescribingNode
-from quorate.metadata.server.queries.coordinators import find_coordinator_response, is_redirect
-from quorate.metadata.server.queries.image_reads import ImageReads, ReadContext
-from quorate.metadata.server.queries.quorum import describe_quorum_response
-from quorate.metadata.server.queries.read_scheduler import ReadScheduler
-from quorate.metadata.server.queries.viewpoint import AtBroker
+from quorate.network.call import Call, respond_to_read
+from quorate.raft.status.quorum import QuorumStatus
+from quorate.server.access.actions import image_to_read
+from quorate.server.access.request_authorizer import RequestAuthorizer
+from quorate.server.authorizer_loading import load_custom_authorizer
+from quorate.server.queries.api_versions import api_versions_response, rebootstrap_response
+from quorate.server.queries.configs import DescribingNode
+from quorate.server.queries.coordinators import find_coordinator_response, is_redirect
+from quorate.server.queries.image_reads import ImageReads, ReadContext
+from quorate.server.queries.quorum import describe_quorum_response
+from quorate.server.queries.read_scheduler import ReadScheduler
+from quorate.server.queries.viewpoint import AtBroker
 
 _DATA_CLIENT_APIS: Final = frozenset(
     request_type.api_key

@@ -9,9 +9,9 @@ from quorate.broker.loader import MetadataLoader, Publication
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.image_machine import ImageMachine
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.server.image_machine import ImageMachine
 
 
 class BrokerMachine(ImageMachine):

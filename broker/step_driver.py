@@ -12,7 +12,7 @@ from typing import Final, Generic, TypeVar
 import trio
 
 from quorate.metadata.clock import now_ms
-from quorate.metadata.network.supervision import survive
+from quorate.network.supervision import survive
 
 Event = TypeVar("Event")
 Effect = TypeVar("Effect")

@@ -15,9 +15,9 @@ import trio
 
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.network.addresses import is_loopback
-from quorate.metadata.network.lookups import is_ip_address
-from quorate.metadata.raft.bootstrap.reports import VOTERS_KEY
+from quorate.network.addresses import is_loopback
+from quorate.network.lookups import is_ip_address
+from quorate.raft.bootstrap.reports import VOTERS_KEY
 
 _log = structlog.get_logger("controller")
 

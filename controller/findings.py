@@ -19,7 +19,7 @@ from quorate.controller.wording import MAX_LISTED, listed, one_line
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 
 MAX_TIMES_LOGGED: Final = 3
 """How many times an intermittent finding is logged."""

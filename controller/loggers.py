@@ -19,7 +19,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
     IncrementalAlterConfigsResponse,
 )
-from quorate.metadata.server.log_levels import LEVELS, ROOT, LogLevels
+from quorate.server.log_levels import LEVELS, ROOT, LogLevels
 
 MAX_CHANGES: Final = 200
 """Each change is logged, and a node has far fewer loggers."""

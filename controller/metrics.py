@@ -10,7 +10,7 @@ from typing import Final
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.early_fencing.availability import Availability
-from quorate.metadata.server.metrics.families import Family, Sample, counter, gauge
+from quorate.server.metrics.families import Family, Sample, counter, gauge
 
 ACTIVE: Final = gauge(
     "controller_active",

@@ -21,9 +21,9 @@ from quorate.metadata.image.configs import ConfigsImage
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import FREE, WHOLE_PARTITION, Pattern, Trait
 from quorate.metadata.image.table import Page, Table
-from quorate.metadata.server.metrics.families import Sample, gauge
 from quorate.metadata.slices import in_slices
 from quorate.metadata.steps import Steps
+from quorate.server.metrics.families import Sample, gauge
 
 OFFLINE: Final = gauge(
     "controller_offline_partitions", "Partitions without a leader.", kafka="OfflinePartitionsCount"

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.policy_checks import Policies
-from quorate.metadata.server.config.python_classes import import_class
-from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem
+from quorate.server.config.python_classes import import_class
+from quorate.server.config.settings import InvalidSettings, SettingProblem
 
 CREATE_TOPIC_GROUP: Final = "quorate.create_topic_policy"
 ALTER_CONFIG_GROUP: Final = "quorate.alter_config_policy"

@@ -10,7 +10,7 @@ from collections.abc import Callable
 import trio
 
 from quorate.controller.engine.events import PROBE_TIMEOUT_MS, PortsProbed, PortState, Probe
-from quorate.metadata.network.supervision import surviving
+from quorate.network.supervision import surviving
 
 
 class PortProber:

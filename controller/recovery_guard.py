@@ -20,7 +20,7 @@ from quorate.controller.handlers.roll_call import RollCall, roll_call_brokers
 from quorate.controller.wording import listed
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
-from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
+from quorate.raft.core.messages import FetchRequest, FetchSnapshotRequest
 
 _COMPLETING: Final = "The controllers are still completing a recovery."
 

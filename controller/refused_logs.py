@@ -24,12 +24,12 @@ from quorate.controller.findings import HealthProblem
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core import reverted_log
-from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
-from quorate.metadata.raft.log.files import RealFiles, failing_storage, replace_file
-from quorate.metadata.raft.log.layout import REFUSED_LOGS
-from quorate.metadata.raft.replica import Replica
-from quorate.metadata.server.voter_kinds import VoterKind, voter_kinds
+from quorate.raft.core import reverted_log
+from quorate.raft.core.messages import FetchRequest, FetchSnapshotRequest
+from quorate.raft.log.files import RealFiles, failing_storage, replace_file
+from quorate.raft.log.layout import REFUSED_LOGS
+from quorate.raft.replica import Replica
+from quorate.server.voter_kinds import VoterKind, voter_kinds
 
 _MAX_BROKERS: Final = 1_000
 _LINE: Final = re.compile(rb"^(\d{1,10}) (\d{1,19}) (\d{1,10})$", re.MULTILINE)

@@ -18,16 +18,16 @@ import trio
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.errors import FatalError, RequestRejected
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey, is_quorum_of
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.background import first_error
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
-from quorate.metadata.network.connection import CallFailed
-from quorate.metadata.network.lookups import addresses_of_all
-from quorate.metadata.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.server.bootstrap_check import identify
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM, ReportedQuorum
-from quorate.metadata.server.startup import NodeParts
+from quorate.network.addresses import Address
+from quorate.network.background import first_error
+from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
+from quorate.network.connection import CallFailed
+from quorate.network.lookups import addresses_of_all
+from quorate.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
+from quorate.raft.log.errors import StorageRefused
+from quorate.server.bootstrap_check import identify
+from quorate.server.reported_quorums import DESCRIBE_QUORUM, ReportedQuorum
+from quorate.server.startup import NodeParts
 
 _INTERVAL_S: Final = 1.0
 _LOCALHOST: Final = frozenset({"127.0.0.1", "::1"})

@@ -19,12 +19,12 @@ from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, connect
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import features
-from quorate.metadata.server.voter_kinds import registered_as_kafka
+from quorate.network.addresses import Address
+from quorate.network.connection import CallFailed, ClientSecurity, ConnectFailed, connect
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.server.voter_kinds import registered_as_kafka
 
 _TIMEOUT_MS: Final = 2_000
 _FIRST_PAUSE_S: Final = 0.05

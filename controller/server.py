@@ -35,27 +35,27 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.guardrails import OBSERVED_REFUSALS
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
-from quorate.metadata.raft.bootstrap.reports import Report, State
-from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch
-from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.control import KRAFT_VERSION
-from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
-from quorate.metadata.server.authorizer_loading import load_custom_authorizer
-from quorate.metadata.server.converted_snapshots import OlderReaderService
-from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
-from quorate.metadata.server.log_levels import LOG_LEVELS
-from quorate.metadata.server.queries.api_versions import api_versions_response
-from quorate.metadata.server.queries.cluster import BROKERS
-from quorate.metadata.server.queries.configs import DescribingNode
-from quorate.metadata.server.queries.image_reads import IMAGE_ONLY_READS, ImageReads, ReadContext
-from quorate.metadata.server.queries.read_scheduler import ReadScheduler
-from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
-from quorate.metadata.server.quorum_service import QuorumService
-from quorate.metadata.server.shared_ids import (
+from quorate.network.call import Call, handle_envelope, respond_to_read
+from quorate.raft.bootstrap.reports import Report, State
+from quorate.raft.core.messages import FetchRequest, LeaderAndEpoch
+from quorate.raft.node import RaftNode
+from quorate.server.access.request_authorizer import RequestAuthorizer
+from quorate.server.authorizer_loading import load_custom_authorizer
+from quorate.server.converted_snapshots import OlderReaderService
+from quorate.server.kafka_brokers.service import KafkaBrokerService
+from quorate.server.log_levels import LOG_LEVELS
+from quorate.server.queries.api_versions import api_versions_response
+from quorate.server.queries.cluster import BROKERS
+from quorate.server.queries.configs import DescribingNode
+from quorate.server.queries.image_reads import IMAGE_ONLY_READS, ImageReads, ReadContext
+from quorate.server.queries.read_scheduler import ReadScheduler
+from quorate.server.queries.viewpoint import AtBroker, AtController, Viewpoint
+from quorate.server.quorum_service import QuorumService
+from quorate.server.shared_ids import (
     OBSERVED_DELAYED_SHUTDOWNS,
     OBSERVED_REFUSED_BROKERS,
     OBSERVED_SHARED_IDS,
@@ -64,7 +64,7 @@ from quorate.metadata.server.shared_ids import (
     observed,
     shared_ids,
 )
-from quorate.metadata.server.voter_kinds import of_kafka, voter_kinds
+from quorate.server.voter_kinds import of_kafka, voter_kinds
 
 if TYPE_CHECKING:
     from quorate.controller.migration.requests import MigrationRequests

@@ -38,15 +38,15 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.supervision import survive
-from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.table import APIS
-from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch
-from quorate.metadata.raft.core.voters import VoterHistory
-from quorate.metadata.raft.status.quorum import UNKNOWN, QuorumStatus
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.image_machine import ImageMachine
-from quorate.metadata.server.voter_kinds import Fetchers
+from quorate.network.supervision import survive
+from quorate.network.workers import Worker
+from quorate.raft.core.messages import FetchRequest, LeaderAndEpoch
+from quorate.raft.core.voters import VoterHistory
+from quorate.raft.status.quorum import UNKNOWN, QuorumStatus
+from quorate.server.image_machine import ImageMachine
+from quorate.server.voter_kinds import Fetchers
 
 _log = structlog.get_logger("controller")
 

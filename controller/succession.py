@@ -19,18 +19,18 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.errors import FatalError, RequestRejected
 from quorate.metadata.ids import quorum_name, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.addresses import Address, parse_server
-from quorate.metadata.network.background import first_error
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
-from quorate.metadata.network.connection import CallFailed
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
 from quorate.metadata.protocol.raft import EndQuorumEpochRequest
-from quorate.metadata.raft.core import recovery_ids
-from quorate.metadata.raft.core.recovery_ids import Generation
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.successors import FORGET, MetSuccessors
-from quorate.metadata.server.startup import NodeParts
+from quorate.network.addresses import Address, parse_server
+from quorate.network.background import first_error
+from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
+from quorate.network.connection import CallFailed
+from quorate.raft.core import recovery_ids
+from quorate.raft.core.recovery_ids import Generation
+from quorate.raft.log.errors import StorageRefused
+from quorate.raft.log.successors import FORGET, MetSuccessors
+from quorate.server.startup import NodeParts
 
 _INTERVAL_S: Final = 1.0
 _API_VERSIONS: Final = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")

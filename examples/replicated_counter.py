@@ -5,7 +5,7 @@
 The nodes run in this process, talk over loopback sockets, and keep their logs in memory. `--verbose` also prints each
 decision of Raft. Read `Counter` and `Cluster.add` first; `run_node` only connects the parts.
 
-This program is for learning how `metadata/raft` works. The modules that it imports are internal, and may change in any
+This program is for learning how `raft` works. The modules that it imports are internal, and may change in any
 release.
 """
 
@@ -21,20 +21,20 @@ import trio
 
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.ids import LOG_START, Endpoint, ReplicaKey
-from quorate.metadata.network.listener import Listener
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.state import QuorumConfig
-from quorate.metadata.raft.core.voters import voter_entry
-from quorate.metadata.raft.log.memory import MemoryLog
-from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.raft.peers import PeerLinks
-from quorate.metadata.raft.service import RaftService
-from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
-from quorate.metadata.raft.state_machine import SnapshotSource, StateMachine
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
 from quorate.metadata.records.opaque import OpaqueRecord
+from quorate.network.listener import Listener
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.state import QuorumConfig
+from quorate.raft.core.voters import voter_entry
+from quorate.raft.log.memory import MemoryLog
+from quorate.raft.node import RaftNode
+from quorate.raft.peers import PeerLinks
+from quorate.raft.service import RaftService
+from quorate.raft.snapshot_writer import SnapshotSchedule
+from quorate.raft.state_machine import SnapshotSource, StateMachine
 
 CLUSTER_ID = "counter"
 LISTENER = "CONTROLLER"

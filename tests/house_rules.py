@@ -24,7 +24,7 @@ ALWAYS_PURE: Final = (
     "quorate.controller.handlers",
     "quorate.metadata.image",
     "quorate.metadata.protocol",
-    "quorate.metadata.raft.core",
+    "quorate.raft.core",
     "quorate.metadata.records",
 )
 IMPURE_LIBRARIES: Final = (
@@ -33,9 +33,9 @@ IMPURE_LIBRARIES: Final = (
 )
 SHELL_MODULES: Final = (
     "quorate.metadata.clock",
-    "quorate.metadata.network.cluster_client",
-    "quorate.metadata.network.listener",
-    "quorate.metadata.raft.node",
+    "quorate.network.cluster_client",
+    "quorate.network.listener",
+    "quorate.raft.node",
 )
 
 CYCLES_ALLOWED: Final = ("quorate.lab.sim",)
@@ -270,7 +270,7 @@ def import_contracts_name_folders(repository: Repository) -> Iterator[str]:
     files = {module.import_name for module in repository.source if module.path.name != "__init__.py"}
     for contract in repository.tools["importlinter"]["contracts"]:
         for name in _names_in(contract):
-            if name in files and not _is_within(name, ["quorate.metadata.raft.core"]):
+            if name in files and not _is_within(name, ["quorate.raft.core"]):
                 yield f"the contract {contract['name']!r} names the module {name}"
 
 

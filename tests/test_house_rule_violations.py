@@ -19,7 +19,7 @@ pyright.include = ["tools/quorate/controller", "tools/quorate/metadata"]
 importlinter.root_packages = ["quorate.controller", "quorate.metadata"]
 importlinter.contracts = [
     { name = "Layers", containers = ["quorate.metadata"], layers = ["raft", "image | records"] },
-    { name = "Rules", containers = ["quorate.metadata.raft.core"], layers = ["elections"] },
+    { name = "Rules", containers = ["quorate.raft.core"], layers = ["elections"] },
     { name = "Apart", modules = ["quorate.controller.engine"] },
 ]
 """
@@ -56,12 +56,9 @@ CLEAN: Final = {
     "ARCHITECTURE.md": ARCHITECTURE,
     **{file_of(package, "/__init__.py"): PURE for package in rules.ALWAYS_PURE},
     **{file_of(module): SHELL + "import time\nasync def wait(): pass\n" for module in rules.SHELL_MODULES},
-    **{
-        f"{folder}/__init__.py": SHELL
-        for folder in ("controller", "metadata", "metadata/network", "metadata/raft")
-    },
+    **{f"{folder}/__init__.py": SHELL for folder in ("controller", "metadata", "network", "raft")},
     **{f"metadata/image/part{number}.py": SHELL for number in range(10)},
-    "metadata/raft/core/elections.py": SHELL,
+    "raft/core/elections.py": SHELL,
     "metadata/protocol/topics.py": SHELL + "from quorate.metadata import image, records",
     "metadata/image/delta.py": SHELL + "from quorate.metadata import records",
     "tests/__init__.py": "NAME = 1\n" * 30 + function_of(20),
@@ -121,10 +118,10 @@ VIOLATIONS: Final = [
         {
             "controller/server.py": PURE + "import os.path",
             "metadata/image/part0.py": SHELL + "def now():\n    from quorate.metadata import clock",
-            "metadata/raft/node.py": None,
+            "raft/node.py": None,
         },
         [
-            "SHELL_MODULES names quorate.metadata.raft.node, which does not exist",
+            "SHELL_MODULES names quorate.raft.node, which does not exist",
             "controller/server.py imports os.path",
             "metadata/image/part0.py imports quorate.metadata.clock",
         ],
@@ -165,8 +162,8 @@ VIOLATIONS: Final = [
     ),
     Violation(
         rules.every_source_folder_is_a_package,
-        {"metadata/raft/__init__.py": None},
-        ["metadata/raft has no __init__.py"],
+        {"raft/__init__.py": None},
+        ["raft has no __init__.py"],
     ),
     Violation(
         rules.package_data_patterns_cover_every_data_file,
@@ -213,13 +210,13 @@ VIOLATIONS: Final = [
         {"controller/work/__init__.py": SHELL, "ARCHITECTURE.md": ARCHITECTURE.replace("  core/", "core/")},
         [
             "the tree in ARCHITECTURE.md lacks controller/work/",
-            "the tree in ARCHITECTURE.md lacks metadata/raft/core/",
+            "the tree in ARCHITECTURE.md lacks raft/core/",
             "the tree in ARCHITECTURE.md has metadata/core/, which is no source folder",
         ],
     ),
     Violation(
         rules.the_architectures_picture_agrees_with_the_imports,
-        {"metadata/image/delta.py": "from quorate.metadata.raft import core"},
+        {"metadata/image/delta.py": "from quorate.raft import core"},
         [
             "ARCHITECTURE.md has image --> records, but there is no such import",
             "image imports raft, but no arrows in ARCHITECTURE.md lead there",

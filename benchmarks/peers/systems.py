@@ -49,8 +49,8 @@ from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.network.addresses import Address
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 
 _IDS: Final = (1, 2, 3)
 _TIMEOUT_S: Final = 10

@@ -22,9 +22,9 @@ from quorate.library.cluster.node_client import RequestOptions, call_node, failu
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import MAX_SHUTDOWN_DELAY_MS, ON, Kind
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol import configs, topics
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
+from quorate.network.addresses import Address
 
 TOPIC: Final = "stall"
 CRASH: Final = "crash"

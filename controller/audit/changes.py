@@ -19,11 +19,11 @@ from quorate.metadata.ids import Endpoint, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.layout import TOPIC_ID
 from quorate.metadata.image.runs import Run, as_record
-from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.records import UNCHANGED, AnyDataRecord
 from quorate.metadata.records.control import Voter
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 from quorate.metadata.records.redaction import id_digest, without_secrets
+from quorate.raft.core.voters import VoterSet
 
 Change: TypeAlias = dict[str, Any]
 """One change as a JSON object. Its "change" member determines the other members."""

@@ -17,10 +17,10 @@ from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.explained import Kind
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.server.log_sink import LogSink
-from quorate.metadata.server.metrics.families import Sample, counter
-from quorate.metadata.server.service_manager import probe_directory
+from quorate.raft.log.errors import StorageRefused
+from quorate.server.log_sink import LogSink
+from quorate.server.metrics.families import Sample, counter
+from quorate.server.service_manager import probe_directory
 
 DROPPED: Final = counter(
     "controller_audit_lines_dropped",

@@ -21,14 +21,14 @@ from quorate.controller.audit.lines import Entry, Origin, dropped_line, lines_of
 from quorate.controller.engine.events import Refusal, Write
 from quorate.controller.engine.requests import OwnOperation, PendingRequest
 from quorate.metadata.ids import Epoch, Offset
-from quorate.metadata.network.call import Call
-from quorate.metadata.network.supervision import survive
 from quorate.metadata.protocol import brokers, coordinators
 from quorate.metadata.protocol.table import APIS
-from quorate.metadata.raft.core.messages import AddVoterResponse, RemoveVoterResponse, Response
-from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.slices import in_slices
+from quorate.network.call import Call
+from quorate.network.supervision import survive
+from quorate.raft.core.messages import AddVoterResponse, RemoveVoterResponse, Response
+from quorate.raft.core.voters import VoterHistory
 
 MAX_BACKLOG: Final = 200_000
 """The maximum number of records that wait to be written. Further requests are dropped and counted."""

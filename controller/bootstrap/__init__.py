@@ -1,5 +1,5 @@
 """Automatic quorum bootstrap: a controller with quorate.bootstrap.voters and no log queries its peers, and then creates
-a quorum or joins one (shell). `metadata.raft.bootstrap` makes the decision.
+a quorum or joins one (shell). `raft.bootstrap` makes the decision.
 
 startup    the rounds of queries, until the directory is formatted
 queries    DescribeBootstrap: asks one address, and converts reports to and from their wire form

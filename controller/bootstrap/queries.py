@@ -15,19 +15,19 @@ import trio
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import parse_cluster_id, split_quorum_name
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.connection import ClientSecurity, Connection, negotiate
-from quorate.metadata.network.failures import CallFailed, ConnectFailed, FailureKind
-from quorate.metadata.network.hosts import MAX_HOSTS, connect_to_host
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest, DescribeBootstrapResponse
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest
 from quorate.metadata.protocol.raft import FetchRequest
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
-from quorate.metadata.raft.bootstrap.machine import Answers, Query
-from quorate.metadata.raft.bootstrap.reports import Report, State, parse_voters
-from quorate.metadata.raft.log.initial_voters import InitialVoter
+from quorate.network.addresses import Address
+from quorate.network.background import background_tasks
+from quorate.network.connection import ClientSecurity, Connection, negotiate
+from quorate.network.failures import CallFailed, ConnectFailed, FailureKind
+from quorate.network.hosts import MAX_HOSTS, connect_to_host
+from quorate.raft.bootstrap.machine import Answers, Query
+from quorate.raft.bootstrap.reports import Report, State, parse_voters
+from quorate.raft.log.initial_voters import InitialVoter
 
 _SLOW_PEER_FACTOR: Final = 5
 """A peer that accepts connections gets this many request timeouts: all must respond in the same two rounds."""

@@ -13,15 +13,15 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.table import HANDLERS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import cluster, configs, envelope, raft, tokens, topics
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
-from quorate.metadata.raft.bootstrap.machine import Bootstrap, Query
-from quorate.metadata.raft.core.election_state import NOT_BEGUN
-from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
-from quorate.metadata.server.authorizer_loading import load_custom_authorizer
-from quorate.metadata.server.queries.api_versions import api_versions_response
-from quorate.metadata.server.queries.image_reads import IMAGE_ONLY_READS
+from quorate.network.call import Call
+from quorate.raft.bootstrap.machine import Bootstrap, Query
+from quorate.raft.core.election_state import NOT_BEGUN
+from quorate.server.access.request_authorizer import RequestAuthorizer
+from quorate.server.authorizer_loading import load_custom_authorizer
+from quorate.server.queries.api_versions import api_versions_response
+from quorate.server.queries.image_reads import IMAGE_ONLY_READS
 
 NOT_BOOTSTRAPPED: Final = "this controller has no log yet, and is waiting for the other controllers"
 """The error message before bootstrap. It has no details, because the client may be unauthorized."""

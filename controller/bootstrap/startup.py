@@ -19,20 +19,20 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.addresses import is_wildcard
-from quorate.metadata.network.background import background_tasks
-from quorate.metadata.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format
-from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, Report, State
-from quorate.metadata.raft.bootstrap.storage import BootstrapDirectory
-from quorate.metadata.raft.log.errors import FormatRefused, new_cluster_advice
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties
-from quorate.metadata.raft.log.initial_voters import own_entry
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features, format_records
-from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.service_manager import check_writable, notify_started
-from quorate.metadata.server.startup import BoundListener, BoundMetrics, make_listeners, stop_listeners
+from quorate.network.addresses import is_wildcard
+from quorate.network.background import background_tasks
+from quorate.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format
+from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, Report, State
+from quorate.raft.bootstrap.storage import BootstrapDirectory
+from quorate.raft.log.errors import FormatRefused, new_cluster_advice
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import DirectoryLock, MetaProperties
+from quorate.raft.log.initial_voters import own_entry
+from quorate.server.node_certificates import NodeCertificates
+from quorate.server.service_manager import check_writable, notify_started
+from quorate.server.startup import BoundListener, BoundMetrics, make_listeners, stop_listeners
 
 _FIRST_PAUSE_S: Final = 0.05
 _PAUSE_GROWTH: Final = 1.2
@@ -139,7 +139,7 @@ async def _serving(
             for listener, ports in zip(listeners, bound, strict=True):
                 await nursery.start(listener.serve, duplicate(ports.sources))
             if metrics is not None:
-                from quorate.metadata.server.metrics.serving import serve_metrics  # a slow import
+                from quorate.server.metrics.serving import serve_metrics  # a slow import
 
                 serve = partial(
                     serve_metrics,

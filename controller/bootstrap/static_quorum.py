@@ -12,15 +12,15 @@ import attrs
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, ReplicaKey
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoResponse, open_client
-from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.protocol.raft import DescribeQuorumResponse
-from quorate.metadata.raft.bootstrap.machine import Answers, Format, Wait
-from quorate.metadata.raft.bootstrap.reports import Report, State
-from quorate.metadata.raft.log.initial_voters import normalized
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM, ReportedQuorum
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import NoResponse, open_client
+from quorate.network.connection import CallFailed, ClientSecurity, ConnectFailed
+from quorate.raft.bootstrap.machine import Answers, Format, Wait
+from quorate.raft.bootstrap.reports import Report, State
+from quorate.raft.log.initial_voters import normalized
+from quorate.server.reported_quorums import DESCRIBE_QUORUM, ReportedQuorum
 
 _DESCRIBE_CONTROLLERS: Final = DescribeClusterRequest(endpoint_type=2)
 

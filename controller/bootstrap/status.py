@@ -13,10 +13,10 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.findings import HealthProblem
 from quorate.controller.wording import listed
 from quorate.metadata.ids import is_quorum_of, split_quorum_name
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY
-from quorate.metadata.raft.core.voters import VoterSet
-from quorate.metadata.raft.log.initial_voters import normalized
+from quorate.network.addresses import Address
+from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY
+from quorate.raft.core.voters import VoterSet
+from quorate.raft.log.initial_voters import normalized
 
 NEW_QUORUM_MS: Final = 24 * 3_600_000
 """A quorum counts as new for this long, and also for as long as it has no brokers."""

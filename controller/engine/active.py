@@ -73,11 +73,11 @@ from quorate.metadata.protocol.brokers import (
     BrokerRegistrationRequest,
     UnregisterBrokerRequest,
 )
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
-from quorate.metadata.server.shared_ids import first_address
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.server.shared_ids import first_address
 
 LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""

@@ -14,12 +14,12 @@ from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.guardrails import Violation
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
 from quorate.metadata.values import value_class
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.voters import NO_VOTERS, VoterHistory
+from quorate.server.voter_kinds import NO_FETCHERS, Fetchers
 
 PROBE_TIMEOUT_MS: Final = 500
 

@@ -34,7 +34,7 @@ from quorate.metadata.protocol.brokers import (
 )
 from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.records import AnyDataRecord
-from quorate.metadata.server.shared_ids import first_address, shared_ids
+from quorate.server.shared_ids import first_address, shared_ids
 
 _BROKER_REJOIN_REQUESTS: Final = (AlterPartitionRequest, ElectLeadersRequest)
 """These requests bring a broker back into its ISRs, and give it back its leaderships."""
@@ -102,7 +102,7 @@ class Leadership(Operations[UncommittedState]):
         groups = self.uncommitted.prepare(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
         if migration_guard.is_dual_written(context.image, request) and not isinstance(request, OwnOperation):
             # Slow to import. A controller that migrates has done so at its start.
-            from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
+            from quorate.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
 
             limits = ZnodeLimits(context.config.password_encoder_secret, context.config.jute_maxbuffer)
             for group in groups:

@@ -37,9 +37,9 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.former_isrs import NO_FORMER_ISRS
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
-from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records import AnyDataRecord
-from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
+from quorate.raft.core.voters import NO_VOTERS
+from quorate.server.voter_kinds import NO_FETCHERS, Fetchers
 
 MAX_COST_PER_TURN: Final = 3 * LONG_REQUEST_COST
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.network.addresses import is_loopback
+from quorate.network.addresses import is_loopback
 
 FAILURES_OF_DEAD_ADDRESS: Final = 3
 

@@ -12,11 +12,11 @@ from quorate.controller.fitness.entry import OwnEntry
 from quorate.controller.mixed.peer_settings import PeerSettings
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.network.connection import ClientSecurity
-from quorate.metadata.network.listener import Listener
-from quorate.metadata.raft.core.events import EndpointsApproved, Fitness
-from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.server.voter_kinds import registered_as_kafka
+from quorate.network.connection import ClientSecurity
+from quorate.network.listener import Listener
+from quorate.raft.core.events import EndpointsApproved, Fitness
+from quorate.raft.node import RaftNode
+from quorate.server.voter_kinds import registered_as_kafka
 
 _PROBE_INTERVAL_S: Final = 1.0
 _DEAD_INTERVAL_S: Final = 10.0

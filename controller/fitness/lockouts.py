@@ -10,7 +10,7 @@ from typing import Final
 
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.messages import LeaderAndEpoch
 
 ISOLATION_EXPIRES_MS: Final = 3_600_000
 """How long a voter yields after no broker has reached it. Only leading again shows whether that has been fixed."""

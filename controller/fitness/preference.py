@@ -14,8 +14,8 @@ from quorate.controller.mixed.peer_watch import MixedQuorumWatch
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed
 from quorate.metadata.ids import NodeId
-from quorate.metadata.raft.core.events import Fitness, FitnessChanged
-from quorate.metadata.raft.replica import Replica
+from quorate.raft.core.events import Fitness, FitnessChanged
+from quorate.raft.replica import Replica
 
 
 class LeaderPreference:

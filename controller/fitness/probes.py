@@ -12,15 +12,15 @@ import trio
 
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.image.cluster import BrokerRegistration
-from quorate.metadata.network.addresses import Address, SecurityProtocol
-from quorate.metadata.network.connection import CLIENT_ID, ClientSecurity, ConnectFailed, connect
-from quorate.metadata.network.failures import FailureKind
-from quorate.metadata.network.hosts import connect_to_host
-from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.security.settings import TLS_PROTOCOLS
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, DescribeClusterRequest
 from quorate.metadata.protocol.table import encode_request
 from quorate.metadata.records import BrokerEndpoint
+from quorate.network.addresses import Address, SecurityProtocol
+from quorate.network.connection import CLIENT_ID, ClientSecurity, ConnectFailed, connect
+from quorate.network.failures import FailureKind
+from quorate.network.hosts import connect_to_host
+from quorate.network.listener import Listener
+from quorate.network.security.settings import TLS_PROTOCOLS
 
 _MAX_PROBED: Final = 64
 """Only this many listeners are probed: the first ones, over all brokers. One running broker justifies a hand-over."""

@@ -17,12 +17,12 @@ from quorate.controller.fitness.entry_watch import EntryWatch
 from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
 from quorate.controller.state_machine import ControllerMachine
-from quorate.metadata.network.call import Call
-from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol import brokers, raft
-from quorate.metadata.raft.core.events import Fitness
-from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.server.metrics.families import Sample, gauge
+from quorate.network.call import Call
+from quorate.network.connection import ClientSecurity
+from quorate.raft.core.events import Fitness
+from quorate.raft.node import RaftNode
+from quorate.server.metrics.families import Sample, gauge
 
 UNFIT: Final = gauge(
     "controller_unfit",

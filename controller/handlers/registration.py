@@ -63,7 +63,7 @@ from quorate.metadata.records.features import (
     UNREGISTERED,
     UNREGISTERED_CONTROLLERS_SINCE,
 )
-from quorate.metadata.server.shared_ids import (
+from quorate.server.shared_ids import (
     controller_sharing_id,
     describe_id_taken_by_broker,
     describe_shared_id,

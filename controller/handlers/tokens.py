@@ -24,7 +24,7 @@ from quorate.metadata.protocol.tokens import (
     RenewDelegationTokenResponse,
 )
 from quorate.metadata.records import DelegationTokenRecord, RemoveDelegationTokenRecord
-from quorate.metadata.server.access.tokens import check_token_request_allowed, owns_or_renews, split_principal
+from quorate.server.access.tokens import check_token_request_allowed, owns_or_renews, split_principal
 
 MAX_PRINCIPAL_BYTES: Final = 32_767
 """The longest string in Kafka's record format. It applies to the principal's type and name together."""

@@ -23,8 +23,8 @@ from quorate.controller.wording import listed, one_line
 from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import ConfigRecord
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.reading import Reading
 
 CONTROLLERS_FILES: Final = "the controllers' files"
 """The `path` of these issues, which concern no znode."""

@@ -17,15 +17,15 @@ from quorate.metadata.findings import Category
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.features import METADATA_VERSION
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.nodes import (
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from quorate.zookeeper.kafka_znodes.nodes import (
     decode_cluster_id,
     decode_controller,
     decode_controller_epoch,
     decode_migration,
 )
-from quorate.metadata.zookeeper.znodes import Tree
+from quorate.zookeeper.znodes import Tree
 
 
 class Outcome(enum.StrEnum):

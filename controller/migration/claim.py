@@ -21,19 +21,19 @@ import trio
 
 from quorate.controller.migration.ownership import CLAIM_PATHS, ClaimZnodes
 from quorate.metadata.ids import Epoch, uuid_to_text
-from quorate.metadata.zookeeper.controller_fence import Fence
-from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.nodes import (
+from quorate.zookeeper.controller_fence import Fence
+from quorate.zookeeper.interface import ZooKeeper
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from quorate.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
     MigrationZnode,
     decode_controller_epoch,
     encode_controller,
     encode_migration,
 )
-from quorate.metadata.zookeeper.tree import version_after
-from quorate.metadata.zookeeper.znodes import (
+from quorate.zookeeper.tree import version_after
+from quorate.zookeeper.znodes import (
     MAX_ZNODE_BYTES,
     Check,
     Create,

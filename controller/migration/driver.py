@@ -36,15 +36,15 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import Kind
 from quorate.metadata.ids import ZERO_UUID, Epoch
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.supervision import survive
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.client.session import CannotConnect
-from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, Reading
-from quorate.metadata.zookeeper.kafka_znodes.writer import writes
-from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS, Write
-from quorate.metadata.zookeeper.znodes import Op, Tree, ZooKeeperError
+from quorate.network.supervision import survive
+from quorate.zookeeper.client.session import CannotConnect
+from quorate.zookeeper.interface import ZooKeeper
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.reading import Batch, Reading
+from quorate.zookeeper.kafka_znodes.writer import writes
+from quorate.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS, Write
+from quorate.zookeeper.znodes import Op, Tree, ZooKeeperError
 
 _S = DriverState
 

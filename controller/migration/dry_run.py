@@ -15,11 +15,11 @@ from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, ow
 from quorate.controller.migration.readiness import blockers
 from quorate.controller.migration.reconciler import Reconciler
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.client.session import CannotConnect
-from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
-from quorate.metadata.zookeeper.live_tree import read_tree
-from quorate.metadata.zookeeper.znodes import Tree, ZooKeeperError
+from quorate.zookeeper.client.session import CannotConnect
+from quorate.zookeeper.interface import ZooKeeper
+from quorate.zookeeper.kafka_znodes.reading import Reading
+from quorate.zookeeper.live_tree import read_tree
+from quorate.zookeeper.znodes import Tree, ZooKeeperError
 
 
 class DryRun:

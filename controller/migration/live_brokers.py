@@ -11,9 +11,9 @@ import trio
 from quorate.controller.migration.readiness import kafka_znodes
 from quorate.controller.migration.status import MigrationStatus
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
+from quorate.zookeeper.interface import ZooKeeper
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.znodes import ErrorCode, ZooKeeperError
 
 _REFRESH_MS: Final = 5_000
 _REFRESH_TIMEOUT_S: Final = 1.0

@@ -8,7 +8,7 @@ from quorate.controller.handlers.migration_guard import is_controlled_by_broker
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import MigrationStatus, needs_dual_write
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.server.metrics.families import Sample, counter, gauge, state_set
+from quorate.server.metrics.families import Sample, counter, gauge, state_set
 
 STATE: Final = state_set(
     "migration_state",

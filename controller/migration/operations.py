@@ -32,8 +32,8 @@ from quorate.metadata.records import (
     ZkMigrationStateRecord,
 )
 from quorate.metadata.records.codec import MalformedRecord, encode_records
-from quorate.metadata.zookeeper.kafka_znodes.paths import broker_config, topic_config
-from quorate.metadata.zookeeper.kafka_znodes.reading import Batch
+from quorate.zookeeper.kafka_znodes.paths import broker_config, topic_config
+from quorate.zookeeper.kafka_znodes.reading import Batch
 
 Operation = Callable[[Context], ControllerResult[None]]
 

@@ -23,16 +23,16 @@ from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.nodes import (
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from quorate.zookeeper.kafka_znodes.nodes import (
     NO_KRAFT_EPOCH,
     ControllerZnode,
     MigrationZnode,
     decode_controller,
     decode_migration,
 )
-from quorate.metadata.zookeeper.znodes import Znode
+from quorate.zookeeper.znodes import Znode
 
 T = TypeVar("T")
 

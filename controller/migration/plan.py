@@ -22,15 +22,15 @@ from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import ConfigRecord
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import in_order
-from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
-from quorate.metadata.zookeeper.kafka_znodes.nodes import NO_KRAFT_EPOCH
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
-from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, Entropy
-from quorate.metadata.zookeeper.znodes import Tree
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.issues import in_order
+from quorate.zookeeper.kafka_znodes.layout import WriteOptions
+from quorate.zookeeper.kafka_znodes.nodes import NO_KRAFT_EPOCH
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import Reading, ReadOptions
+from quorate.zookeeper.kafka_znodes.reconcile import reconcile
+from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, Entropy
+from quorate.zookeeper.znodes import Tree
 
 COPY_OVERHEAD_RECORDS: Final = 3
 """The records that begin and end the transaction, and the ZkMigrationState record."""

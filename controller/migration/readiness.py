@@ -11,11 +11,11 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.features import LIGHTWEIGHT
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker
-from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
-from quorate.metadata.zookeeper.znodes import Tree, Znode
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from quorate.zookeeper.kafka_znodes.nodes import decode_broker
+from quorate.zookeeper.kafka_znodes.reading import Reading
+from quorate.zookeeper.znodes import Tree, Znode
 
 _REMEDY_BEFORE_COPY: Final = (
     "Stop the cluster, and move it with `quorate migrate offline` (docs/offline-migration.md). Or migrate to Kafka's "

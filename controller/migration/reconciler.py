@@ -21,19 +21,19 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_PRESERVED, PreservedData
-from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
-from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, oversized_znodes
-from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_cluster_id
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
-from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
-from quorate.metadata.zookeeper.kafka_znodes.writes import Write
-from quorate.metadata.zookeeper.live_tree import differences, read_tree
-from quorate.metadata.zookeeper.znodes import Tree
+from quorate.zookeeper.interface import ZooKeeper
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.clients import NOTHING_PRESERVED, PreservedData
+from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from quorate.zookeeper.kafka_znodes.layout import WriteOptions
+from quorate.zookeeper.kafka_znodes.limits import ZnodeLimits, oversized_znodes
+from quorate.zookeeper.kafka_znodes.nodes import decode_cluster_id
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import Reading, ReadOptions
+from quorate.zookeeper.kafka_znodes.reconcile import reconcile
+from quorate.zookeeper.kafka_znodes.writes import Write
+from quorate.zookeeper.live_tree import differences, read_tree
+from quorate.zookeeper.znodes import Tree
 
 _MAX_READINGS: Final = 5
 """The maximum number of readings until two in a row are equal."""

@@ -16,8 +16,6 @@ from quorate.controller.migration.states import DriverState
 from quorate.controller.mixed.compared_settings import members
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Epoch
-from quorate.metadata.network.call import Call
-from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.protocol.migration import (
     FINALIZE,
     REPLACE,
@@ -28,7 +26,9 @@ from quorate.metadata.protocol.migration import (
     SteerMigrationResponse,
 )
 from quorate.metadata.records import MigrationOrder
-from quorate.metadata.server.metrics.families import Sample
+from quorate.network.call import Call
+from quorate.network.supervision import keep_running
+from quorate.server.metrics.families import Sample
 
 _FINALIZE_TIMEOUT_S: Final = 10.0
 """The timeout of a request to finalize. Its error says what the driver waits for; the client repeats the request, which

@@ -21,10 +21,10 @@ from quorate.metadata.findings import Category
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.redaction import is_secret_config
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.layout import is_storable, quota_settings
-from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
-from quorate.metadata.zookeeper.kafka_znodes.security import acl_node, why_no_acl_node
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.layout import is_storable, quota_settings
+from quorate.zookeeper.kafka_znodes.read_configs import is_password
+from quorate.zookeeper.kafka_znodes.security import acl_node, why_no_acl_node
 
 Value: TypeAlias = str | int | float | bool | None
 Fields: TypeAlias = Mapping[str, Value]

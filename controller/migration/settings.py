@@ -8,8 +8,8 @@ import attrs
 import trio
 
 from quorate.controller.mixed.compared_settings import ComparedSettings
-from quorate.metadata.zookeeper.kafka_znodes.secrets import Entropy
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
+from quorate.zookeeper.kafka_znodes.secrets import Entropy
+from quorate.zookeeper.znodes import JUTE_MAXBUFFER
 
 
 @attrs.frozen(kw_only=True)

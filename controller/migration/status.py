@@ -20,7 +20,7 @@ from quorate.metadata.findings import Finding
 from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.znodes import SessionState
+from quorate.zookeeper.znodes import SessionState
 
 _S = DriverState
 

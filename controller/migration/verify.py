@@ -28,10 +28,10 @@ from quorate.controller.migration.znode_rows import model_of_tree
 from quorate.metadata.findings import Category
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.redaction import redacted_id
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.categories import category_of
-from quorate.metadata.zookeeper.kafka_znodes.layout import unwritable
-from quorate.metadata.zookeeper.znodes import Tree
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.categories import category_of
+from quorate.zookeeper.kafka_znodes.layout import unwritable
+from quorate.zookeeper.znodes import Tree
 
 
 class Phase(enum.StrEnum):

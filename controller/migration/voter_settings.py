@@ -9,7 +9,7 @@ from quorate.controller.mixed.compared_settings import (
 from quorate.controller.mixed.peer_settings import ask_controller
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.ids import Endpoint, NodeId
-from quorate.metadata.network.connection import ClientSecurity
+from quorate.network.connection import ClientSecurity
 
 
 async def voter_settings(

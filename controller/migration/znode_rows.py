@@ -27,10 +27,10 @@ from quorate.controller.migration.rows import (
     partition_key,
 )
 from quorate.metadata.findings import Category
-from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
-from quorate.metadata.zookeeper.kafka_znodes.secrets import decode_secret
-from quorate.metadata.zookeeper.znodes import Tree, Znode
+from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from quorate.zookeeper.kafka_znodes.read_configs import is_password
+from quorate.zookeeper.kafka_znodes.secrets import decode_secret
+from quorate.zookeeper.znodes import Tree, Znode
 
 _KINDS: Final = {"Topic": 2, "Group": 3, "Cluster": 4, "TransactionalId": 5, "DelegationToken": 6, "User": 7}
 _OPERATION_NAMES: Final = (

@@ -12,5 +12,5 @@ voter_admission.py      whether a Kafka controller may become a voter now
 standby.py              keeps a standby from being counted as a voter
 
 `admin/mixed_quorum/` applies the same rules before a controller joins. Kafka's record format is served by
-`metadata/server/kafka_brokers/`, and followed by `metadata/server/kafka_controllers/`.
+`server/kafka_brokers/`, and followed by `server/kafka_controllers/`.
 """

@@ -21,23 +21,23 @@ from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue, base_name
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.network.addresses import SecurityProtocol, parse_protocol_map
-from quorate.metadata.network.security.jaas import parse_login_entry
-from quorate.metadata.network.security.principals import parse_rules
-from quorate.metadata.network.security.settings import (
-    SASL_PROTOCOLS,
-    STORE_KEYS,
-    TLS_PROTOCOLS,
-    listener_prefix,
-)
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
     DescribeConfigsResource,
     DescribeConfigsResult,
 )
-from quorate.metadata.server.config.node import NodeConfig
-from quorate.metadata.server.config.unused_keys import BUILT_IN_CLASSES
-from quorate.metadata.zookeeper.connect_string import ConnectString
+from quorate.network.addresses import SecurityProtocol, parse_protocol_map
+from quorate.network.security.jaas import parse_login_entry
+from quorate.network.security.principals import parse_rules
+from quorate.network.security.settings import (
+    SASL_PROTOCOLS,
+    STORE_KEYS,
+    TLS_PROTOCOLS,
+    listener_prefix,
+)
+from quorate.server.config.node import NodeConfig
+from quorate.server.config.unused_keys import BUILT_IN_CLASSES
+from quorate.zookeeper.connect_string import ConnectString
 
 Texts = Mapping[str, str | None]
 """The values of the keys that are set. None: the key is set, but its value cannot be seen."""

@@ -26,12 +26,12 @@ from quorate.controller.mixed.compared_settings import (
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey, is_quorum_of
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
-from quorate.metadata.network.failures import FailureKind
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResult
-from quorate.metadata.server.queries.cluster import CONTROLLERS
+from quorate.network.addresses import Address
+from quorate.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
+from quorate.network.failures import FailureKind
+from quorate.server.queries.cluster import CONTROLLERS
 
 _RETRY_INTERVAL_MS: Final = 5_000
 _DRIFT_INTERVAL_MS: Final = 2_000

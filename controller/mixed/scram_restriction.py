@@ -9,7 +9,7 @@ from typing import Final
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
-from quorate.metadata.server.config.settings import InvalidSettings, Reader
+from quorate.server.config.settings import InvalidSettings, Reader
 
 SCRAM_RESTRICTION: Final = Incompatibility(
     "scram-login",

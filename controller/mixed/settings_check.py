@@ -16,7 +16,7 @@ from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.controller.mixed.protections import ADMISSION, DEPENDS_ON_LEADER, has_further_user, rule_of
 from quorate.controller.wording import listed, one_line
 from quorate.metadata.configs.keys import TOPIC_KEYS
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 
 _PREDECESSORS: Final = "\0"
 """A placeholder for the predecessors' names in a finding's text. It is replaced once all affected nodes are known."""

@@ -16,7 +16,7 @@ from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
 from quorate.metadata.records.features import RETURNING_TO_KAFKA
-from quorate.metadata.server.voter_kinds import is_returning_to_kafka
+from quorate.server.voter_kinds import is_returning_to_kafka
 
 _SHORTEST_WAIT_MS: Final = 30_000
 """A request counts for at least this long, so that no new job begins before a refused client has asked again."""

@@ -4,7 +4,7 @@ The declarations are in `topics`, `nodes`, `settings`, `security`, `flow`, `migr
 `opaque`, written with `declare`. `codec` and `kafka_format` encode them, `features` chooses their versions,
 `redaction` hides their secrets, and `image.delta` replays them.
 
-This module lists Kafka's data records, so `metadata/raft` does not import it. Raft imports `declare`, `control`,
+This module lists Kafka's data records, so `raft` does not import it. Raft imports `declare`, `control`,
 `batch`, `batching` and `codec`.
 """
 

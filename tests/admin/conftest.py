@@ -7,7 +7,7 @@ import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.entry import main
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import dev_cluster
 from tests.rigs.commands import Ran
 

@@ -5,9 +5,6 @@ import shutil
 import uuid
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import (
     FeatureLevelRecord,
     LeaderChangeRecord,
@@ -16,6 +13,9 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
+from quorate.raft.log.snapshot_format import SnapshotComposer
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 WALL_MS = 1_700_000_000_000

@@ -11,8 +11,8 @@ from quorate.admin.console.sources import StoredSource
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.image.writer import digest
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.records import BrokerEndpoint, FeatureLevelRecord, RegisterControllerRecord
+from quorate.network.addresses import Address
 from tests.admin.standby_directories import (
     WITHIN_S,
     append,

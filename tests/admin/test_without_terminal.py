@@ -16,7 +16,7 @@ from quorate.admin.recovery import recover, recovered_controller, sources
 from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.library.reporting import CollectedWarnings
-from quorate.metadata.network.addresses import parse_servers
+from quorate.network.addresses import parse_servers
 from tests.admin.command import dev_cluster
 from tests.admin.disks import Disk, topic
 from tests.rigs.commands import environment

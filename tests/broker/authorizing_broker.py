@@ -9,13 +9,13 @@ from quorate.broker.server import BrokerServer
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.server.queries.read_scheduler import ReadScheduler
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.queries.read_scheduler import ReadScheduler
 from tests.broker.server_rig import CONFIG, QUORUM
 from tests.controller.server_rig import Sent
-from tests.metadata.network.security.cases import SECRET
-from tests.metadata.network.security.rights import ALICE, Right, acl_records
-from tests.metadata.server.queries.small_clusters import Broker, Cluster, Partition
+from tests.network.security.cases import SECRET
+from tests.network.security.rights import ALICE, Right, acl_records
+from tests.server.queries.small_clusters import Broker, Cluster, Partition
 
 GUARDED = attrs.evolve(CONFIG, authorizer_class=STANDARD_AUTHORIZER, super_users=frozenset({"User:node"}))
 CLUSTER = Cluster(

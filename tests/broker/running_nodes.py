@@ -14,10 +14,10 @@ from quorate.broker.main import run_broker
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.metadata.ids import Endpoint, NodeId
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, open_client
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.server.startup import Running
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import ClusterClient, open_client
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.server.startup import Running
 from tests.rigs.ports import free_port
 
 BROKER, CONTROLLER = NodeId(1), NodeId(3001)

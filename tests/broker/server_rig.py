@@ -12,15 +12,15 @@ from quorate.broker.forwarder import Forwarder
 from quorate.broker.server import BrokerServer
 from quorate.metadata.ids import Epoch, NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.listener import Listener
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import decode_request
-from quorate.metadata.raft.status.quorum import QuorumStatus, ReplicaStatus
-from quorate.metadata.server.queries.read_scheduler import ReadScheduler
+from quorate.network.listener import Listener
+from quorate.raft.status.quorum import QuorumStatus, ReplicaStatus
+from quorate.server.queries.read_scheduler import ReadScheduler
 from tests.broker.wire import Sent, Wire, leader
-from tests.metadata.network.streams import Client, MemorySource
-from tests.metadata.server.queries.small_clusters import Broker, Cluster, Partition
+from tests.network.streams import Client, MemorySource
+from tests.server.queries.small_clusters import Broker, Cluster, Partition
 
 TEXTS = {
     "process.roles": "broker",

@@ -12,13 +12,13 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import cluster
 from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
-from quorate.metadata.server.queries.read_scheduler import SLOW_READ_COST, ReadScheduler
+from quorate.server.queries.read_scheduler import SLOW_READ_COST, ReadScheduler
 from tests.broker.authorizing_broker import CLUSTER, AuthorizingBroker, with_rights
 from tests.controller.server_rig import Sent
-from tests.metadata.network.security.cases import BROKER_READS, READS, SECRET, WRITES, Case
-from tests.metadata.network.security.rights import ALICE, Right, on_cluster, on_topic
-from tests.metadata.server.access import authorizers
-from tests.metadata.server.queries.small_clusters import Cluster, Partition
+from tests.network.security.cases import BROKER_READS, READS, SECRET, WRITES, Case
+from tests.network.security.rights import ALICE, Right, on_cluster, on_topic
+from tests.server.access import authorizers
+from tests.server.queries.small_clusters import Cluster, Partition
 
 ANONYMOUS = "User:ANONYMOUS"
 ALL_READS = (*READS, *BROKER_READS)

@@ -10,9 +10,9 @@ import trio
 from quorate.broker.auto_format import ClusterIdUnknown
 from quorate.broker.config import BrokerConfig
 from quorate.broker.main import run_broker
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
-from quorate.metadata.raft.log.errors import NotFormatted
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
+from quorate.raft.log.errors import NotFormatted
 from tests.broker.running_nodes import (
     CLUSTER_ID,
     TIMEOUT_MS,

@@ -9,12 +9,12 @@ import trio.testing
 
 from quorate.broker.controller_links import CONNECT_MS, ControllerLinks
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, FailureKind, negotiate
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.table import API_VERSIONS, decode_request, encode_response, offered
-from tests.metadata.network.streams import Client
+from quorate.network.addresses import Address
+from quorate.network.connection import ConnectFailed, Connection, Failure, FailureKind, negotiate
+from tests.network.streams import Client
 
 ONE = Endpoint("CONTROLLER", "one", 9093)
 TWO = Endpoint("CONTROLLER", "two", 9093)

@@ -15,7 +15,6 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.network.connection import FailureKind
 from quorate.metadata.protocol.brokers import (
     BrokerHeartbeatRequest,
     BrokerHeartbeatResponse,
@@ -26,6 +25,7 @@ from quorate.metadata.protocol.brokers import (
 )
 from quorate.metadata.records import RegisterBrokerRecord
 from quorate.metadata.records.features import format_records
+from quorate.network.connection import FailureKind
 from tests.broker.wire import Wire, failure, leader
 
 Clock = trio.testing.MockClock

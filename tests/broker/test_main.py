@@ -13,8 +13,6 @@ from structlog.testing import capture_logs
 from quorate.broker.main import CannotJoin, run_broker
 from quorate.controller.main import run_controller
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.raft import (
     DescribeQuorumRequest,
@@ -27,7 +25,9 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicsRequest,
     DeleteTopicState,
 )
-from quorate.metadata.server.startup import CannotListen
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
+from quorate.server.startup import CannotListen
 from tests.broker.running_nodes import (
     BROKER,
     CLUSTER_ID,
@@ -209,7 +209,7 @@ async def test_a_controller_warns_of_another_quorum(
         said.update(why)
         warned.set()
 
-    monkeypatch.setattr("quorate.metadata.server.bootstrap_check._log", SimpleNamespace(warning=warning))
+    monkeypatch.setattr("quorate.server.bootstrap_check._log", SimpleNamespace(warning=warning))
     both = [Address("127.0.0.1", one.port) for one in (place, other)]
     later = attrs.evolve(other.controller(), bootstrap_servers=tuple(both))
     with trio.fail_after(LONGEST_S):

@@ -25,7 +25,7 @@ from quorate.broker.metrics import (
     STATE,
     broker_samples,
 )
-from quorate.metadata.server.metrics.families import Family
+from quorate.server.metrics.families import Family
 from tools.pages.metrics import declared_in
 
 

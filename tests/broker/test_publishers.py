@@ -23,7 +23,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.features import format_records
 from tests.broker.logs import sealed
-from tests.metadata.network.security.rights import acl_records, on_topic
+from tests.network.security.rights import acl_records, on_topic
 from tests.rigs.counting import lines_executed
 
 REGISTER = RegisterBrokerRecord(

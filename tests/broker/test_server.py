@@ -15,7 +15,6 @@ from quorate.broker.forwarding import FORWARD_TIMEOUT_MS
 from quorate.metadata.configs.codes import AlterOperation
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
-from quorate.metadata.network.connection import FailureKind
 from quorate.metadata.protocol.cluster import (
     ApiVersion,
     ApiVersionsRequest,
@@ -51,11 +50,12 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsResponse,
     DescribeTopicPartitionsRequest,
 )
-from quorate.metadata.server.queries.read_scheduler import SLOW_READ_COST
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.network.connection import FailureKind
+from quorate.server.queries.read_scheduler import SLOW_READ_COST
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.broker.server_rig import CONFIG, QUORUM, TEXTS, inner, serving
 from tests.broker.wire import Sent, failure, leader
-from tests.metadata.server.queries.small_clusters import Broker, Cluster, Partition
+from tests.server.queries.small_clusters import Broker, Cluster, Partition
 
 Clock = trio.testing.MockClock
 
@@ -167,7 +167,7 @@ async def test_a_bug_in_a_read_fails_only_that_request(
 
     async with serving() as rig:
         with monkeypatch.context() as patched, structlog.testing.capture_logs() as logs:
-            patched.setattr("quorate.metadata.server.queries.image_reads.metadata_response", tripped)
+            patched.setattr("quorate.server.queries.image_reads.metadata_response", tripped)
             response = await rig.ask(MetadataRequest(topics=(MetadataRequestTopic(name="t"),)), 13)
         assert response.error_code is ErrorCode.unknown_server_error
         assert [line["event"] for line in logs] == ["unexpected error"]

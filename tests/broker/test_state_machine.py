@@ -9,9 +9,9 @@ from quorate.broker.state_machine import BrokerMachine
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import BeginTransactionRecord, TopicRecord
 from quorate.metadata.records.features import format_records
+from quorate.raft.core.messages import LeaderAndEpoch
 from tests.broker.logs import leader_change, sealed
 from tests.broker.wire import leader
 

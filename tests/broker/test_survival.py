@@ -12,10 +12,10 @@ import trio
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.main import run_controller
 from quorate.metadata.errors import ErrorCode, InvariantViolated
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import connect
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.network.addresses import Address
+from quorate.network.connection import connect
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.broker.running_nodes import LONGEST_S, TIMEOUT_MS, broker_running, client_of, place
 
 __all__ = ["place"]
@@ -75,8 +75,8 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
     names = [
         "controller.main.keep_registered",
         "controller.main.warn_of_other_quorums",
-        "metadata.server.kafka_brokers.snapshots.KafkaSnapshots.run",
-        "metadata.server.converted_snapshots.OlderReaderService.run",
+        "server.kafka_brokers.snapshots.KafkaSnapshots.run",
+        "server.converted_snapshots.OlderReaderService.run",
         "controller.main.freeze_as_topics_change",
     ]
     planted = [plant(monkeypatch, name) for name in names]
@@ -95,7 +95,7 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
     [
         "controller.server.ControllerServer.handle",
         "controller.server.ControllerServer._read_now",
-        "metadata.server.quorum_service.describe_quorum_response",
+        "server.quorum_service.describe_quorum_response",
     ],
 )
 async def test_bug_in_a_read_of_the_leader_costs_one_request(place, monkeypatch, unexpected_errors, name):
@@ -112,7 +112,7 @@ async def test_bug_in_a_read_of_the_leader_costs_one_request(place, monkeypatch,
 
 @pytest.mark.parametrize(
     "name",
-    ["metadata.raft.service._FetchResponses.send", "broker.lifecycle_manager.LifecycleManager._carry_out"],
+    ["raft.service._FetchResponses.send", "broker.lifecycle_manager.LifecycleManager._carry_out"],
 )
 async def test_broker_joins_and_forwards_despite_a_bug(place, monkeypatch, unexpected_errors, name):
     plant(monkeypatch, name)
@@ -135,7 +135,7 @@ async def test_broker_joins_and_forwards_despite_a_bug(place, monkeypatch, unexp
     ("name", "error"),
     [
         ("controller.main.keep_registered", InvariantViolated),
-        ("metadata.raft.applier.Applier.run_slice", PlantedBug),
+        ("raft.applier.Applier.run_slice", PlantedBug),
     ],
 )
 async def test_broken_invariant_or_failed_replay_ends_the_controller(place, monkeypatch, name, error):

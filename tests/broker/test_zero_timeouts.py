@@ -6,14 +6,14 @@ import pytest
 import trio
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol import topics
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.protocol.raft import AddRaftVoterRequest
 from quorate.metadata.protocol.table import APIS, has_error
-from quorate.metadata.raft.core.events import TimePassed
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
+from quorate.raft.core.events import TimePassed
 from tests.broker import server_rig
 from tests.broker.running_nodes import LONGEST_S, TIMEOUT_MS, broker_running, controller_running, formatted
 from tests.broker.wire import leader

@@ -5,8 +5,8 @@ from typing import Any
 import attrs
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
-from quorate.metadata.network.connection import Failure, FailureKind, OnResponse
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.network.connection import Failure, FailureKind, OnResponse
+from quorate.raft.core.messages import LeaderAndEpoch
 
 
 @attrs.frozen

@@ -21,7 +21,7 @@ import trio
 from kazoo.security import make_acl, make_digest_acl
 
 from quorate.admin.ports import HeldPorts
-from quorate.metadata.zookeeper.znodes import MAX_TTL_MS
+from quorate.zookeeper.znodes import MAX_TTL_MS
 from tests.compatibility.releases import check_out, command_of, member_command
 from tests.ensemble.storage.artefacts import LOGIN, client, served_by
 from tests.rigs.waiting import wait_until

@@ -10,9 +10,9 @@ import pytest
 from quorate.admin.directories.offline_log import LogFiles, described
 from quorate.admin.entry import main
 from quorate.metadata.image.writer import packed_snapshot_records
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.records import FeatureLevelRecord, FormerIsrRecord, KRaftVersionRecord
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log.directory import open_directory
 from tests.admin.disks import Disk, recovery_state, topic
 from tests.compatibility.releases import COMMITS, RELEASES, check_out, command_of, since
 from tests.e2e.conftest import needs

@@ -11,9 +11,9 @@ import quorate
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.controller.handlers.roll_call import roll_call_brokers
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import read_meta
-from quorate.metadata.raft.log.successors import MetSuccessors
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import read_meta
+from quorate.raft.log.successors import MetSuccessors
 from tests import unpack
 from tests.admin.command import dev_cluster
 from tests.compatibility.printed import without_new_members

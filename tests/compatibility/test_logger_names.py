@@ -22,7 +22,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResource,
 )
-from quorate.metadata.server.log_levels import LOG_LEVELS
+from quorate.server.log_levels import LOG_LEVELS
 from tests import PACKAGES, ROOT
 from tests.house_rules import Repository
 
@@ -87,7 +87,7 @@ def test_a_released_name_still_sets_the_level_of_its_logger(written, monkeypatch
 
 
 def test_every_logger_is_listed_before_its_first_line():
-    unused = runpy.run_path(str(ROOT / "metadata/server/log_levels.py"))["LOG_LEVELS"]
+    unused = runpy.run_path(str(ROOT / "server/log_levels.py"))["LOG_LEVELS"]
 
     assert unused.all().keys() == {"root", *declared_names()}, "update LOGGERS in log_levels.py"
 

@@ -46,7 +46,7 @@ print(*sys.modules)
 print(threading.active_count())
 """
 _COMMAND_LINE = ("typer", "quorate.admin")
-_SERVERS = ("quorate.controller", "quorate.broker", "quorate.ensemble", "quorate.metadata.server")
+_SERVERS = ("quorate.controller", "quorate.broker", "quorate.ensemble", "quorate.server")
 _SLOW = ("rich", "structlog", "kio", "cryptography")
 
 

@@ -19,8 +19,8 @@ from quorate.metadata import records as r
 from quorate.metadata.image import tree
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.writer import digest
-from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
-from quorate.metadata.zookeeper.kafka_znodes.writer import writes
+from quorate.zookeeper.kafka_znodes.layout import WriteOptions
+from quorate.zookeeper.kafka_znodes.writer import writes
 from tests import ROOT
 from tests.completeness.sample_log import RECORDS, Step, batches_of, steps
 
@@ -117,7 +117,7 @@ READERS = [
         hint="Its public values are in values.py and views.py beside it.",
     ),
     Reader(
-        "metadata/zookeeper/kafka_znodes/writer.py",
+        "zookeeper/kafka_znodes/writer.py",
         _is_written_to_zookeeper,
         {
             "no znode has them": (*NOT_IN_ZOOKEEPER, "features", r.ClearElrRecord),

@@ -15,8 +15,8 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.entry import main
 from quorate.admin.text.config_text import properties_text
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.security.jaas import DIGEST
+from quorate.network.addresses import Address
+from quorate.network.security.jaas import DIGEST
 from tests.admin.command import dev_cluster
 from tests.e2e.scraping import ask
 from tests.ensemble.peer_logins import passwords, sasl_keys

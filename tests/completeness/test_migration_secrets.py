@@ -10,14 +10,14 @@ import trio
 
 from quorate.ensemble import child
 from quorate.metadata.image.security import DelegationToken, ScramCredential
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.configs import encode_credential
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
-from quorate.metadata.zookeeper.kafka_znodes.security import encode_token
-from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
-from quorate.metadata.zookeeper.tree_loading import load_tree
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.configs import encode_credential
+from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
+from quorate.zookeeper.kafka_znodes.security import encode_token
+from quorate.zookeeper.tree_dump import Dump, dump_lines
+from quorate.zookeeper.tree_loading import load_tree
 from tests.admin.console.logs import Log
 from tests.admin.offline_migration.hosts import Host
 from tests.admin.offline_migration.stopped import (
@@ -158,7 +158,7 @@ def test_the_report_of_a_malformed_znode_does_not_quote_its_secret(tmp_path, sam
     output = call_main("migrate", "plan", "--dump", dump).output
 
     assert path in output
-    assert_no_secret(output, "see metadata/zookeeper/kafka_znodes/")
+    assert_no_secret(output, "see zookeeper/kafka_znodes/")
     assert "ssl.key.password" in _printed(
         f"migrate verify --dump {dump} -d {sample_directory} --output json", 10
     )

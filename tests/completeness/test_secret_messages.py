@@ -57,9 +57,9 @@ def test_a_message_of_kafkas_protocol_hides_each_field_that_may_be_secret():
 @pytest.mark.parametrize(
     "module",
     [
-        "metadata.zookeeper.messages",
-        "metadata.zookeeper.sessions",
-        "metadata.zookeeper.transactions",
+        "zookeeper.messages",
+        "zookeeper.sessions",
+        "zookeeper.transactions",
         "ensemble.live_sessions",
     ],
 )

@@ -5,8 +5,8 @@ import pytest
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.configs.keys import BROKER_KEYS
-from quorate.metadata.server.config.settings import InvalidSettings, settings_of
-from quorate.metadata.zookeeper.client.connect_settings import SECRET as OF_ZOOKEEPER
+from quorate.server.config.settings import InvalidSettings, settings_of
+from quorate.zookeeper.client.connect_settings import SECRET as OF_ZOOKEEPER
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.node import load_zookeeper_node
 from tests.rigs.planted_secrets import assert_no_secret, secret
@@ -41,4 +41,4 @@ def test_the_error_for_a_mistake_does_not_quote_a_secret(tmp_path, file):
             with pytest.raises(InvalidSettings) as raised:
                 load(path, {})
 
-            assert_no_secret(str(raised.value), "see metadata/server/config/")
+            assert_no_secret(str(raised.value), "see server/config/")

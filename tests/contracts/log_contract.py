@@ -1,4 +1,4 @@
-"""What every `Log` must do, whatever it is made of (`metadata/raft/core/log_interface.py`).
+"""What every `Log` must do, whatever it is made of (`raft/core/log_interface.py`).
 
 Subclass `LogContract` and say how one is made; `reopened` where it lives longer than the process. After each step the
 summary is compared with one worked out from the batches themselves, so a log cannot drift away from its content.
@@ -11,10 +11,10 @@ import pytest
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.log_interface import EpochStart, Log, LogSummary, SnapshotNotFound
 from quorate.metadata.records import KRaftVersionRecord, LeaderChangeRecord
 from quorate.metadata.records.batch import CorruptBatch
-from tests.metadata.raft.log.building import (
+from quorate.raft.core.log_interface import EpochStart, Log, LogSummary, SnapshotNotFound
+from tests.raft.log.building import (
     batch,
     control,
     everything,

@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from quorate.metadata.raft.core.log_interface import Log
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.memory import MemoryLog
-from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
+from quorate.raft.core.log_interface import Log
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.memory import MemoryLog
+from quorate.raft.log.segments import LogConfig, SegmentedLog
 from tests.contracts.log_contract import LogContract
 
 SMALL = LogConfig(segment_bytes=1, preallocate_bytes=4096, reserve_bytes=4096)

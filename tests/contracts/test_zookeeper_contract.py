@@ -11,8 +11,8 @@ import pytest
 import trio
 
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.znodes import (
+from quorate.zookeeper.interface import ZooKeeper
+from quorate.zookeeper.znodes import (
     Check,
     Create,
     Delete,

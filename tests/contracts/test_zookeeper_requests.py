@@ -21,10 +21,10 @@ from kazoo.security import ACL, Id, make_digest_acl, make_digest_acl_credential
 from puresasl.client import SASLClient
 
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.zookeeper.client.session import CannotConnect, connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
-from quorate.metadata.zookeeper.znodes import Create, ErrorCode, EventType, SetData, ZooKeeperError
+from quorate.zookeeper.client.session import CannotConnect, connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
+from quorate.zookeeper.znodes import Create, ErrorCode, EventType, SetData, ZooKeeperError
 from tests.contracts.zookeepers import members_in_a_thread
 from tests.e2e.java.artifacts import QUICK_START, class_path
 from tests.rigs.zookeeper_client import PATIENCE_S, Port, RawClient

@@ -15,12 +15,12 @@ from kazoo.protocol.serialization import CloseInstance
 
 from quorate.ensemble.main import running_server
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.zookeeper.client.session import KazooZooKeeper, connected
-from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
+from quorate.zookeeper.client.session import KazooZooKeeper, connected
+from quorate.zookeeper.interface import ConnectSettings, ZooKeeper
 from tests.ensemble.running_members import running_members
-from tests.metadata.zookeeper.faulty import FaultyServer
 from tests.rigs.zookeeper_client import Port
 from tests.rigs.zookeeper_servers import SHORT_TICK_MS
+from tests.zookeeper.faulty import FaultyServer
 
 
 class Ensemble(Protocol):

@@ -22,7 +22,6 @@ from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
-from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
 from quorate.metadata.records import (
     AnyDataRecord,
     BrokerEndpoint,
@@ -34,6 +33,7 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.records.features import LIGHTWEIGHT, format_records
+from quorate.raft.core.voters import NO_VOTERS, VoterHistory
 
 CLUSTER_ID = "quorate-test-cluster"
 SESSION_MS = 9_000

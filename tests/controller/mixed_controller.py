@@ -6,11 +6,11 @@ from quorate.controller.engine.limits import EngineLimits
 from quorate.metadata.ids import Offset, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import image_records
-from quorate.metadata.raft.core.voters import VoterHistory, VoterSet, voter_entry
 from quorate.metadata.records import FeatureLevelRecord
 from quorate.metadata.records.batching import BatchLimit
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
-from quorate.metadata.server.voter_kinds import Fetchers
+from quorate.raft.core.voters import VoterHistory, VoterSet, voter_entry
+from quorate.server.voter_kinds import Fetchers
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.stepped_controller import (
     NODE,

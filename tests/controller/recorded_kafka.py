@@ -9,22 +9,22 @@ import trio
 from quorate.controller.main import run_controller
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, Endpoint, NodeId, OffsetAndEpoch
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.binding import listen
-from quorate.metadata.network.listener import Listener
 from quorate.metadata.protocol import brokers, raft
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.table import offered
-from quorate.metadata.raft.core.messages import FetchResponse, FetchSnapshotResponse, LeaderAndEpoch
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.log.layout import snapshot_id_of
-from quorate.metadata.raft.messages_codec import fetched_to_wire
 from quorate.metadata.records.kafka_format import read_batches
-from quorate.metadata.server.kafka_brokers.fetch import snapshot_to_kafka
+from quorate.network.addresses import Address
+from quorate.network.binding import listen
+from quorate.network.listener import Listener
+from quorate.raft.core.messages import FetchResponse, FetchSnapshotResponse, LeaderAndEpoch
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.layout import snapshot_id_of
+from quorate.raft.messages_codec import fetched_to_wire
+from quorate.server.kafka_brokers.fetch import snapshot_to_kafka
 from tests.metadata.records.kafka_logs import ARTEFACTS
-from tests.metadata.server.listener_ports import config
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import until
+from tests.server.listener_ports import config
 
 CLUSTER_ID = "abcdefghijklmnopqrstuA"
 LEADER_ID = 70

@@ -11,17 +11,17 @@ from quorate.controller.server import ControllerServer
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Endpoint, Epoch, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.call import Call, respond_to_read
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request
-from quorate.metadata.raft.core import messages
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
-from quorate.metadata.server.voter_kinds import Fetchers
+from quorate.network.call import Call, respond_to_read
+from quorate.raft.core import messages
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.kafka_brokers.service import KafkaBrokerService
+from quorate.server.voter_kinds import Fetchers
 from tests.controller.cluster_state import config
-from tests.metadata.raft.node_rig import ReplicaQueries
 from tests.paper.rig import CoreRig
+from tests.raft.node_rig import ReplicaQueries
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 NOW_MS = 50_000

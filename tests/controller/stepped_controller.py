@@ -35,11 +35,11 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
 from quorate.metadata.records import AnyDataRecord, LeaderChangeRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.voters import NO_VOTERS, VoterHistory
+from quorate.server.voter_kinds import NO_FETCHERS, Fetchers
 from tests.controller.cluster_state import CLUSTER_ID, config, directory, incarnation
 
 NODE = NodeId(3000)

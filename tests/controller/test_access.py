@@ -13,16 +13,16 @@ from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.server import ControllerServer
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.call import envelope_of
 from quorate.metadata.protocol import cluster, topics
 from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
+from quorate.network.call import envelope_of
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, decided
-from tests.metadata.network.security.cases import READS, SECRET, WRITES, Case
-from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster, on_topic
+from tests.network.security.cases import READS, SECRET, WRITES, Case
+from tests.network.security.rights import ALICE, Right, acl_records, on_cluster, on_topic
 
 NODE = "User:node"
 ANONYMOUS = "User:ANONYMOUS"

@@ -18,11 +18,11 @@ from quorate.controller.findings import (
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.protocol.brokers import Listener, UnregisterBrokerRequest
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.controller.cluster_state import config
 from tests.controller.hosted_controller import HostedController
 from tests.controller.stepped_controller import create, data_batch, registration
-from tests.metadata.network.security.rights import acl_records, on_topic
+from tests.network.security.rights import acl_records, on_topic
 
 SESSION_MS = 9_000
 

@@ -19,8 +19,8 @@ from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.protocol.configs import IncrementalAlterConfigsRequest
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import ClientQuotaRecord, QuotaEntity, TopicRecord, ZkMigrationStateRecord
+from quorate.raft.core.messages import LeaderAndEpoch
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.handlers import quota_requests
 from tests.controller.handlers.config_requests import (

@@ -9,13 +9,13 @@ from quorate.controller.server import ControllerServer
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint, quorum_name
 from quorate.metadata.protocol import raft
-from quorate.metadata.raft.core import messages
-from quorate.metadata.raft.core.recovery_ids import Generation, is_successor
-from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
-from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
+from quorate.raft.core import messages
+from quorate.raft.core.recovery_ids import Generation, is_successor
+from quorate.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
+from quorate.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.server_rig import CLUSTER, STANDARD_AUTHORIZER, FakeBackend, Sent, config
-from tests.metadata.server.kafka_brokers.fetch_rig import asking
 from tests.paper.rig import KEYS
+from tests.server.kafka_brokers.fetch_rig import asking
 
 ENDPOINT = Endpoint("CONTROLLER", "host", 9093)
 KAFKA_FETCH = attrs.evolve(asking(), cluster_id=CLUSTER)

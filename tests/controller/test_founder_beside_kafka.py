@@ -7,9 +7,9 @@ import pytest
 
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, DescribeClusterResponse
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.records import FeatureLevelRecord
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.errors import StorageRefused
 from tests.controller.recorded_kafka import CLUSTER_ID, RecordedKafka, standby_of
 
 

@@ -17,7 +17,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResource,
 )
-from quorate.metadata.server.log_levels import LOG_LEVELS, LogLevels
+from quorate.server.log_levels import LOG_LEVELS, LogLevels
 from tests.controller.cluster_state import permit_only
 
 SET, DELETE, APPEND, SUBTRACT = AlterOperation

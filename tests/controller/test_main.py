@@ -12,12 +12,12 @@ import trio
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.metadata.ids import Endpoint, NodeId
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.server.startup import CannotListen
-from tests.metadata.server.listener_ports import can_be_bound, config
+from quorate.network.addresses import Address
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.errors import StorageRefused
+from quorate.server.startup import CannotListen
 from tests.rigs.ports import free_port
+from tests.server.listener_ports import can_be_bound, config
 
 LONGEST_S = 40
 

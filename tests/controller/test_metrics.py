@@ -5,7 +5,7 @@ import attrs
 from quorate.controller import metrics
 from quorate.controller.engine.counters import Counters
 from quorate.controller.metrics import ACTIVE, COUNTERS, PARKED, QUEUE, controller_samples
-from quorate.metadata.server.metrics.families import Family
+from quorate.server.metrics.families import Family
 from tests.controller.stepped_controller import (
     SteppedController,
     controller_with_broker,

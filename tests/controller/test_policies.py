@@ -29,7 +29,7 @@ from quorate.metadata.protocol.topics import (
     CreatableTopicConfig,
     CreateTopicsRequest,
 )
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.server.config.settings import InvalidSettings
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.stepped_controller import SteppedController, create
 

@@ -7,10 +7,10 @@ import trio
 from quorate.controller.engine.events import PROBE_TIMEOUT_MS, PortState, Probe
 from quorate.controller.port_probes import PortProber, probe_port
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
-from quorate.metadata.raft.messages_codec import request_to_wire
-from quorate.metadata.server.kafka_brokers.fetch import fetch_from_kafka
+from quorate.raft.messages_codec import request_to_wire
+from quorate.server.kafka_brokers.fetch import fetch_from_kafka
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, serving
-from tests.metadata.server.kafka_brokers.fetch_rig import asking
+from tests.server.kafka_brokers.fetch_rig import asking
 
 LOOPBACK = "127.0.0.1"
 

@@ -6,15 +6,15 @@ import pytest
 
 from quorate.controller.refused_logs import RefusedLogs
 from quorate.metadata.ids import ReplicaKey
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.epochs import EpochHistory
-from quorate.metadata.raft.core.log_interface import EpochStart
-from quorate.metadata.raft.core.messages import FetchRequest
-from quorate.metadata.raft.core.state import LogState
-from quorate.metadata.raft.core.voters import VoterHistory
-from quorate.metadata.server.voter_kinds import Fetchers
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.epochs import EpochHistory
+from quorate.raft.core.log_interface import EpochStart
+from quorate.raft.core.messages import FetchRequest
+from quorate.raft.core.state import LogState
+from quorate.raft.core.voters import VoterHistory
+from quorate.server.voter_kinds import Fetchers
 from tests.controller.cluster_state import ClusterState
-from tests.metadata.raft.log.building import point, voters
+from tests.raft.log.building import point, voters
 
 
 def leader(directory, *, kafkas=(), log_start=0, is_static=False, kafka_offsets=()):

@@ -15,10 +15,10 @@ from quorate.metadata.ids import Endpoint
 from quorate.metadata.image.cluster import ClusterImage, ControllerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records.features import SNAPSHOT_FORMAT
-from tests.metadata.network.names import Stub, names
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.voters import NO_VOTERS
+from tests.network.names import Stub, names
 from tests.paper.rig import CoreRig
 
 __all__ = ["names"]

@@ -14,17 +14,17 @@ from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.server import ControllerServer
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
-from quorate.metadata.network.call import Call, envelope_of
 from quorate.metadata.protocol import brokers, cluster, configs, raft, topics
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import APIS, Access, decode_response, encode_response
-from quorate.metadata.raft.core import messages
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.roles import Follower
-from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
+from quorate.network.call import Call, envelope_of
+from quorate.raft.core import messages
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.roles import Follower
+from quorate.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
+from quorate.server.kafka_controllers.dialect import KafkaDialect
 from tests.controller.cluster_state import ClusterState
 from tests.controller.server_rig import CLUSTER, NOW_MS, FakeBackend, Sent, leads, serving
 from tests.metadata.protocol.messages import values

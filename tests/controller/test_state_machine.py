@@ -21,11 +21,11 @@ from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.errors import ErrorCode, FatalError
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.network import workers
-from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
+from quorate.network import workers
+from quorate.raft.core.voters import NO_VOTERS, VoterHistory
 from tests.controller.cluster_state import CLUSTER_ID, ClusterState
 from tests.controller.stepped_controller import SteppedController, create
-from tests.metadata.network.security.rights import acl_records, on_topic
+from tests.network.security.rights import acl_records, on_topic
 
 
 @attrs.define

@@ -9,7 +9,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 from tests.deploy.files import CONTROLLERS, DEPLOY
 from tests.e2e.conftest import needs
 from tests.e2e.scraping import ask

@@ -21,7 +21,7 @@ import yaml
 
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 from tests.deploy.files import CONTROLLERS, DEPLOY, Deployment, instruction, pod_variables, prometheus_file
 from tests.e2e.scraping import ask
 from tests.rigs.fork_server import read_at_start

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 import quorate
-from quorate.metadata.server.config.files import read_properties
+from quorate.server.config.files import read_properties
 from tests.deploy.files import BOTH, RELEASED, Deployment, foreign_stateful_set, node_labels, selects
 from tests.e2e.conftest import needs
 from tools.manifests import CHART, ChartError, manifests, render

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE, further_metrics_address
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 from tests.deploy.files import instruction
 from tests.rigs.commands import environment
 from tests.rigs.ports import free_port

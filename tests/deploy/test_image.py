@@ -16,8 +16,8 @@ import trio
 import quorate
 from quorate.admin.clusters.kafka_distribution import from_maven
 from quorate.admin.container.kafka_variables import kafka_variables, key_of
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.server.config.files import read_properties
+from quorate.network.addresses import Address
+from quorate.server.config.files import read_properties
 from tests import ROOT
 from tests.deploy.containers import WITHIN_S, Containers, compose_services
 from tests.e2e.conftest import needs, skip

@@ -14,7 +14,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.explained import ExplainedError
-from quorate.metadata.server.config import files
+from quorate.server.config import files
 
 CLUSTER_ID = "7n8XvgPdowKSvhuEh8JPiA"
 KAFKA_META = f"version=1\ncluster.id={CLUSTER_ID}\nnode.id=2\n"

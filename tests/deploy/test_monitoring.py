@@ -8,11 +8,11 @@ import pytest
 
 from quorate.admin.clusters.ensemble import Ensemble, member_files, write_members
 from quorate.admin.ports import LOOPBACK
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_cluster_id
+from quorate.network.addresses import Address
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.nodes import decode_cluster_id
 from tests.deploy.files import CONTROLLERS
 from tests.deploy.monitoring import Screen, expect
 from tests.e2e.mixed import manual

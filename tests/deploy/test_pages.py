@@ -15,7 +15,7 @@ import pytest
 
 from quorate.admin.clusters.kafka_distribution import from_maven
 from quorate.admin.ports import HeldPorts
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 from tests import ROOT
 from tests.deploy.site import WITHIN_S, wait_for_site
 from tests.deploy.terminal import Terminal, shows

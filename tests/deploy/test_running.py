@@ -52,7 +52,7 @@ def raised(site: Site) -> set[str]:
 def check_every_query_has_data(site: Site) -> None:
     variable = site.of.dashboard["templating"]["list"][1]["query"]
     selectors = re.findall(r"quorate_\w+(?:\{.*?\})?", " ".join([variable, *alerts().values()]))
-    # This site has no TLS; tests/metadata/server/test_node_certificates.py scrapes a node that has.
+    # This site has no TLS; tests/server/test_node_certificates.py scrapes a node that has.
     # The metrics of backups are in a file, which test_files.py reads. test_monitoring.py has a migration.
     selectors = [
         one

@@ -14,10 +14,10 @@ import pytest
 
 from quorate.admin.entry import main
 from quorate.admin.ports import HeldPorts
-from quorate.metadata.raft.core.log_interface import StorageFailed
-from quorate.metadata.raft.log.errors import DirectoryLocked, NotFormatted
-from quorate.metadata.raft.log.files import failing_storage
-from quorate.metadata.server.service_manager import configuration_exit_code
+from quorate.raft.core.log_interface import StorageFailed
+from quorate.raft.log.errors import DirectoryLocked, NotFormatted
+from quorate.raft.log.files import failing_storage
+from quorate.server.service_manager import configuration_exit_code
 from tests.deploy.files import UNIT
 
 KEYS = dict(re.findall(r"^(\w+)=(.*)", UNIT, re.MULTILINE))

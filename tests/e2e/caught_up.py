@@ -5,8 +5,8 @@ from collections.abc import Iterable
 import trio
 
 from quorate.library.cluster.node_client import RequestOptions, connected_node
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ClientSecurity
+from quorate.network.addresses import Address
+from quorate.network.connection import ClientSecurity
 from tests.e2e.conftest import WITHIN_S
 
 

@@ -11,7 +11,7 @@ import trio
 from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 
 HERE = Address("127.0.0.1", 0)
 LONGEST_S = 60

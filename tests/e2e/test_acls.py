@@ -16,14 +16,14 @@ from quorate.admin.clusters.cluster_files import ClusterFiles, lay_out
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.acls.permissions import ANY, Operation, Pattern, Permission, Resource
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.protocol import acls, brokers, cluster, configs, raft, topics
 from quorate.metadata.protocol.table import has_error
+from quorate.network.addresses import parse_servers
+from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
 from tests.e2e.conftest import WITHIN_S
-from tests.metadata.server.access import authorizers
 from tests.rigs.ports import PORTS
 from tests.rigs.secured import USER, jaas_config_entry, secured
+from tests.server.access import authorizers
 
 _TIMEOUT_MS: Final = 60_000
 _ALICE: Final = f"User:{USER}"

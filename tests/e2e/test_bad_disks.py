@@ -15,9 +15,9 @@ from quorate.admin.demos.failover_parts import Writer, create_topics, replicated
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
+from quorate.network.addresses import Address
+from quorate.network.connection import Failure
 from tests.e2e.commands import quorum
 from tests.e2e.conftest import WITHIN_S, MakeCluster, skip
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks, fill

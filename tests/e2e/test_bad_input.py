@@ -22,12 +22,12 @@ from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.log.layout import (
+from quorate.network.addresses import Address
+from quorate.network.connection import Failure
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.layout import (
     FLUSHED,
     META_PROPERTIES,
     PREFIX_BYTES,

@@ -1,6 +1,6 @@
 """A real controller and broker reject invalid logins and keep serving valid ones.
 
-What each response says is tested in tests/metadata/network/security.
+What each response says is tested in tests/network/security.
 """
 
 import pathlib
@@ -13,10 +13,10 @@ from typing import Any, Final
 import pytest
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import decode_response, encode_request
+from quorate.network.addresses import parse_servers
 from tests.e2e.conftest import WITHIN_S, started
 from tests.rigs.commands import quorate
 from tests.rigs.secured import ADMIN, PASSWORD, Certificates, Secured, secured

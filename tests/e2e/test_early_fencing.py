@@ -9,7 +9,7 @@ import trio
 
 from quorate.admin.clusters.proxy import Network, Party, Rule
 from quorate.admin.ports import LOOPBACK
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 from tests.admin.commands.documented_json import check_documented
 from tests.e2e.conftest import needs
 from tests.e2e.faults.parties import party_of

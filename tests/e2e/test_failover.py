@@ -10,9 +10,9 @@ from quorate.admin.demos.failover_parts import Writer, create_topics, values_in_
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
-from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
+from quorate.network.addresses import parse_servers
+from quorate.network.cluster_client import open_client
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster, full
 from tests.e2e.progress import caught_up, progress

@@ -11,15 +11,15 @@ from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.controller.second_quorum_check import has_lost_its_log, is_own_address
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import ReplicaKey, random_uuid, uuid_to_text
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResource,
 )
-from quorate.metadata.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
-from quorate.metadata.server.reported_quorums import ReportedQuorum
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
+from quorate.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
+from quorate.server.reported_quorums import ReportedQuorum
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.rigs.commands import quorate
 

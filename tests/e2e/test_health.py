@@ -12,10 +12,10 @@ from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.broker.main import run_broker
 from quorate.controller.handlers.policy_checks import NO_POLICIES
 from quorate.controller.main import run_controller
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.server.config.settings import RawSettings
-from quorate.metadata.zookeeper.embedded import EmbeddedServer
-from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.network.addresses import Address
+from quorate.server.config.settings import RawSettings
+from quorate.zookeeper.embedded import EmbeddedServer
+from quorate.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import run_zookeeper_broker
 from quorate.zookeeper_mode.node import controller_factory, zookeeper_node
 from tests.broker.running_nodes import NodeDirectories, place

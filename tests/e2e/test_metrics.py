@@ -6,9 +6,9 @@ import trio
 
 from quorate.broker.main import run_broker
 from quorate.controller.main import run_controller
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
 from tests.broker.running_nodes import BROKER, CONTROLLER, NodeDirectories, place
 from tests.e2e.scraping import LONGEST_S, Scrape, ask, running, scrape
 from tools.pages.metrics import declared_by

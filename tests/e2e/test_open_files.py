@@ -12,10 +12,10 @@ from quorate.admin.clusters.cluster import QUORATE, Cluster, NodeProcess, comman
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import CallFailed, ConnectFailed, connect
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.network.addresses import Address
+from quorate.network.connection import CallFailed, ConnectFailed, connect
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.single_process import process_of, serves, single, wait_while_running
 

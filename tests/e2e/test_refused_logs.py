@@ -8,8 +8,8 @@ from quorate.library.cluster.client_settings import load_client_settings
 from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID
-from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.protocol import raft
+from quorate.network.addresses import parse_server
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.recovering import document_of, kill

@@ -13,12 +13,12 @@ from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import Offset
-from quorate.metadata.network.addresses import Address, parse_servers
-from quorate.metadata.network.cluster_client import open_client
-from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.raft.log.layout import segment_base
+from quorate.network.addresses import Address, parse_servers
+from quorate.network.cluster_client import open_client
+from quorate.network.connection import ClientSecurity
+from quorate.raft.log.layout import segment_base
 from tests.e2e.conftest import WITHIN_S, full
 from tests.rigs.secured import Secured
 

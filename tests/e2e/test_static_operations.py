@@ -10,8 +10,8 @@ import pytest
 import trio
 
 import quorate
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.quorum_state_file import QuorumStateFile
 from tests.e2e.mixed.writes import Writes
 from tests.rigs.cluster import JOINING, Cluster, Layout
 from tests.rigs.commands import call_main

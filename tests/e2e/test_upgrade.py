@@ -15,10 +15,10 @@ from quorate.admin.directories.verify import verify_directory
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.writer import digest
-from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.server.snapshot_formats import stored_format
+from quorate.network.addresses import parse_servers
+from quorate.network.cluster_client import NoResponse, open_client
+from quorate.server.snapshot_formats import stored_format
 from tests.compatibility.releases import check_out, since
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.releases import release

@@ -6,9 +6,9 @@ from typing import Any
 import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import CONTROLLERS, open_client
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
+from quorate.network.addresses import parse_servers
+from quorate.network.cluster_client import CONTROLLERS, open_client
 from tests.e2e import commands
 from tests.e2e.conftest import WITHIN_S
 

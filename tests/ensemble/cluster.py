@@ -14,7 +14,7 @@ import trio
 from quorate.admin.ports import HeldPorts
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import Running, running_member
-from quorate.metadata.network.background import background_tasks
+from quorate.network.background import background_tasks
 from tests.rigs.commands import quorate
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_client import PATIENCE_S, Port, RawClient

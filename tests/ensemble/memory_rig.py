@@ -8,7 +8,7 @@ from typing import Any
 from quorate.ensemble.in_memory import InMemory, MemoryLink
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.zookeeper.messages import WATCH_XID, Connect
+from quorate.zookeeper.messages import WATCH_XID, Connect
 from tests.rigs.zookeeper_requests import Reply, encoded, multi
 
 TIMEOUT_MS = 12_000

@@ -3,7 +3,7 @@
 import itertools
 
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
-from quorate.metadata.network.security.jaas import DIGEST
+from quorate.network.security.jaas import DIGEST
 from tests.rigs.waiting import until
 
 SWITCHES = [f"quorum.auth.{name}" for name in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")]

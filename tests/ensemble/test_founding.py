@@ -12,9 +12,9 @@ from quorate.ensemble.bootstrap import with_reported_host, without_unrelated
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import running_member, running_server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
-from quorate.metadata.raft.log.errors import DirectoryLocked, IdentityLost, IdentityMismatch
-from quorate.metadata.server.startup import CannotListen
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.raft.log.errors import DirectoryLocked, IdentityLost, IdentityMismatch
+from quorate.server.startup import CannotListen
+from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import create

@@ -11,8 +11,8 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.inspection import listings
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.zookeeper.watches import WatchKind
+from quorate.network.addresses import Address
+from quorate.zookeeper.watches import WatchKind
 from tests.ensemble.cluster import members
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import create

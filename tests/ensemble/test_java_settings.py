@@ -4,8 +4,8 @@ import pytest
 
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
-from quorate.metadata.network.security.jaas import DIGEST
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.network.security.jaas import DIGEST
+from quorate.server.config.settings import InvalidSettings
 from tests.ensemble.peer_logins import PASSWORD, SWITCHES, passwords
 
 BY_JAVA = {

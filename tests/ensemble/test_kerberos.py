@@ -16,14 +16,14 @@ from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.logins.kerberos import KerberosExchange
 from quorate.metadata.explained import Kind
-from quorate.metadata.network.security.kerberos import sasl
-from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
-from quorate.metadata.network.security.kerberos_names import NameMapping
-from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.client.connect_settings import connect_settings
-from quorate.metadata.zookeeper.client.session import CannotConnect, KazooZooKeeper, connected
-from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState
+from quorate.network.security.kerberos import sasl
+from quorate.network.security.kerberos.library import ClientKey, ServerKey
+from quorate.network.security.kerberos_names import NameMapping
+from quorate.server.config.settings import InvalidSettings
 from quorate.testing import ensemble
+from quorate.zookeeper.client.connect_settings import connect_settings
+from quorate.zookeeper.client.session import CannotConnect, KazooZooKeeper, connected
+from quorate.zookeeper.znodes import ErrorCode, SessionState
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 from tests.ensemble.cluster import members

@@ -9,7 +9,7 @@ from kazoo.protocol import serialization as kazoo
 from quorate.ensemble import forward_links
 from quorate.ensemble.forward_links import ForwardLinks, _Kind
 from quorate.ensemble.metrics import readiness
-from quorate.metadata.network.connection import ConnectFailed, FailureKind
+from quorate.network.connection import ConnectFailed, FailureKind
 from tests.ensemble.cluster import members
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import create

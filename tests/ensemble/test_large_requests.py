@@ -16,13 +16,13 @@ from quorate.ensemble.settings import MemberSettings, Server
 from quorate.ensemble.snapshot import MAX_PATH_AND_ACL_BYTES, SnapshotEncoder, load_state
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.pending_write import MAX_WRITE_ACL_BYTES
-from quorate.metadata.zookeeper.tree import Node
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode
+from quorate.raft.log.snapshot_format import SnapshotComposer
+from quorate.zookeeper.acls import Acl
+from quorate.zookeeper.pending_write import MAX_WRITE_ACL_BYTES
+from quorate.zookeeper.tree import Node
+from quorate.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs.waiting import until

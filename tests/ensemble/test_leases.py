@@ -6,7 +6,7 @@ from quorate.ensemble import leases
 from quorate.ensemble.forward import Accepted, NotAccepted, Touch
 from quorate.ensemble.in_memory import MemoryLink
 from quorate.ensemble.leases import Leases, may_read, may_send
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.messages import LeaderAndEpoch
 
 T = 12_000
 LEASE = 4750

@@ -6,7 +6,7 @@ from kazoo.security import make_acl, make_digest_acl
 from puresasl.client import SASLClient
 
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.rigs.zookeeper_client import RawClient
 from tests.rigs.zookeeper_requests import WHO_AM_I, create, sasl, set_data

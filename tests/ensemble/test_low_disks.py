@@ -1,7 +1,7 @@
 """Members whose disks are below the free-space floor."""
 
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.raft.log.files import RealFiles
+from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import create, delete

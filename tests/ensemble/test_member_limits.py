@@ -8,13 +8,13 @@ from quorate.ensemble.in_memory import MemoryLink
 from quorate.ensemble.records import Entry, read_entry, write_entry
 from quorate.ensemble.snapshot import BLOCK_BYTES, SnapshotEncoder
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper.acls import MAX_ACL_BYTES, MAX_ACL_ENTRIES, Acl, Identity
-from quorate.metadata.zookeeper.client.multi_read import MultiRead
-from quorate.metadata.zookeeper.messages import Kind
-from quorate.metadata.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_NAMES
-from quorate.metadata.zookeeper.transactions import Created, Transaction
-from quorate.metadata.zookeeper.watches import WatchKind, watch_bytes
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.zookeeper.acls import MAX_ACL_BYTES, MAX_ACL_ENTRIES, Acl, Identity
+from quorate.zookeeper.client.multi_read import MultiRead
+from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_NAMES
+from quorate.zookeeper.transactions import Created, Transaction
+from quorate.zookeeper.watches import WatchKind, watch_bytes
+from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
 from tests.rigs import zookeeper_requests as requests
 from tests.rigs.zookeeper_requests import (

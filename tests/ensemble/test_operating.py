@@ -17,10 +17,10 @@ from quorate.admin.errors import Refused
 from quorate.ensemble import metrics, snapshot
 from quorate.ensemble.forward import Forward, Handshake, Touch, Writes, write_forward
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.ensemble import ForwardRequest
-from quorate.metadata.zookeeper.acls import Identity
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
+from quorate.zookeeper.acls import Identity
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
 from tests.rigs.commands import environment, quorate

@@ -21,9 +21,9 @@ from quorate.ensemble.intake import HOLD_MS, Intake
 from quorate.ensemble.leases import grace_ms
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.scheduling import ClientTimeShare, TurnQueue
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.zookeeper.messages import PING_XID, Connect
-from quorate.metadata.zookeeper.znodes import EventType
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.zookeeper.messages import PING_XID, Connect
+from quorate.zookeeper.znodes import EventType
 from tests.ensemble.limited_server import KIB, large_reads, serving, turns, with_large_znode
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
 from tests.rigs.waiting import until

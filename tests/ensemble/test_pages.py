@@ -6,7 +6,7 @@ import pytest
 
 from quorate.ensemble.config.key_reader import KeyReader
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.server.config.settings import InvalidSettings
 from tests.ensemble.cluster import members
 from tests.rigs.commands import call_main
 from tests.rigs.zookeeper_requests import create

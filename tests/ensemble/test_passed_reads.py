@@ -7,8 +7,8 @@ from kazoo.security import ACL, Id
 from quorate.ensemble.forward import decoded_write_cost, write_cost
 from quorate.ensemble.reads.passing import MAX_READS
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper.messages import WATCH_XID, read_request
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.zookeeper.messages import WATCH_XID, read_request
+from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.limited_server import LARGE, serving, with_large_znode
 from tests.ensemble.memory_rig import MemoryRig
 from tests.ensemble.running_members import StallingDisk

@@ -8,12 +8,12 @@ import structlog.testing
 from quorate.ensemble.agreement import AuthenticationFailure, ask
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.peers import PeerSecurity
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import AuthenticationFailed
-from quorate.metadata.network.security.jaas import KERBEROS, parse_login_entry
-from quorate.metadata.network.security.kerberos.quorum_port import KerberosServer, client_account
-from quorate.metadata.network.security.settings import SaslClientSettings
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.network.addresses import Address
+from quorate.network.connection import AuthenticationFailed
+from quorate.network.security.jaas import KERBEROS, parse_login_entry
+from quorate.network.security.kerberos.quorum_port import KerberosServer, client_account
+from quorate.network.security.settings import SaslClientSettings
+from quorate.server.config.settings import InvalidSettings
 from tests.ensemble.cluster import members
 from tests.ensemble.kdc import OUTAGES, REALM, running_realm
 from tests.ensemble.operating import run

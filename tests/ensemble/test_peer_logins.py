@@ -13,14 +13,14 @@ from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.peers import PeerSecurity, PeerService
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.ids import ZERO_UUID
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.connection import CallFailed, ConnectFailed, connect
-from quorate.metadata.network.security.jaas import DIGEST, KERBEROS, SCRAM
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest, ForwardRequest
 from quorate.metadata.protocol.raft import RAFT_REQUESTS
 from quorate.metadata.protocol.table import APIS, encode_request
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.network.addresses import Address
+from quorate.network.background import background_tasks
+from quorate.network.connection import CallFailed, ConnectFailed, connect
+from quorate.network.security.jaas import DIGEST, KERBEROS, SCRAM
+from quorate.server.config.settings import InvalidSettings
 from tests.ensemble.cluster import members, until_found
 from tests.ensemble.operating import document, run
 from tests.ensemble.peer_logins import PASSWORD, SWITCHES, passwords, sasl_keys, until_logged, written

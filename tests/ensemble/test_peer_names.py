@@ -14,8 +14,8 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse, ForwardResponse
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from tests.metadata.network.names import NAME, Stub, names
+from quorate.raft.core.messages import LeaderAndEpoch
+from tests.network.names import NAME, Stub, names
 
 __all__ = ["names"]
 

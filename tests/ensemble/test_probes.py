@@ -10,7 +10,7 @@ import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.metrics import readiness
-from quorate.metadata.raft.core import joining
+from quorate.raft.core import joining
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
 from tests.ensemble.tls_stores import CA, stores

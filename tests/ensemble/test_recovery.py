@@ -15,10 +15,10 @@ from quorate.admin.errors import Refused
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.ids import NodeId
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import ENSEMBLE_FORMAT
+from quorate.zookeeper.znodes import ErrorCode
 from tests.admin.commands.documented_json import check_documented
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import PATIENT, choice_of, document, recover_in_place, run

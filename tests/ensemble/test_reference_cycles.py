@@ -10,10 +10,10 @@ from kazoo.protocol import serialization as kazoo
 from puresasl.client import SASLClient
 
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
-from quorate.metadata.network.security.tls_stream import TlsStream
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.znodes import SessionState, ZooKeeperError
+from quorate.network.security.tls_stream import TlsStream
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.znodes import SessionState, ZooKeeperError
 from tests.ensemble.cluster import members
 from tests.ensemble.tls_stores import CA, stores
 from tests.rigs.cycles import cyclic_garbage, reset_on_close

@@ -12,9 +12,9 @@ from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.metrics import readiness
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.successors import MetSuccessors, forget_successors
-from quorate.metadata.zookeeper.lineage import successor_id
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.successors import MetSuccessors, forget_successors
+from quorate.zookeeper.lineage import successor_id
 from tests.ensemble.cluster import Members, members, until_found
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import create

@@ -14,10 +14,10 @@ from quorate.ensemble.main import running_server
 from quorate.ensemble.reads import Reads
 from quorate.ensemble.reads.fast_path import ShortReads
 from quorate.ensemble.snapshot import SnapshotEncoder
-from quorate.metadata.raft.core.log_interface import StorageFailed
-from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
-from quorate.metadata.zookeeper.pending_write import PendingWrite
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.raft.core.log_interface import StorageFailed
+from quorate.zookeeper.messages import PING_XID, WATCH_XID
+from quorate.zookeeper.pending_write import PendingWrite
+from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.running_members import TICK_MS, ServerRig, StallingDisk
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_client import RawClient

@@ -9,12 +9,12 @@ import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.inspection import four_letter_words
-from quorate.metadata.raft import node
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.jute import Reader
-from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
-from quorate.metadata.zookeeper.znodes import Create
+from quorate.raft import node
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.jute import Reader
+from quorate.zookeeper.messages import PING_XID, WATCH_XID
+from quorate.zookeeper.znodes import Create
 from tests.ensemble.limited_server import KIB, LARGE, large_reads, serving, turns, with_large_znode
 from tests.ensemble.running_members import StallingDisk
 from tests.rigs.waiting import until

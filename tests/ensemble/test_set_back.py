@@ -7,7 +7,7 @@ import trio
 
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import running_member
-from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.raft.log.errors import StorageRefused
 from tests.ensemble.cluster import members
 from tests.rigs.zookeeper_client import PATIENCE_S
 from tests.rigs.zookeeper_requests import create

@@ -10,8 +10,8 @@ from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id
 from quorate.ensemble.reads import listings
 from quorate.ensemble.reads.fast_path import _FIXED_BYTES, _MAX_ACL_ENTRIES, _MAX_REQUEST_BYTES, ShortReads
 from quorate.ensemble.reads.listings import Listings
-from quorate.metadata.zookeeper import lease_probe
-from quorate.metadata.zookeeper.jute import Writer
+from quorate.zookeeper import lease_probe
+from quorate.zookeeper.jute import Writer
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs.zookeeper_requests import Raw, create
 
@@ -99,7 +99,7 @@ def test_a_common_read_is_not_decoded():
     rig = _filled()
     rig.client.ask(kazoo.GetChildren("/parent", None))
 
-    with patch("quorate.metadata.zookeeper.messages.read_request", side_effect=AssertionError):
+    with patch("quorate.zookeeper.messages.read_request", side_effect=AssertionError):
         replies = rig.client.ask(*[_read(kind, b"/parent", b"\1") for kind in (3, 4, 8, 12)])
 
     assert [reply.error for reply in replies] == [0] * 4

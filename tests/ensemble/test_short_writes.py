@@ -19,8 +19,8 @@ from quorate.metadata.records import NoOpRecord, OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import decode_opaque, encode_opaque, encode_payload
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper.messages import Kind
-from quorate.metadata.zookeeper.transactions import Transaction
+from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.transactions import Transaction
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs import zookeeper_requests as requests
 from tests.rigs.zookeeper_requests import Raw, add_watch, create, delete, multi, set_data

@@ -4,7 +4,7 @@ from kazoo.protocol import serialization as kazoo
 from kazoo.security import CREATOR_ALL_ACL, make_digest_acl
 
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
-from quorate.metadata.zookeeper.znodes import ErrorCode, EventType
+from quorate.zookeeper.znodes import ErrorCode, EventType
 from tests.ensemble.cluster import members
 from tests.rigs.zookeeper_requests import add_watch, create, delete, set_data
 

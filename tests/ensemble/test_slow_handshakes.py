@@ -12,8 +12,8 @@ from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest, DescribeMemberResponse
-from tests.metadata.network.names import SlowHandshake, Stub, names
-from tests.metadata.network.streams import MemorySource
+from tests.network.names import SlowHandshake, Stub, names
+from tests.network.streams import MemorySource
 
 __all__ = ["names"]
 

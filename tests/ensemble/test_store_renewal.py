@@ -9,9 +9,9 @@ import pytest
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.library.coordination.zookeeper_settings import zookeeper_settings
-from quorate.metadata.network.security.client_authentication import ClientAuthenticator
-from quorate.metadata.server.config.files import read
-from quorate.metadata.zookeeper.client.session import Handler
+from quorate.network.security.client_authentication import ClientAuthenticator
+from quorate.server.config.files import read
+from quorate.zookeeper.client.session import Handler
 from tests.rigs.pki import authority, handshake, issue, p12
 from tests.rigs.waiting import until
 
@@ -57,7 +57,7 @@ def write_store(home, name):
 @pytest.fixture(params=[member, kafka_client, zookeeper_client])
 async def presented(request, tmp_path, monkeypatch):
     """Returns the name in the certificate with which the next connection is made."""
-    monkeypatch.setattr("quorate.metadata.network.security.tls_contexts.READ_EVERY_MS", 0)
+    monkeypatch.setattr("quorate.network.security.tls_contexts.READ_EVERY_MS", 0)
     (tmp_path / "trusted.pem").write_text(AUTHORITY.pem)
     (tmp_path / "server.pem").write_text(issue("server", AUTHORITY).keystore())
     (tmp_path / "password").write_text("of-first\n")

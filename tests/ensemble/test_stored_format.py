@@ -12,13 +12,13 @@ from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import encode_payload
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper import transactions as changes
-from quorate.metadata.zookeeper.acls import OPEN, Acl
-from quorate.metadata.zookeeper.sessions import Session
-from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.transactions import Transaction
-from quorate.metadata.zookeeper.tree import Node
-from quorate.metadata.zookeeper.znodes import CONTAINER, ErrorCode
+from quorate.zookeeper import transactions as changes
+from quorate.zookeeper.acls import OPEN, Acl
+from quorate.zookeeper.sessions import Session
+from quorate.zookeeper.state import ServerState
+from quorate.zookeeper.transactions import Transaction
+from quorate.zookeeper.tree import Node
+from quorate.zookeeper.znodes import CONTAINER, ErrorCode
 
 _PATH = "00000002 2f61"
 _OPEN = "00000001 0000001f 00000005 776f726c64 00000006 616e796f6e65"

@@ -13,7 +13,7 @@ from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import running_member
 from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.storage.log_trace import LogMissing
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import Members, members, until_found
 from tests.ensemble.operating import PATIENT, document, recover_in_place
 from tests.rigs.waiting import until

@@ -10,9 +10,9 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_BYTES_TIMES_NAMES, MAX_PATH_NAMES
-from quorate.metadata.zookeeper.pending_write import MAX_WRITE_ACL_BYTES
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode, EventType
+from quorate.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_BYTES_TIMES_NAMES, MAX_PATH_NAMES
+from quorate.zookeeper.pending_write import MAX_WRITE_ACL_BYTES
+from quorate.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode, EventType
 from tests.ensemble.running_members import ServerRig, running_members
 from tests.rigs.sizes import size
 from tests.rigs.waiting import until

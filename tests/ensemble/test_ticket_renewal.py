@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.metadata.network.security.kerberos import library, renewal, sasl
-from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
-from quorate.metadata.network.security.kerberos_names import NameMapping
+from quorate.network.security.kerberos import library, renewal, sasl
+from quorate.network.security.kerberos.library import ClientKey, ServerKey
+from quorate.network.security.kerberos_names import NameMapping
 from tests.ensemble.kdc import OUTAGES, REALM, SERVER, run, running_realm
 from tests.rigs.waiting import wait_until
 

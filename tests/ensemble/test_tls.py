@@ -8,9 +8,9 @@ import trio
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import CREATOR_ALL_ACL
 
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ConnectFailed, connect
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.network.addresses import Address
+from quorate.network.connection import ConnectFailed, connect
+from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.tls_stores import CA, stores
 from tests.rigs.pki import authority, issue

@@ -16,11 +16,11 @@ from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_STORED_BATCH_BYTES
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
-from quorate.metadata.zookeeper.pending_write import PendingWrite
-from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.watches import WatchTable
-from quorate.metadata.zookeeper.znodes import ErrorCode, EventType
+from quorate.zookeeper.messages import PING_XID, WATCH_XID
+from quorate.zookeeper.pending_write import PendingWrite
+from quorate.zookeeper.state import ServerState
+from quorate.zookeeper.watches import WatchTable
+from quorate.zookeeper.znodes import ErrorCode, EventType
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
 from tests.lab.models.mutation import mutated
 from tests.rigs.zookeeper_requests import (

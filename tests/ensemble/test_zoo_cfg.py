@@ -6,8 +6,8 @@ from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import ServerLimits
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.network.addresses import Address
+from quorate.server.config.settings import InvalidSettings
 from tests import ROOT
 from tests.rigs.pki import authority, issue
 

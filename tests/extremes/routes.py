@@ -15,18 +15,18 @@ from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
-from quorate.metadata.raft.log.initial_voters import InitialVoter
-from quorate.metadata.raft.snapshot_writer import snapshot_batches
 from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES
-from quorate.metadata.server.image_machine import snapshot_source_of
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
-from quorate.metadata.server.snapshot_formats import in_format_1
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
+from quorate.raft.log.initial_voters import InitialVoter
+from quorate.raft.snapshot_writer import snapshot_batches
+from quorate.server.image_machine import snapshot_source_of
+from quorate.server.kafka_brokers.fetch import in_kafka_format
+from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
+from quorate.server.snapshot_formats import in_format_1
 from tests.admin.disks import CLUSTER
-from tests.metadata.raft.node_rig import core_over
+from tests.raft.node_rig import core_over
 
 NODE = NodeId(3000)
 ENDPOINT = Endpoint("CONTROLLER", "127.0.0.1", 9093)

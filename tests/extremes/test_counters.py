@@ -2,11 +2,11 @@
 
 These are tested beside their code:
 
-    correlation ids                 tests/metadata/network/test_connection_health.py
+    correlation ids                 tests/network/test_connection_health.py
     leader and partition epochs     tests/metadata/image/test_table.py
     producer ids                    tests/controller/handlers/test_registration.py
-    sequence numbers, cversion      tests/metadata/zookeeper/test_state.py
-    the library's xids              tests/metadata/zookeeper/client/test_kazoo_changes.py
+    sequence numbers, cversion      tests/zookeeper/test_state.py
+    the library's xids              tests/zookeeper/client/test_kazoo_changes.py
 """
 
 import random
@@ -30,21 +30,21 @@ from quorate.ensemble.records import Entry, read_entry, write_entry
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.table import decode_request, encode_request
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import TimePassed
-from quorate.metadata.raft.core.messages import FetchRequest, VoteRequest
-from quorate.metadata.raft.fetch_codec import FetchCodec
-from quorate.metadata.raft.log import layout
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
-from quorate.metadata.raft.messages_codec import request_from_wire
 from quorate.metadata.records import FenceBrokerRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper.embedded import EmbeddedServer
-from quorate.metadata.zookeeper.lineage import is_successor, replaces, successor_id
-from quorate.metadata.zookeeper.transactions import Transaction
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import TimePassed
+from quorate.raft.core.messages import FetchRequest, VoteRequest
+from quorate.raft.fetch_codec import FetchCodec
+from quorate.raft.log import layout
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.quorum_state_file import QuorumStateFile
+from quorate.raft.messages_codec import request_from_wire
+from quorate.zookeeper.embedded import EmbeddedServer
+from quorate.zookeeper.lineage import is_successor, replaces, successor_id
+from quorate.zookeeper.transactions import Transaction
+from quorate.zookeeper.znodes import ErrorCode
 from quorate.zookeeper_mode.claim import claim_controller
 from tests.ensemble.cluster import members
 from tests.paper.rig import KEYS, CoreRig

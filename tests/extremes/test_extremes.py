@@ -15,8 +15,8 @@ from quorate.controller.migration.states import DriverState
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import MigrationOrder
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
 from tests.controller.migration.rig import SECRETS
 from tests.controller.migration.stages import both_sides_are_equal, copied
 from tests.extremes import routes

@@ -11,9 +11,9 @@ from quorate.metadata.findings import Category
 from quorate.metadata.protocol import quotas, tokens, topics
 from quorate.metadata.protocol.table import has_error
 from quorate.metadata.records import MigrationOrder
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Writer
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.child_index import ChildIndex
+from quorate.zookeeper.kafka_znodes.writes import Notify, Put, Writer
 from tests.controller.migration.stages import copied
 from tests.extremes.client import SETTINGS, Client
 from tests.extremes.large_requests import DELETE, LONG, new_acls, new_users, plugin_configs

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.metadata.server.config import files
+from quorate.server.config import files
 from tests.fuzz import findings
 from tests.fuzz.target import NAMES, load
 

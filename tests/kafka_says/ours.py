@@ -5,7 +5,6 @@ from typing import Final
 
 from quorate.metadata.configs.keys import BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS, ConfigKey
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.security.sasl_server import SASL_KEYS
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
@@ -16,6 +15,7 @@ from quorate.metadata.records.features import (
     SUPPORTED,
     default_features,
 )
+from quorate.network.security.sasl_server import SASL_KEYS
 from tests.metadata.protocol.offered import BY_BROKERS, BY_CONTROLLERS, is_offered
 
 _CONFIGS: Final[Mapping[str, Mapping[str, ConfigKey]]] = {

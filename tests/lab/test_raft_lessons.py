@@ -9,9 +9,9 @@ from quorate.lab.models.raft import Raft
 from quorate.lab.replay import replay
 from quorate.lab.run import Run
 from quorate.lab.state import State
-from quorate.metadata.raft.core import read_index
-from quorate.metadata.raft.core.effects import ReadResult
-from quorate.metadata.raft.core.voters import VoterSet
+from quorate.raft.core import read_index
+from quorate.raft.core.effects import ReadResult
+from quorate.raft.core.voters import VoterSet
 from tests.lab.moments import captioned
 from tests.rigs.sizes import size
 from tests.sim import planted_bugs

@@ -9,9 +9,9 @@ import trio.testing
 from quorate.library.coordination.attempts import Attempt
 from quorate.library.coordination.holding import Holder
 from quorate.library.coordination.session import Session
-from quorate.metadata.zookeeper.client.queue_client import QueueClient
-from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
-from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
+from quorate.zookeeper.client.queue_client import QueueClient
+from quorate.zookeeper.znodes import ErrorCode, ZooKeeperError
+from tests.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 
 PATH = "/locks/job"
 TIMEOUT_S = 12

@@ -15,9 +15,9 @@ from kazoo.protocol.serialization import SASL
 from kazoo.security import make_digest_acl
 
 import quorate
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.testing import ensemble
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
 from tests.library.rig import both_loops, connect, queue_has
 from tests.rigs.waiting import wait_until
 from tests.testing.kazoo_client import WITHIN_S

@@ -7,10 +7,10 @@ import pytest
 import trio
 
 import quorate
-from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.znodes import Create
+from quorate.zookeeper.acls import Acl
+from quorate.zookeeper.znodes import Create
 from tests.library.simulated import PATH, PATIENCE_S, Rig, end_of, holds, quiet
-from tests.metadata.zookeeper.faulty import Fault
+from tests.zookeeper.faulty import Fault
 
 
 @pytest.fixture

@@ -5,10 +5,10 @@ from kazoo.protocol.serialization import Exists
 
 from quorate.library.coordination.proofs import Proofs, QueueEntryGone
 from quorate.library.coordination.session import Session
-from quorate.metadata.zookeeper import lease_probe
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.lock_queue import QueuePosition
+from quorate.zookeeper import lease_probe
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.lock_queue import QueuePosition
 from tests.ensemble.memory_rig import MemoryRig
 
 

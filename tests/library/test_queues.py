@@ -9,9 +9,9 @@ from kazoo.security import make_acl, make_digest_acl
 
 import quorate
 from quorate.library.coordination import claim
-from quorate.metadata.zookeeper.client.queue_client import QueueClient
-from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 from quorate.testing import ensemble
+from quorate.zookeeper.client.queue_client import QueueClient
+from quorate.zookeeper.znodes import ErrorCode, ZooKeeperError
 from tests.rigs.waiting import wait_until
 from tests.testing.kazoo_client import WITHIN_S
 

@@ -23,31 +23,31 @@ from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.memo import Memo
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.direct_socket import DirectSocket
-from quorate.metadata.network.poller import Poller
-from quorate.metadata.network.security.tls_stream import TlsStream
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.convert import message_plan
 from quorate.metadata.protocol.reading import read_message
 from quorate.metadata.protocol.sizes import ElementCount
 from quorate.metadata.protocol.table import encode_response
 from quorate.metadata.protocol.writing import write_message
-from quorate.metadata.raft.disk.flush_thread import FlushThread
-from quorate.metadata.raft.log.batch_run import BatchRun
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
-from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.cbor_rows import FORMS
-from quorate.metadata.server.kafka_brokers.fetch import KafkaBatches, in_kafka_format
+from quorate.network.addresses import Address
+from quorate.network.direct_socket import DirectSocket
+from quorate.network.poller import Poller
+from quorate.network.security.tls_stream import TlsStream
+from quorate.raft.disk.flush_thread import FlushThread
+from quorate.raft.log.batch_run import BatchRun
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.segments import LogConfig, SegmentedLog
+from quorate.raft.node import RaftNode
+from quorate.server.kafka_brokers.fetch import KafkaBatches, in_kafka_format
 from tests import ROOT
 from tests.controller.stepped_controller import SteppedController, codes, create, set_config
 from tests.metadata import plain_codecs
-from tests.metadata.network.streams import socket_pair
 from tests.metadata.protocol.messages import MESSAGES, values
-from tests.metadata.raft.log.building import batch, row
-from tests.metadata.raft.node_rig import records_of, running
+from tests.network.streams import socket_pair
 from tests.properties.strategies import records
+from tests.raft.log.building import batch, row
+from tests.raft.node_rig import records_of, running
 from tests.rigs.secured import Certificates
 from tests.rigs.sizes import size
 

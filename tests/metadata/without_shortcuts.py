@@ -17,9 +17,9 @@ def _keep_default_thresholds(*wanted: int) -> None:
 
 if __name__ == "__main__":
     with (
-        patch("quorate.metadata.raft.core.replication.is_paced", lambda core, request: False),
+        patch("quorate.raft.core.replication.is_paced", lambda core, request: False),
         patch("quorate.metadata.system.use_one_malloc_arena", lambda: None),
-        patch("quorate.metadata.server.old_objects._is_large", lambda image: False),
+        patch("quorate.server.old_objects._is_large", lambda image: False),
         patch("gc.set_threshold", _keep_default_thresholds),
     ):
         sys.exit(entry.main())

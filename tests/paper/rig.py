@@ -5,10 +5,12 @@ import uuid
 from typing import TypeVar
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, random_uuid
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import Effects, SendRequest, SendResponse
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import (
+from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VersionRange, Voter, VotersRecord
+from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.effects import Effects, SendRequest, SendResponse
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import (
     Event,
     LogFlushed,
     PeerFailure,
@@ -20,9 +22,9 @@ from quorate.metadata.raft.core.events import (
     TimePassed,
     Token,
 )
-from quorate.metadata.raft.core.invariants import check_state, check_step, summarize
-from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.invariants import check_state, check_step, summarize
+from quorate.raft.core.log_interface import EpochStart, LogSummary
+from quorate.raft.core.messages import (
     FetchRequest,
     LeaderAndEpoch,
     Request,
@@ -31,10 +33,8 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.raft.core.state import QuorumConfig
-from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterSet, voter_entry
-from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VersionRange, Voter, VotersRecord
-from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.state import QuorumConfig
+from quorate.raft.core.voters import BOOTSTRAP_OFFSET, VoterSet, voter_entry
 
 _RNG = random.Random(7)
 KEYS = {n: ReplicaKey(NodeId(n), random_uuid(_RNG)) for n in (1, 2, 3, 4, 5)}

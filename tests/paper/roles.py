@@ -1,15 +1,15 @@
 """Cores that follow, lead or have resigned, as the starting points of tests."""
 
 from quorate.metadata.ids import Epoch, NodeId, Offset
-from quorate.metadata.raft.core.events import ResponseReceived, TimePassed
-from quorate.metadata.raft.core.messages import (
+from quorate.metadata.records import NoOpRecord
+from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.events import ResponseReceived, TimePassed
+from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     FetchRequest,
     FetchResponse,
     LeaderAndEpoch,
 )
-from quorate.metadata.records import NoOpRecord
-from quorate.metadata.records.batch import RecordBatch
 from tests.paper.rig import KEYS, CoreRig, endpoint
 
 

@@ -8,16 +8,16 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import (
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import (
     PeerFailure,
     RequestFailed,
     ResponseReceived,
     Started,
     TimePassed,
 )
-from quorate.metadata.raft.core.log_interface import EpochStart
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.log_interface import EpochStart
+from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
     EndQuorumEpochRequest,
@@ -29,7 +29,7 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Unattached
+from quorate.raft.core.roles import Candidate, Follower, Leader, Unattached
 from tests.paper.rig import FIVE, KEYS, LOG, CoreRig, endpoint
 from tests.paper.roles import answer_fetch, batch, following
 

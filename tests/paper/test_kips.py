@@ -5,7 +5,9 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core.events import (
+from quorate.metadata.records import NoOpRecord
+from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.events import (
     PeerFailure,
     RequestFailed,
     RequestReceived,
@@ -14,7 +16,7 @@ from quorate.metadata.raft.core.events import (
     TimePassed,
     Token,
 )
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
     EndQuorumEpochRequest,
@@ -24,8 +26,6 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.records import NoOpRecord
-from quorate.metadata.records.batch import RecordBatch
 from tests.paper.rig import KEYS, CoreRig, endpoint
 from tests.paper.roles import answer_fetch, following
 

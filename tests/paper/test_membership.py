@@ -5,9 +5,11 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Endpoint, NodeId, Offset, ReplicaKey
-from quorate.metadata.raft.core.effects import SendResponse
-from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, TimePassed
-from quorate.metadata.raft.core.messages import (
+from quorate.metadata.records import VersionRange, Voter, VotersRecord
+from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.effects import SendResponse
+from quorate.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, TimePassed
+from quorate.raft.core.messages import (
     AddVoterRequest,
     AddVoterResponse,
     BeginQuorumEpochRequest,
@@ -20,9 +22,7 @@ from quorate.metadata.raft.core.messages import (
     VersionsRequest,
     VersionsResponse,
 )
-from quorate.metadata.raft.core.roles import Leader, Prospective
-from quorate.metadata.records import VersionRange, Voter, VotersRecord
-from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.roles import Leader, Prospective
 from tests.paper.rig import KEYS, CoreRig, endpoint
 from tests.paper.roles import answer_fetch, following
 from tests.paper.voter_changes import ADD_4, ask, leading, say_versions

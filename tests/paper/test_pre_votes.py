@@ -4,16 +4,16 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, TimePassed
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, TimePassed
+from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     FetchRequest,
     LeaderAndEpoch,
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.raft.core.roles import Candidate, Prospective, Unattached
+from quorate.raft.core.roles import Candidate, Prospective, Unattached
 from tests.paper.rig import FIVE, KEYS, LOG, CoreRig, endpoint
 from tests.paper.roles import answer_fetch, following, resigned
 

@@ -4,9 +4,10 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import LogFlushed, Proposed
-from quorate.metadata.raft.core.messages import (
+from quorate.metadata.records import LeaderChangeRecord
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import LogFlushed, Proposed
+from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
     FetchRequest,
@@ -14,7 +15,6 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.records import LeaderChangeRecord
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 from tests.paper.roles import answer_fetch, batch, following
 

@@ -4,8 +4,8 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId
-from quorate.metadata.raft.core.effects import ReadResult, SendRequest
-from quorate.metadata.raft.core.events import (
+from quorate.raft.core.effects import ReadResult, SendRequest
+from quorate.raft.core.events import (
     PeerFailure,
     ReadId,
     ReadRequested,
@@ -13,13 +13,13 @@ from quorate.metadata.raft.core.events import (
     ResponseReceived,
     TimePassed,
 )
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
     LeaderAndEpoch,
     RemoveVoterRequest,
 )
-from quorate.metadata.raft.core.roles import Leader
+from quorate.raft.core.roles import Leader
 from tests.paper import voter_changes
 from tests.paper.rig import KEYS, CoreRig, endpoint
 from tests.paper.roles import following

@@ -5,9 +5,10 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core.effects import SendResponse
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import (
+from quorate.metadata.records import KRaftVersionRecord, LeaderChangeRecord, VotersRecord
+from quorate.raft.core.effects import SendResponse
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import (
     PeerFailure,
     RequestFailed,
     ResponseReceived,
@@ -15,7 +16,7 @@ from quorate.metadata.raft.core.events import (
     SpaceChanged,
     TimePassed,
 )
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
     EndQuorumEpochRequest,
@@ -26,8 +27,7 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.raft.core.roles import Follower, Leader, Prospective, Resigned, Unattached
-from quorate.metadata.records import KRaftVersionRecord, LeaderChangeRecord, VotersRecord
+from quorate.raft.core.roles import Follower, Leader, Prospective, Resigned, Unattached
 from tests.paper.rig import FIVE, KEYS, LOG, CoreRig, endpoint
 from tests.paper.roles import answer_fetch, following, leading, resigned
 

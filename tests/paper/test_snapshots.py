@@ -5,8 +5,9 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.effects import DropPrefix, SnapshotChunk
-from quorate.metadata.raft.core.events import (
+from quorate.metadata.records import KRaftVersionRecord, VotersRecord
+from quorate.raft.core.effects import DropPrefix, SnapshotChunk
+from quorate.raft.core.events import (
     LogFlushed,
     ResponseReceived,
     RetentionReached,
@@ -14,8 +15,8 @@ from quorate.metadata.raft.core.events import (
     SnapshotInstalled,
     TimePassed,
 )
-from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.log_interface import EpochStart, LogSummary
+from quorate.raft.core.messages import (
     FetchRequest,
     FetchResponse,
     FetchSnapshotRequest,
@@ -25,8 +26,7 @@ from quorate.metadata.raft.core.messages import (
     SnapshotRead,
     VoteResponse,
 )
-from quorate.metadata.raft.core.roles import Leader
-from quorate.metadata.records import KRaftVersionRecord, VotersRecord
+from quorate.raft.core.roles import Leader
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 from tests.paper.roles import answer_fetch, batch, following
 from tests.paper.voter_changes import leading

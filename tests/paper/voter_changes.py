@@ -1,8 +1,8 @@
 """A leader that may change its voters, and the steps of such a change."""
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.raft.core.events import ResponseReceived
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.events import ResponseReceived
+from quorate.raft.core.messages import (
     AddVoterRequest,
     AddVoterResponse,
     RemoveVoterRequest,

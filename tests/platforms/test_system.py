@@ -24,8 +24,8 @@ import trustme
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata import system
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.reserve import Reserve
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.reserve import Reserve
 from tests import PACKAGES, ROOT
 
 F_FULLFSYNC = 51

@@ -17,13 +17,13 @@ from quorate.ensemble.storage.apache_replay import Replay
 from quorate.ensemble.storage.old_format import scan_journal
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper import transactions
-from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY, Acl
-from quorate.metadata.zookeeper.paths import child_of, parent_of
-from quorate.metadata.zookeeper.pending_write import SetAcl, Write
-from quorate.metadata.zookeeper.state import Committed, ServerState
-from quorate.metadata.zookeeper.transactions import Transaction
-from quorate.metadata.zookeeper.znodes import (
+from quorate.zookeeper import transactions
+from quorate.zookeeper.acls import OPEN, READ_ONLY, Acl
+from quorate.zookeeper.paths import child_of, parent_of
+from quorate.zookeeper.pending_write import SetAcl, Write
+from quorate.zookeeper.state import Committed, ServerState
+from quorate.zookeeper.transactions import Transaction
+from quorate.zookeeper.znodes import (
     CONTAINER,
     Check,
     Create,

@@ -26,10 +26,10 @@ from quorate.admin.ports import HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
-from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.raft import DescribeQuorumResponsePartitionData
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.network.connection import ClientSecurity
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.java.jvm import Jvm
 from tests.rigs import jvms

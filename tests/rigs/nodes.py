@@ -13,7 +13,7 @@ from quorate.admin.clusters.kafka_process import MAIN_CLASS
 from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, start_command
 from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 from tests.e2e.java.jvm import Jvm
 from tests.rigs import jvms
 from tests.rigs.waiting import until

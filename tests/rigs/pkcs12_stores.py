@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.padding import PKCS7
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from quorate.metadata.network.security.pkcs12_ciphers import derived_key
+from quorate.network.security.pkcs12_ciphers import derived_key
 
 PASSWORD = "sesame"
 CIPHERS = ("aes256_cbc", "aes128_cbc", "pkcs12_sha1_tripledes_3key", "pkcs12_sha1_rc2_128", None)

@@ -4,7 +4,7 @@ import traceback
 
 import pytest
 
-from quorate.metadata.network import supervision
+from quorate.network import supervision
 
 
 class _Recorder:

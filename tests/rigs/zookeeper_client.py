@@ -8,8 +8,8 @@ import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.metadata.protocol.framing import FrameBuffer
-from quorate.metadata.zookeeper.jute import Reader
-from quorate.metadata.zookeeper.messages import WATCH_XID
+from quorate.zookeeper.jute import Reader
+from quorate.zookeeper.messages import WATCH_XID
 from tests.rigs.zookeeper_requests import Reply, encoded
 
 PATIENCE_S: Final = 60.0

@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id
 
-from quorate.metadata.zookeeper.jute import Reader, Writer
+from quorate.zookeeper.jute import Reader, Writer
 
 PING = kazoo.int_int_struct.pack(-2, 11)
 EPHEMERAL = 1

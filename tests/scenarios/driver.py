@@ -23,12 +23,21 @@ from quorate.metadata.ids import (
     ReplicaKey,
     random_uuid,
 )
-from quorate.metadata.raft.append_times import append_time_before
-from quorate.metadata.raft.core import recovery_ids
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import (
+from quorate.metadata.records import (
+    KRaftVersionRecord,
+    NoOpRecord,
+    QuorumRecoveryRecord,
+    VersionRange,
+    Voter,
+    VotersRecord,
+)
+from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.append_times import append_time_before
+from quorate.raft.core import recovery_ids
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.effects import Flush, ReadResult, SendRequest
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import (
     Event,
     LogFlushed,
     PeerFailure,
@@ -46,8 +55,8 @@ from quorate.metadata.raft.core.events import (
     TimePassed,
     Token,
 )
-from quorate.metadata.raft.core.invariants import check_state, check_step, summarize
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core.invariants import check_state, check_step, summarize
+from quorate.raft.core.messages import (
     AddVoterRequest,
     AddVoterResponse,
     BeginQuorumEpochRequest,
@@ -62,20 +71,11 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.raft.core.state import QuorumConfig
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.raft.replica import Superseded
-from quorate.metadata.records import (
-    KRaftVersionRecord,
-    NoOpRecord,
-    QuorumRecoveryRecord,
-    VersionRange,
-    Voter,
-    VotersRecord,
-)
-from quorate.metadata.records.batch import RecordBatch
-from tests.metadata.raft.executing import carry_out
+from quorate.raft.core.state import QuorumConfig
+from quorate.raft.log.snapshot_format import SnapshotComposer
+from quorate.raft.replica import Superseded
 from tests.metadata.records.building import recovery_batches
+from tests.raft.executing import carry_out
 
 CLUSTER_ID = "scenario"
 MESSAGE_MS = 1

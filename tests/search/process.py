@@ -9,18 +9,18 @@ import attrs
 
 from quorate.metadata.errors import LogReverted
 from quorate.metadata.ids import Endpoint, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import events
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import Effects, RejectClusterId, SendResponse
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.invariants import check_state, check_step, summarize
-from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary
-from quorate.metadata.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse, Request, Response
-from quorate.metadata.raft.core.roles import Candidate, Follower, Prospective
-from quorate.metadata.raft.core.state import QuorumConfig
-from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, voter_entry
 from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core import events
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.effects import Effects, RejectClusterId, SendResponse
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.invariants import check_state, check_step, summarize
+from quorate.raft.core.log_interface import EpochStart, LogSummary
+from quorate.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse, Request, Response
+from quorate.raft.core.roles import Candidate, Follower, Prospective
+from quorate.raft.core.state import QuorumConfig
+from quorate.raft.core.voters import BOOTSTRAP_OFFSET, voter_entry
 from tests.search.objects import FIRST_CORRELATION, NOW_MS, WALL_CLOCK_MS, Forms, clone, fields
 
 IDS: Final = (0, 1, 2)

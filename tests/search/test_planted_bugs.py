@@ -6,8 +6,8 @@ from typing import NamedTuple
 import pytest
 
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.raft.core import elections, participants, replication, reverted_log
-from quorate.metadata.raft.core.state import CoreState
+from quorate.raft.core import elections, participants, replication, reverted_log
+from quorate.raft.core.state import CoreState
 from tests.lab.models.mutation import mutated
 from tests.search import invariants
 from tests.search.__main__ import main

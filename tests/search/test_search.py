@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from quorate.metadata.raft.core import roles, state
+from quorate.raft.core import roles, state
 from tests.search import objects
 from tests.search.__main__ import main
 from tests.search.models import IN_CI, IN_FULL_RUN, MODELS, Model

@@ -8,7 +8,7 @@ import functools
 from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
-from quorate.metadata.raft.core.messages import FetchRequest, Request, VoteRequest
+from quorate.raft.core.messages import FetchRequest, Request, VoteRequest
 from tests.search.objects import Forms
 from tests.search.process import NAMES, Disk, Process, author
 

@@ -5,11 +5,11 @@ from typing import Any
 from unittest.mock import patch
 
 from quorate.lab.sim.replica import SimReplica
-from quorate.metadata.raft import replica as replica_module
-from quorate.metadata.raft.core.effects import Effects
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import SnapshotInstalled
-from quorate.metadata.raft.effects_executor import EffectHandler
+from quorate.raft import replica as replica_module
+from quorate.raft.core.effects import Effects
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import SnapshotInstalled
+from quorate.raft.effects_executor import EffectHandler
 
 
 def executing(carry: Callable[[Effects, EffectHandler], SnapshotInstalled | None]) -> Any:

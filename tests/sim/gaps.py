@@ -9,7 +9,7 @@ from collections.abc import Callable
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.metadata.raft.core.events import PeerFailure, ShutdownRequested
+from quorate.raft.core.events import PeerFailure, ShutdownRequested
 
 QUIET_NETWORK = WorldOptions(delay_ms=(1, 1), flush_ms=(1, 1), shuffle_ties=True, propose_every_ms=None)
 WRITE_EVERY_MS = 10

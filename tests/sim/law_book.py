@@ -18,7 +18,7 @@ import attrs
 
 from quorate.lab.sim import images, members, safety_checks
 from quorate.metadata.errors import check
-from quorate.metadata.raft.core import invariants
+from quorate.raft.core import invariants
 
 MODULES: Final = (invariants, safety_checks, members, images)
 GAP: Final = "…"

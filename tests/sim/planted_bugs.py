@@ -21,19 +21,19 @@ import attrs
 from quorate.lab.sim import options
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import elections, fetching, replication, reverted_log
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import Effects, Peer
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import Correlation, LogFlushed, SnapshotInstalled, Token
-from quorate.metadata.raft.core.messages import (
+from quorate.raft.core import elections, fetching, replication, reverted_log
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.effects import Effects, Peer
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import Correlation, LogFlushed, SnapshotInstalled, Token
+from quorate.raft.core.messages import (
     FetchRequest,
     FetchResponse,
     LeaderAndEpoch,
     Response,
     VoteRequest,
 )
-from quorate.metadata.raft.core.roles import (
+from quorate.raft.core.roles import (
     Candidate,
     Follower,
     Leader,
@@ -42,12 +42,12 @@ from quorate.metadata.raft.core.roles import (
     Resigned,
     Unattached,
 )
-from quorate.metadata.raft.core.state import Outstanding
-from quorate.metadata.raft.core.transitions import Why
-from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
-from quorate.metadata.raft.effects_executor import EffectHandler as Machine
-from quorate.metadata.raft.log.memory import MemoryLog
-from tests.metadata.raft.executing import carry_out
+from quorate.raft.core.state import Outstanding
+from quorate.raft.core.transitions import Why
+from quorate.raft.core.voters import VoterHistory, VoterSet
+from quorate.raft.effects_executor import EffectHandler as Machine
+from quorate.raft.log.memory import MemoryLog
+from tests.raft.executing import carry_out
 from tests.sim.effects import executing
 
 Plant = Callable[[], Any]

@@ -19,14 +19,15 @@ from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.raft.core import elections, fetching, replication, snapshots
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import Effects
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.epochs import EpochHistory
-from quorate.metadata.raft.core.events import SnapshotInstalled
-from quorate.metadata.raft.core.log_interface import EpochStart
-from quorate.metadata.raft.core.roles import (
+from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core import elections, fetching, replication, snapshots
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.effects import Effects
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.epochs import EpochHistory
+from quorate.raft.core.events import SnapshotInstalled
+from quorate.raft.core.log_interface import EpochStart
+from quorate.raft.core.roles import (
     Candidate,
     Follower,
     Leader,
@@ -35,11 +36,10 @@ from quorate.metadata.raft.core.roles import (
     Role,
     Unattached,
 )
-from quorate.metadata.raft.core.transitions import Why
-from quorate.metadata.raft.effects_executor import EffectHandler as Shell
-from quorate.metadata.raft.log.memory import MemoryLog
-from quorate.metadata.records.batch import RecordBatch
-from tests.metadata.raft.executing import carry_out
+from quorate.raft.core.transitions import Why
+from quorate.raft.effects_executor import EffectHandler as Shell
+from quorate.raft.log.memory import MemoryLog
+from tests.raft.executing import carry_out
 from tests.sim.effects import executing
 from tests.sim.planted_bugs import half_is_enough, planted
 from tests.sim.planted_in_services import busy_failovers

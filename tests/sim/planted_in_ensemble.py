@@ -14,8 +14,8 @@ from quorate.ensemble.overlay import Overlay
 from quorate.ensemble.reads import Reads
 from quorate.ensemble.serving import RequestScheduler
 from quorate.lab.sim import options
-from quorate.metadata.zookeeper import messages
-from quorate.metadata.zookeeper.messages import Kind
+from quorate.zookeeper import messages
+from quorate.zookeeper.messages import Kind
 from tests.sim.planted_bugs import planted
 
 
@@ -226,7 +226,7 @@ def read_inside_transaction():
             self.connections.serving.resume()
             yield
 
-    with patch.object(Member, "_apply", apply), patch("quorate.metadata.zookeeper.state.STEP_ITEMS", 1):
+    with patch.object(Member, "_apply", apply), patch("quorate.zookeeper.state.STEP_ITEMS", 1):
         yield
 
 

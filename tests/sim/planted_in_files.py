@@ -7,10 +7,10 @@ from typing import Final
 from unittest.mock import patch
 
 from quorate.metadata.ids import Offset
-from quorate.metadata.raft.log.errors import CorruptLog
-from quorate.metadata.raft.log.segment import Segment
-from tests.metadata.raft.log.crash_script import Expected, Script, check_log_is_usable, check_recovered_log
-from tests.metadata.raft.log.faulty_files import FaultyFiles, ProcessEnds
+from quorate.raft.log.errors import CorruptLog
+from quorate.raft.log.segment import Segment
+from tests.raft.log.crash_script import Expected, Script, check_log_is_usable, check_recovered_log
+from tests.raft.log.faulty_files import FaultyFiles, ProcessEnds
 from tests.sim.planted_bugs import planted
 
 CRASHES: Final = 40

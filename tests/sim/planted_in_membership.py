@@ -7,12 +7,12 @@ import attrs
 
 from quorate.lab.sim.options import WorldOptions, generate_changing
 from quorate.metadata.ids import Offset, ReplicaKey
-from quorate.metadata.raft.core import elections, membership, replication
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.events import Token
-from quorate.metadata.raft.core.messages import RemoveVoterRequest
-from quorate.metadata.raft.core.roles import Leader, VoterChange
-from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
+from quorate.raft.core import elections, membership, replication
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.events import Token
+from quorate.raft.core.messages import RemoveVoterRequest
+from quorate.raft.core.roles import Leader, VoterChange
+from quorate.raft.core.voters import VoterHistory, VoterSet
 from tests.sim.planted_bugs import planted
 from tests.sim.planted_in_stories import first_commit_not_waited_for
 

@@ -22,14 +22,14 @@ from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.verify import Phase, VerifyOptions, verify
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.znodes import Op, Result, ZooKeeperError
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.znodes import Op, Result, ZooKeeperError
 from tests.controller.migration.rig import SECRETS, Crashes, Migration, real_tree
 from tests.controller.stepped_controller import create, set_config
-from tests.metadata.zookeeper.faulty import Fault
 from tests.sim.planted_bugs import planted
+from tests.zookeeper.faulty import Fault
 
 _TREE = real_tree("small.jsonl")
 _WRITTEN = "orders"

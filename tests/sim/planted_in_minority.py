@@ -5,9 +5,9 @@ from unittest.mock import patch
 import attrs
 
 from quorate.lab.sim import options
-from quorate.metadata.network.address_cache import AddressCache
-from quorate.metadata.raft.core import elections, handover, replication
-from quorate.metadata.raft.core.roles import Follower
+from quorate.network.address_cache import AddressCache
+from quorate.raft.core import elections, handover, replication
+from quorate.raft.core.roles import Follower
 from tests.sim.planted_bugs import planted
 
 

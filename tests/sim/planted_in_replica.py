@@ -10,11 +10,11 @@ import attrs
 
 from quorate.lab.sim import options
 from quorate.lab.sim.world import World
-from quorate.metadata.raft import applier
-from quorate.metadata.raft.applier import Applier
-from quorate.metadata.raft.core import replication
-from quorate.metadata.raft.log import snapshot_format
-from quorate.metadata.raft.replica import Replica
+from quorate.raft import applier
+from quorate.raft.applier import Applier
+from quorate.raft.core import replication
+from quorate.raft.log import snapshot_format
+from quorate.raft.replica import Replica
 from tests.sim.planted_bugs import planted
 from tests.sim.planted_in_services import busy_failovers
 

@@ -31,16 +31,16 @@ from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.table import TableEdit
-from quorate.metadata.raft.core import read_index, replication
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import ReadResult
-from quorate.metadata.raft.core.events import ReadId
-from quorate.metadata.raft.core.roles import Leader, Progress
-from quorate.metadata.raft.log.memory import MemoryLog
-from quorate.metadata.raft.log.snapshot_format import SnapshotChecker
-from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records import batch as batch_module
 from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core import read_index, replication
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.effects import ReadResult
+from quorate.raft.core.events import ReadId
+from quorate.raft.core.roles import Leader, Progress
+from quorate.raft.log.memory import MemoryLog
+from quorate.raft.log.snapshot_format import SnapshotChecker
+from quorate.raft.replica import Replica
 from tests.sim.planted_bugs import planted
 
 

@@ -12,13 +12,13 @@ from unittest.mock import patch
 import attrs
 
 from quorate.metadata.ids import NodeId, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import fetching, membership
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.log_interface import LogSummary
-from quorate.metadata.raft.core.roles import Candidate, Leader, Prospective
-from quorate.metadata.raft.core.state import LogState
-from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterHistory, VoterSet
 from quorate.metadata.records import VotersRecord
+from quorate.raft.core import fetching, membership
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.log_interface import LogSummary
+from quorate.raft.core.roles import Candidate, Leader, Prospective
+from quorate.raft.core.state import LogState
+from quorate.raft.core.voters import BOOTSTRAP_OFFSET, VoterHistory, VoterSet
 from tests.scenarios.driver import ScriptedCluster, ScriptedNode
 from tests.sim.planted_bugs import planted
 

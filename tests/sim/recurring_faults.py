@@ -15,8 +15,8 @@ from quorate.lab.sim import replica
 from quorate.lab.sim.drift import Configurations
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.metadata.raft.core.events import ResignRequested
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.raft.core.events import ResignRequested
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 
 DURATION_MS = 600_000
 SAMPLE_MS = 100

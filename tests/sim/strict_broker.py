@@ -1,7 +1,7 @@
 """One of Apache Kafka's brokers, as far as it judges its controllers: what ends its process is a failed check here.
 
 The rules are those of KafkaRaftClient in 3.9 and 4.x, each tried on real brokers
-(`quorate.metadata.server.kafka_brokers`). A model sits behind each observer of a world and is told, in Kafka's form,
+(`quorate.server.kafka_brokers`). A model sits behind each observer of a world and is told, in Kafka's form,
 what that observer was told; so it sees every leader and every fault that a world has.
 """
 
@@ -14,9 +14,9 @@ from quorate.lab.sim.network import Call
 from quorate.lab.sim.world import World
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import METADATA_TOPIC_ID
-from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse
 from quorate.metadata.records.kafka_format import decode_batches
-from quorate.metadata.server.kafka_brokers.fetch import KafkaBatches, fetched_to_kafka
+from quorate.raft.core.messages import FetchRequest, FetchResponse
+from quorate.server.kafka_brokers.fetch import KafkaBatches, fetched_to_kafka
 
 
 @attrs.define

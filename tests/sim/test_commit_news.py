@@ -7,9 +7,9 @@ from quorate.ensemble.in_memory import MemoryLink
 from quorate.lab.sim.ensemble.safety_checks import EnsembleInvariants
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.metadata.raft.core.messages import FetchRequest
-from quorate.metadata.raft.core.pacing import PROMPT_FOR_MS
-from quorate.metadata.zookeeper.messages import Connect
+from quorate.raft.core.messages import FetchRequest
+from quorate.raft.core.pacing import PROMPT_FOR_MS
+from quorate.zookeeper.messages import Connect
 from tests.rigs.zookeeper_requests import create, encoded
 
 HOP_MS = 1

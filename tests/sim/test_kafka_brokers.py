@@ -9,10 +9,10 @@ import pytest
 from quorate.lab.sim.options import generate_options
 from quorate.lab.sim.world import World
 from quorate.metadata.ids import NodeId, Offset
-from quorate.metadata.raft.core import replication
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.roles import Leader
+from quorate.raft.core import replication
+from quorate.raft.core.core import RaftCore
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.roles import Leader
 from tests.rigs.sizes import FULL
 from tests.sim.strict_broker import watch
 
@@ -69,7 +69,7 @@ def test_the_strict_broker_detects_uncommitted_records(monkeypatch: pytest.Monke
 
 
 def test_the_strict_broker_detects_a_leader_without_an_address(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.metadata.raft.messages_codec._nodes", lambda leader: ())
+    monkeypatch.setattr("quorate.raft.messages_codec._nodes", lambda leader: ())
     assert is_noticed("without an address")
 
 

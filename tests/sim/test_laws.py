@@ -11,7 +11,7 @@ from typing import Final
 import pytest
 
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.raft.core import invariants
+from quorate.raft.core import invariants
 from tests.rigs.sizes import size
 from tests.sim.all_bugs import BUGS, BY_NAME
 from tests.sim.classes import known_seed

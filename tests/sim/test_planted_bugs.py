@@ -12,7 +12,7 @@ import pytest
 
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.metadata.raft.log.memory import MemoryLog
+from quorate.raft.log.memory import MemoryLog
 from tests.rigs.sizes import size
 from tests.sim import planted_bugs, planted_in_membership, planted_in_services
 from tests.sim.all_bugs import BUGS

@@ -12,7 +12,7 @@ from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from quorate.metadata.errors import LogReverted
-from quorate.metadata.raft.core.events import RetentionReached
+from quorate.raft.core.events import RetentionReached
 from tests.rigs.sizes import size
 
 

@@ -16,7 +16,7 @@ from quorate.lab.sim.options import (
 )
 from quorate.lab.sim.world import Outcome, World
 from quorate.metadata.errors import check
-from quorate.metadata.raft.log import memory
+from quorate.raft.log import memory
 from tests.sim import planted_bugs, planted_in_membership
 from tests.sim.__main__ import options_of, parse, replay_command
 from tests.sim.shrink import law_of, shrink

@@ -17,7 +17,7 @@ from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.replica import MIN_FREE_DISK_BYTES
 from quorate.lab.sim.world import World
-from quorate.metadata.raft.core.transitions import RoleName
+from quorate.raft.core.transitions import RoleName
 from tests.rigs.sizes import FULL, size
 from tests.sim.flapping import flap
 from tests.sim.gaps import gap_ms, killed, paused, refused, reset_for_ever, stopped

@@ -14,11 +14,11 @@ from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.protocol import configs, topics
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.table import encode_request
+from quorate.network.addresses import parse_servers
+from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
 from tests.soak.load import TIMEOUT_S, Load
 from tests.soak.running import FETCH_TIMEOUT_MS, RETENTION_BYTES, SEGMENT_BYTES, SNAPSHOT_BYTES, Target
 

@@ -8,9 +8,9 @@ from kazoo.client import KazooState
 
 from quorate.admin.clusters.ensemble import Ensemble, MemberProcess, member_files
 from quorate.admin.errors import Refused
-from quorate.metadata.zookeeper.jute import Writer
-from quorate.metadata.zookeeper.messages import framed
 from quorate.testing import ClusterError, ensemble, ensemble_faults
+from quorate.zookeeper.jute import Writer
+from quorate.zookeeper.messages import framed
 from tests.testing.kazoo_client import WITHIN_S, client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]

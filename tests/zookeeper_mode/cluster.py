@@ -12,7 +12,6 @@ from quorate.controller.handlers.policy_checks import NO_POLICIES
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.call import Call, ForwardingBroker, envelope_of
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic, MetadataResponse
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,
@@ -28,23 +27,24 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicState,
 )
 from quorate.metadata.records.features import LIGHTWEIGHT
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import (
+from quorate.network.call import Call, ForwardingBroker, envelope_of
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.nodes import (
     BrokerListener,
     ControllerZnode,
     decode_controller,
     encode_controller,
 )
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
-from quorate.metadata.zookeeper.kafka_znodes.topics import PartitionState, decode_state
-from quorate.metadata.zookeeper.znodes import Create, Delete, SetData, Tree
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import Reading, ReadOptions
+from quorate.zookeeper.kafka_znodes.topics import PartitionState, decode_state
+from quorate.zookeeper.znodes import Create, Delete, SetData, Tree
 from quorate.zookeeper_mode.controller import ZooKeeperController
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.loading import Loaded, load
 from quorate.zookeeper_mode.registration import Registration, ensure_paths, find_cluster_id
-from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 from tests.rigs.waiting import until
+from tests.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 
 SESSION_MS = 6_000
 LISTENER = "PLAINTEXT"

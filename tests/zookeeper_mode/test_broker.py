@@ -11,22 +11,22 @@ import trio
 from quorate.controller.handlers.policy_checks import NO_POLICIES
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol import acls, cluster, configs, log_dirs
 from quorate.metadata.protocol.topics import (
     CreatableTopic,
     CreateTopicsRequest,
     DescribeTopicPartitionsRequest,
 )
-from quorate.metadata.server.config.settings import RawSettings
-from quorate.metadata.server.queries import topic_lists
-from quorate.metadata.server.startup import Running
-from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import ClusterClient, open_client
+from quorate.server.config.settings import RawSettings
+from quorate.server.queries import topic_lists
+from quorate.server.startup import Running
+from quorate.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import run_zookeeper_broker
 from quorate.zookeeper_mode.node import controller_factory, zookeeper_node
-from tests.metadata.server.access import authorizers
-from tests.metadata.zookeeper.faulty import FaultyServer
+from tests.server.access import authorizers
+from tests.zookeeper.faulty import FaultyServer
 
 TIMEOUT_MS = 20_000
 GUARDED = {

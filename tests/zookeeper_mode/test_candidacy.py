@@ -8,11 +8,11 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.lock_queue import QueuePosition
-from quorate.metadata.zookeeper.znodes import Check, Create, ErrorCode, MultiFailed, SetData, ZooKeeperError
+from quorate.zookeeper.acls import Acl
+from quorate.zookeeper.lock_queue import QueuePosition
+from quorate.zookeeper.znodes import Check, Create, ErrorCode, MultiFailed, SetData, ZooKeeperError
 from quorate.zookeeper_mode.candidacy import Candidacy
-from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer, FaultyZooKeeper
+from tests.zookeeper.faulty import Call, Fault, FaultyServer, FaultyZooKeeper
 
 QUEUE: Final = "/quorate/candidates"
 

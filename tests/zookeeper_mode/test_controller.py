@@ -16,14 +16,14 @@ from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest
 from quorate.metadata.protocol.coordinators import InitProducerIdRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.records import NO_LEADER
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import ControllerZnode, encode_controller
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
-from quorate.metadata.zookeeper.znodes import Create, Delete, MultiFailed
-from quorate.metadata.zookeeper.znodes import ErrorCode as ZooKeeperCode
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.nodes import ControllerZnode, encode_controller
+from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
+from quorate.zookeeper.znodes import Create, Delete, MultiFailed
+from quorate.zookeeper.znodes import ErrorCode as ZooKeeperCode
 from quorate.zookeeper_mode.claim import ControllerTaken, claim_controller
 from quorate.zookeeper_mode.core import WRITE_REQUESTS
-from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer
+from tests.zookeeper.faulty import Call, Fault, FaultyServer
 from tests.zookeeper_mode.cluster import (
     SESSION_MS,
     Broker,

@@ -4,10 +4,10 @@ import trio
 from trio.testing import MockClock
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.zookeeper.embedded import EmbeddedServer
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import (
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.zookeeper.embedded import EmbeddedServer
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.nodes import (
     BrokerListener,
     BrokerZnode,
     ControllerZnode,

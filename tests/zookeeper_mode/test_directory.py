@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from quorate.metadata.ids import Epoch, NodeId, Offset
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log.directory import open_directory
+from quorate.raft.log.errors import StorageRefused
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.directory import claim_directory
 

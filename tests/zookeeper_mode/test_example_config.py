@@ -6,8 +6,8 @@ import re
 import attrs
 
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.server.config.files import read
-from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
+from quorate.server.config.files import read
+from quorate.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 from quorate.zookeeper_mode.node import load_zookeeper_node
 from quorate.zookeeper_mode.settings import is_zookeeper_mode, split_connect
 from tests import ROOT

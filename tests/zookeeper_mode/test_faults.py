@@ -11,9 +11,9 @@ from trio.testing import MockClock
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.findings import Severity
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from tests.metadata.zookeeper.faulty import Call, Fault
+from quorate.zookeeper.kafka_znodes import paths
 from tests.rigs.sizes import size
+from tests.zookeeper.faulty import Call, Fault
 from tests.zookeeper_mode.cluster import (
     BrokerCluster,
     NotController,

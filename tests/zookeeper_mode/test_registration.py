@@ -7,10 +7,10 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.nodes import BrokerListener
 from quorate.zookeeper_mode.registration import CannotRegister, Registration, ensure_paths, find_cluster_id
-from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
+from tests.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 from tests.zookeeper_mode.cluster import run_until
 
 PATH = f"{paths.BROKER_IDS}/3"

@@ -6,11 +6,11 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.registration import ensure_path, ensure_paths
 from quorate.zookeeper_mode.users import UserFollower, needs_users
-from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
+from tests.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 from tests.zookeeper_mode.cluster import run_until
 
 SCRAM = "salt=bXNhbHQ=,stored_key=c2s=,server_key=c3Y=,iterations=4096"

@@ -16,9 +16,9 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.records.features import format_records
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
-from quorate.metadata.zookeeper.znodes import Check, Create, Delete, Op, SetData, Stat, Znode
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.layout import WriteOptions
+from quorate.zookeeper.znodes import Check, Create, Delete, Op, SetData, Stat, Znode
 from quorate.zookeeper_mode.core import Step
 from quorate.zookeeper_mode.writes import (
     MAX_BYTES,

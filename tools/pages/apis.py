@@ -8,10 +8,10 @@ import textwrap
 from collections.abc import Mapping
 from typing import Final
 
-from quorate.metadata.network.security.sasl_server import SASL_KEYS
 from quorate.metadata.protocol.api_names import API_NAMES, OWN_NAMES
 from quorate.metadata.protocol.table import APIS, Access, Api
-from quorate.metadata.server.queries.image_reads import IMAGE_ONLY_READS
+from quorate.network.security.sasl_server import SASL_KEYS
+from quorate.server.queries.image_reads import IMAGE_ONLY_READS
 from tests.kafka_says.listed import for_readers, reason
 from tests.metadata.protocol.offered import BY_BROKERS, BY_CONTROLLERS, is_offered
 from tools.pages import ROOT

@@ -11,9 +11,9 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.keys import ConfigKey
 from quorate.metadata.configs.validators import OneOf
-from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
-from quorate.metadata.server.config.node import inherited_keys
-from quorate.metadata.server.config.settings import Setting, settings_of
+from quorate.network.security.settings import USED as SECURITY_KEYS
+from quorate.server.config.node import inherited_keys
+from quorate.server.config.settings import Setting, settings_of
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from tools.pages import ROOT
 

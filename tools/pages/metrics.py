@@ -11,14 +11,14 @@ from quorate.controller.fitness import watch as fitness_watch
 from quorate.controller.migration import metrics as migration
 from quorate.controller.mixed import peer_watch, voter_metrics
 from quorate.ensemble import metrics as member
-from quorate.metadata.server.metrics import (
+from quorate.server.metrics import (
     certificate_metrics,
     image_metrics,
     node_metrics,
     process_metrics,
     quorum_metrics,
 )
-from quorate.metadata.server.metrics.families import Family, Kind
+from quorate.server.metrics.families import Family, Kind
 from tools.pages import ROOT
 
 PAGE: Final = ROOT / "docs" / "metrics.md"

@@ -1,13 +1,13 @@
 """Generates docs/transitions.md from the table of a replica's roles."""
 
-from quorate.metadata.raft.core.transitions import TRANSITIONS, RoleName, Why
+from quorate.raft.core.transitions import TRANSITIONS, RoleName, Why
 from tools.pages import ROOT
 
 PAGE = ROOT / "docs" / "transitions.md"
 
 _HEAD = """# Raft state transitions
 
-The diagram shows the roles of a Raft replica. It is generated from `metadata/raft/core/transitions.py` (`python -m
+The diagram shows the roles of a Raft replica. It is generated from `raft/core/transitions.py` (`python -m
 tools.pages transitions`); a test compares them. Any other transition raises an error. The diagram omits two
 transitions that are possible from every role: to Unattached on a higher epoch without a known leader, and to Follower
 on learning the leader of this or a higher epoch.

@@ -10,7 +10,7 @@ from quorate.ensemble.config.client_keys import LIMIT_KEYS
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.zoo_cfg import OWN_KEYS
 from quorate.ensemble.limits import ServerLimits
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
+from quorate.zookeeper.znodes import JUTE_MAXBUFFER
 from tools.pages import ROOT
 
 PAGE: Final = ROOT / "docs" / "zoo-cfg.md"

@@ -5,8 +5,8 @@ import pytest
 from quorate.admin.client.session import Session
 from quorate.admin.console.actions import Actions
 from quorate.admin.errors import Refused
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.zookeeper.client.session import KazooZooKeeper
+from quorate.network.addresses import Address
+from quorate.zookeeper.client.session import KazooZooKeeper
 
 TIMEOUTS = pytest.mark.parametrize(
     ("option", "configured_ms", "expected_ms"),

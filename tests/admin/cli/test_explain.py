@@ -9,12 +9,12 @@ from quorate.admin.cli.exit_codes import EXIT_CODES
 from quorate.admin.cli.explain import translate
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.explained import Kind
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoResponse
-from quorate.metadata.network.connection import ConnectFailed, FailureKind
-from quorate.metadata.raft.log.errors import NotFormatted
-from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem
-from quorate.metadata.zookeeper import znodes
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import NoResponse
+from quorate.network.connection import ConnectFailed, FailureKind
+from quorate.raft.log.errors import NotFormatted
+from quorate.server.config.settings import InvalidSettings, SettingProblem
+from quorate.zookeeper import znodes
 
 _SILENT = NoResponse(
     "Metadata: no response within 5 ms", {Address("a", 1): "refused", Address("b", 2): "refused"}

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.admin.cli.node_files import load_either
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.server.config.settings import InvalidSettings
 
 
 def test_an_ignored_flag_is_reported_even_if_the_node_is_refused(tmp_path, monkeypatch, capsys):

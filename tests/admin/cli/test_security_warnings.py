@@ -7,8 +7,8 @@ from quorate.admin.cli.output import warn
 from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.text import value_warnings
 from quorate.broker.config import BrokerConfig
-from quorate.metadata.network.security.jaas import PLAIN, SCRAM
-from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
+from quorate.network.security.jaas import PLAIN, SCRAM
+from quorate.server.config.settings import InvalidSettings, RawSettings
 from tests.rigs.pki import authority, issue
 
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.admin.client.brokers import avoid_brokers
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterView, Node
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import ClusterView, Node
 
 ADDRESSES = {id: Address("node", id) for id in (1, 2, 3)}
 

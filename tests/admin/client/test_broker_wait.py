@@ -5,13 +5,13 @@ import pytest
 import trio
 
 from quorate.admin.client.broker_wait import Observation, observe_broker, replica_obstacles, wait_until_stable
-from quorate.metadata.network.cluster_client import NoResponse
-from quorate.metadata.network.failures import Failure, FailureKind
 from quorate.metadata.protocol.cluster import (
     MetadataRequest,
     MetadataResponseBroker,
     MetadataResponsePartition,
 )
+from quorate.network.cluster_client import NoResponse
+from quorate.network.failures import Failure, FailureKind
 from tests.admin.replicas.rig import LaggingCluster
 from tests.controller.cluster_state import ClusterState
 

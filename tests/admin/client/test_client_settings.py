@@ -9,9 +9,9 @@ from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_
 from quorate.admin.errors import WrongUsage
 from quorate.library.cluster.access import ClientSettings
 from quorate.library.cluster.client_settings import load_client_settings
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.network.addresses import Address
+from quorate.network.security.settings import ClientSettings as SecuritySettings
+from quorate.server.config.settings import InvalidSettings
 
 ONE, TWO = Address("one", 9092), Address("two", 9092)
 PLAINTEXT = SecuritySettings()

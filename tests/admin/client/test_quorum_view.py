@@ -19,9 +19,6 @@ from quorate.admin.client.quorum_view import (
 from quorate.admin.client.session import Session
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC, NodeId, ReplicaKey
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
-from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.protocol.cluster import (
     ApiVersion,
     ApiVersionsResponse,
@@ -44,9 +41,12 @@ from quorate.metadata.protocol.raft import (
     DescribeQuorumResponseTopicData,
     Listener,
 )
-from quorate.metadata.raft.disk.disk_speed import OBSERVED_FLUSH, SLOW_FLUSH
-from quorate.metadata.server.reported_quorums import ReportedQuorum
-from tests.metadata.network.names import NAME, Stub, names
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
+from quorate.network.connection import Failure, FailureKind
+from quorate.raft.disk.disk_speed import OBSERVED_FLUSH, SLOW_FLUSH
+from quorate.server.reported_quorums import ReportedQuorum
+from tests.network.names import NAME, Stub, names
 
 __all__ = ["names"]
 

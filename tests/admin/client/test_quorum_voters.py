@@ -9,8 +9,8 @@ import trio
 from quorate.admin.client import quorum_voters as voters
 from quorate.admin.errors import Refused
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, random_uuid
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.raft import AddRaftVoterRequest, RemoveRaftVoterRequest
+from quorate.network.addresses import Address
 
 _RNG = random.Random(11)
 KEYS = {n: ReplicaKey(NodeId(n), random_uuid(_RNG)) for n in (1, 2, 3, 4)}

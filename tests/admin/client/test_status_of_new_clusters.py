@@ -11,9 +11,9 @@ from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import open_session
 from quorate.controller.main import run_controller
 from quorate.library.reporting import CollectedWarnings
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoResponse, open_client
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import NoResponse, open_client
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
 from tests.broker.running_nodes import (
     BROKER,
     CLUSTER_ID,

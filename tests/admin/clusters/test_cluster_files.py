@@ -9,7 +9,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.errors import Refused
 from quorate.admin.ports import HeldPorts
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.raft.log.directory import describe_directory
+from quorate.raft.log.directory import describe_directory
 
 
 @pytest.fixture

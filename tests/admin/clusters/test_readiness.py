@@ -5,8 +5,8 @@ import pathlib
 from quorate.admin.clusters.cluster_files import NodeFiles
 from quorate.admin.clusters.readiness import evaluate_readiness
 from quorate.metadata.ids import NodeId
-from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.protocol.cluster import MetadataResponse, MetadataResponseBroker
+from quorate.network.connection import Failure, FailureKind
 
 
 def _node(role, id):

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 import quorate
-from quorate.metadata.zookeeper.jute import Writer
+from quorate.zookeeper.jute import Writer
 from tests.rigs.secured import jaas_config_entry
 
 KAFKA_TLS = {"security.protocol": "SSL"}

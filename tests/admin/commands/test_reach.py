@@ -6,7 +6,7 @@ import pytest
 import typer
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import dev_cluster
 from tests.admin.commands.documented_json import check_documented
 

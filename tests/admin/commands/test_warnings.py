@@ -11,9 +11,9 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.commands.features import _min_isr_warnings
 from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.features import UpdateFeaturesResponse
+from quorate.network.addresses import parse_server
 from tests.admin.command import dev_cluster
 from tests.controller.stepped_controller import registration
 

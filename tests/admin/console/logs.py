@@ -11,9 +11,9 @@ from quorate.admin.directories.image import ImageBuilder
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
 from quorate.metadata.image.configs import BROKER, TOPIC
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from tests.admin.disks import CLUSTER
 from tests.metadata.records.building import partitions_on
 

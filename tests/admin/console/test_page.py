@@ -13,7 +13,7 @@ from playwright.sync_api import Page, expect
 from quorate.admin.client.quorum_health import DISPLAY_NAMES
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import dev_cluster
 from tests.admin.console.logs import Log, busy_day, config
 from tests.e2e.kafka.kraft import kraft_cluster

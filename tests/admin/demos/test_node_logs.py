@@ -4,7 +4,7 @@ import json
 
 from quorate.admin.clusters.cluster_files import NodeFiles
 from quorate.admin.demos.failover_parts import NodeLogs
-from quorate.metadata.raft.core.transitions import Why
+from quorate.raft.core.transitions import Why
 
 
 def test_the_demo_shows_a_vote_once(tmp_path):

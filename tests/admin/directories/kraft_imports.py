@@ -6,9 +6,9 @@ import attrs
 
 from quorate.admin.directories import kraft_import
 from quorate.metadata.ids import Endpoint, NodeId, random_uuid
-from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.records import FeatureLevelRecord
 from quorate.metadata.records.kafka_format import decode_batches, encode_batch
+from quorate.raft.log.initial_voters import InitialVoter
 
 _RNG = random.Random(3)
 IDS = (11, 12, 13)

@@ -9,12 +9,12 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.swap_steps import Swap
 from quorate.admin.directories.voter_swap import swap_voter
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.retired import HAND_BACK, TAKE_OVER
 from quorate.metadata.records import RemoveTopicRecord, UnregisterBrokerRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
+from quorate.raft.log.directory import open_directory
+from quorate.raft.log.retired import HAND_BACK, TAKE_OVER
+from quorate.server.kafka_brokers.fetch import in_kafka_format
 from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.rigs.commands import Ran, call_main
 from tests.rigs.ports import free_port

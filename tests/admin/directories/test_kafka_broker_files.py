@@ -11,7 +11,7 @@ from quorate.admin.directories.kafka_broker_files import (
     lay_out_broker,
 )
 from quorate.admin.errors import Refused
-from quorate.metadata.server.config.files import read_as_kafka
+from quorate.server.config.files import read_as_kafka
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 

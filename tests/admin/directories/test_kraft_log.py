@@ -23,9 +23,9 @@ from quorate.admin.directories.stored_log import StoredLog
 from quorate.admin.errors import Refused
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.image.writer import digest
-from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch, read_batches
+from quorate.raft.log.layout import segment_name
 from tests.admin.directories.kraft_imports import finalized, imported
 from tests.admin.disks import Disk
 from tests.admin.offline_migration.hosts import tree

@@ -12,8 +12,8 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.library.cluster import live_log, log_leader
 from quorate.metadata.ids import METADATA_TOPIC_ID
-from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol import raft as wire
+from quorate.network.cluster_client import NoResponse
 from tests.admin.command import dev_cluster
 from tests.e2e.conftest import WITHIN_S
 from tests.metadata.records.kafka_logs import ARTEFACTS

@@ -11,12 +11,12 @@ from quorate.admin.directories.offline_log import LogFiles, Piece, UnreadableTai
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused
 from quorate.metadata.ids import NodeId, Offset
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.log import identity
-from quorate.metadata.raft.log.directory import describe_directory, open_directory
-from quorate.metadata.raft.log.errors import CorruptLog, QuorumStateRefused
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.layout import LOCK
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log import identity
+from quorate.raft.log.directory import describe_directory, open_directory
+from quorate.raft.log.errors import CorruptLog, QuorumStateRefused
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.layout import LOCK
 from tests.admin.disks import BATCHES, ENDS, Disk, topic
 
 

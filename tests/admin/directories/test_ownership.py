@@ -10,11 +10,11 @@ from quorate.admin.commands.zookeeper.tree import _write as write_dump
 from quorate.admin.directories.backup import write_backup
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.entry import main
-from quorate.metadata.raft.log.files import RealFiles, replace_file
-from quorate.metadata.zookeeper.tree_dump import Dump
+from quorate.raft.log.files import RealFiles, replace_file
+from quorate.zookeeper.tree_dump import Dump
 from tests import ROOT
 from tests.admin.disks import CLUSTER, Disk
-from tests.metadata.zookeeper.kafka_znodes.trees import real
+from tests.zookeeper.kafka_znodes.trees import real
 
 OWN = (os.geteuid(), os.getegid())
 NODE = (54321, 54322) if os.geteuid() == 0 else OWN

@@ -16,11 +16,11 @@ from quorate.admin.errors import Refused
 from quorate.admin.recovery import recover, sources
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.metadata.image.writer import digest
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.layout import snapshot_name
-from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import KRaftVersionRecord
+from quorate.raft.log.directory import open_directory
+from quorate.raft.log.errors import StorageRefused
+from quorate.raft.log.layout import snapshot_name
+from quorate.raft.log.segments import LogConfig
 from tests import ROOT, unpack
 from tests.admin.disks import BATCHES, CLUSTER, Disk, topic
 

@@ -8,14 +8,14 @@ import shutil
 import pytest
 
 from quorate.admin.directories import kraft_log
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.log import segments
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import read_swap_mark
-from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
-from quorate.metadata.raft.log.retired import HAND_BACK, TAKE_OVER, RetiredDirectory
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log import segments
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.errors import StorageRefused
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import read_swap_mark
+from quorate.raft.log.quorum_state_file import QuorumStateFile
+from quorate.raft.log.retired import HAND_BACK, TAKE_OVER, RetiredDirectory
 from tests.admin.directories.crash_states import crash_states, restore
 from tests.admin.directories.swap_rig import DYNAMIC, Host, contents
 

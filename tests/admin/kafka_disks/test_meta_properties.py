@@ -7,7 +7,7 @@ import pytest
 from quorate.admin.directories.kafka_storage import format_kafka_broker
 from quorate.admin.directories.kraft_log import PARTITION, is_quorate_directory, read_identity
 from quorate.metadata.ids import uuid_to_text
-from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.raft.log.errors import StorageRefused
 
 DISK = "MkU3OEVBNTcwNTJENDM2Qg"
 PLAIN = f"#written by Kafka\nversion=1\ncluster.id=orders\nnode.id=7\ndirectory.id={DISK}\n"

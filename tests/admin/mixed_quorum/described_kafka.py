@@ -11,9 +11,9 @@ from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC, QUORATE_TOPIC_ID, ZERO_UUID, Endpoint, NodeId, ReplicaKey
 from quorate.metadata.protocol import cluster, configs, raft
-from quorate.metadata.raft.core.voters import voter_entry
 from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
+from quorate.raft.core.voters import voter_entry
 from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka
 from tests.rigs.ports import free_port
 

@@ -4,7 +4,7 @@ import pytest
 
 from quorate.metadata.records.kafka_format import KafkaBatch, read_batch, seal_entries
 from quorate.metadata.records.kafka_records import encode_entries
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, run_beside
 from tests.rigs.ports import free_port

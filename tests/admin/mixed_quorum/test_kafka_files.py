@@ -7,7 +7,7 @@ import pytest
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 
 LOGIN = (
     'org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b";'

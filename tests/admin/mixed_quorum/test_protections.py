@@ -16,7 +16,7 @@ from quorate.controller.mixed.settings_check import settings_findings
 from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.security import AclsImage, CredentialsImage
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.rigs.pki import authority, issue
 
 JAAS = "listener.name.b.plain.sasl.jaas.config"

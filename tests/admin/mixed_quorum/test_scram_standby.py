@@ -8,8 +8,8 @@ from quorate.admin.cli.command import credentials_from
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.security import jaas
+from quorate.network.addresses import Address
+from quorate.network.security import jaas
 from tests.admin.mixed_quorum.described_kafka import json_beside, run_beside
 from tests.controller.recorded_kafka import CLUSTER_ID
 from tests.rigs.commands import quorate_async

@@ -13,12 +13,12 @@ from quorate.admin.client.quorum_view import with_identity
 from quorate.controller.mixed.compared_settings import settings_request
 from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.ids import NodeId, ReplicaKey
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol import raft
 from quorate.metadata.protocol.table import encode_request
-from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest
-from quorate.metadata.raft.messages_codec import request_to_wire
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.network.cluster_client import open_client
+from quorate.raft.core.messages import BeginQuorumEpochRequest
+from quorate.raft.messages_codec import request_to_wire
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
 from tests.admin.standby_directories import until_fetched
 from tests.controller.recorded_kafka import CLUSTER_ID, standby_of

@@ -9,7 +9,7 @@ from quorate.admin.client.quorum_voters import VoterReport
 from quorate.admin.mixed_quorum import voter_check
 from quorate.admin.mixed_quorum.nodes import DescribedNode
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 
 
 async def test_the_wait_returns_a_new_report_if_the_successor_of_kafkas_last_voter_has_registered():

@@ -26,9 +26,9 @@ from quorate.metadata.records import (
     ProducerIdsRecord,
     RegisterBrokerRecord,
 )
-from quorate.metadata.zookeeper.live_tree import read_tree
+from quorate.zookeeper.live_tree import read_tree
 from tests.admin.offline_migration.stopped import ORDERS_ID, broker, order
-from tests.metadata.zookeeper.faulty import FaultyServer
+from tests.zookeeper.faulty import FaultyServer
 
 NOW_MS = 2**42
 

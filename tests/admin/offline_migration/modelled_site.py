@@ -39,12 +39,12 @@ from quorate.metadata.findings import Severity
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.records import PartitionChangeRecord
-from quorate.metadata.zookeeper.kafka_znodes.topics import decode_state, decode_topic
-from quorate.metadata.zookeeper.live_tree import read_tree
-from quorate.metadata.zookeeper.znodes import Create, Delete
+from quorate.zookeeper.kafka_znodes.topics import decode_state, decode_topic
+from quorate.zookeeper.live_tree import read_tree
+from quorate.zookeeper.znodes import Create, Delete
 from tests.admin.offline_migration.hosts import FIRST, HEX, Host, batch, silent
 from tests.admin.offline_migration.stopped import CLUSTER, STOPPED_MS, TOPIC, order, state, topic, tree
-from tests.metadata.zookeeper.faulty import FaultyServer
+from tests.zookeeper.faulty import FaultyServer
 
 BROKERS = (1, 2)
 REPLICAS = {0: (1, 2), 1: (2,)}

@@ -9,8 +9,8 @@ from quorate.admin.offline_migration.conversion import Conversion, ConversionReq
 from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
 from quorate.metadata.findings import Finding, Severity
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.zookeeper.znodes import Znode
-from tests.metadata.zookeeper.kafka_znodes.trees import Content, made
+from quorate.zookeeper.znodes import Znode
+from tests.zookeeper.kafka_znodes.trees import Content, made
 
 CLUSTER = "k3hT0mWcQ1uV8yZb5xN2Lg"
 ORDERS_ID = "o9HJ8Ft-TCKaEAwvbo1LFw"

@@ -13,7 +13,7 @@ from quorate.metadata.findings import Severity
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_to_text
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import NO_LEADER, PartitionRecord, TopicRecord
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
+from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.admin.offline_migration.stopped import (
     CONFIG,
     ORDERS,
@@ -34,8 +34,8 @@ from tests.admin.offline_migration.stopped import (
     tree,
     warnings,
 )
-from tests.metadata.zookeeper.kafka_znodes.trees import BROKER as REGISTRATION
-from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, real
+from tests.zookeeper.kafka_znodes.trees import BROKER as REGISTRATION
+from tests.zookeeper.kafka_znodes.trees import SECRET, real
 
 BEHIND = ORDERS._replace(end_offset=90)
 WITHOUT_ID = ORDERS._replace(topic_id=None)

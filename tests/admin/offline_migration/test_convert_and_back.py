@@ -23,17 +23,17 @@ from quorate.admin.recovery.recover import choice_of_backup
 from quorate.admin.recovery.restore import restore
 from quorate.metadata.findings import Severity
 from quorate.metadata.ids import Endpoint, NodeId, uuid_from_text
-from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.records import (
     ConfigRecord,
     FeatureLevelRecord,
     PartitionRecord,
     TopicRecord,
 )
-from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
-from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_controller, decode_producer_ids
-from quorate.metadata.zookeeper.kafka_znodes.topics import decode_state
-from quorate.metadata.zookeeper.znodes import ZooKeeperError
+from quorate.raft.log.initial_voters import InitialVoter
+from quorate.zookeeper.kafka_znodes.configs import decode_config
+from quorate.zookeeper.kafka_znodes.nodes import decode_controller, decode_producer_ids
+from quorate.zookeeper.kafka_znodes.topics import decode_state
+from quorate.zookeeper.znodes import ZooKeeperError
 from tests.admin.offline_migration.conversions import converting, now, registration, returning, saved
 from tests.admin.offline_migration.stopped import (
     CONFIG,
@@ -46,7 +46,7 @@ from tests.admin.offline_migration.stopped import (
     found,
     tree,
 )
-from tests.metadata.zookeeper.faulty import Fault, FaultyServer
+from tests.zookeeper.faulty import Fault, FaultyServer
 
 
 class Killed(BaseException):

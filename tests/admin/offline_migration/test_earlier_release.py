@@ -14,7 +14,7 @@ from quorate.admin.offline_migration.claims import claim_in
 from quorate.admin.offline_migration.conversion import ConversionRequest
 from quorate.admin.offline_migration.convert import converted
 from quorate.admin.offline_migration.formats import read_manifest
-from quorate.metadata.zookeeper.tree_dump import load_lines
+from quorate.zookeeper.tree_dump import load_lines
 from tests import unpack
 from tests.admin.offline_migration.hosts import FIRST, Host
 

@@ -6,11 +6,11 @@ import pytest
 
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import ConfigRecord
-from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, decode_secret, encode_secret
+from quorate.zookeeper.kafka_znodes.configs import decode_config
+from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, decode_secret, encode_secret
 from tests.admin.offline_migration.conversions import converting, returning, saved
 from tests.admin.offline_migration.stopped import broker, config, tree
-from tests.metadata.zookeeper.faulty import FaultyServer
+from tests.zookeeper.faulty import FaultyServer
 
 KEY = "listener.name.client.plain.sasl.jaas.config"
 PATH = "/config/brokers/2"

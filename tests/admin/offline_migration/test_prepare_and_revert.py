@@ -14,7 +14,7 @@ from quorate.admin.directories.backup import write_backup
 from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.formats import Controller, write_manifest
 from quorate.metadata import system
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
+from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.admin.offline_migration.hosts import CLUSTER, FIRST, HEX, Host, batch, id_of, tree
 from tests.admin.offline_migration.populated_host import (

@@ -7,8 +7,8 @@ from quorate.admin.kafka_disks.log_dirs import read_settings
 from quorate.admin.offline_migration.formats import Target
 from quorate.admin.offline_migration.server_properties import Choices, Protocol, forecast, rewrite
 from quorate.metadata.findings import Severity
-from quorate.metadata.server.config.files import escaped, read_statements
-from quorate.metadata.server.config.unused_keys import REMOVED_KEYS
+from quorate.server.config.files import escaped, read_statements
+from quorate.server.config.unused_keys import REMOVED_KEYS
 from tests.admin.offline_migration import stopped
 from tests.admin.offline_migration.hosts import manifest_of
 

@@ -16,7 +16,7 @@ from quorate.admin.offline_migration.verification import (
     suggests_early_start,
 )
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 from tests.admin.offline_migration.stopped import (
     ORDERS,
     ORDERS_ID,

@@ -17,13 +17,13 @@ from quorate.controller.engine.events import SnapshotLoaded, Turn
 from quorate.controller.handlers.recovery import CLOCK_START_MS
 from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.metadata.ids import OffsetAndEpoch, ReplicaKey, uuid_to_text
-from quorate.metadata.raft.core.messages import FetchRequest
 from quorate.metadata.records import ConfigRecord
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
+from quorate.raft.core.messages import FetchRequest
+from quorate.server.kafka_brokers.fetch import in_kafka_format
 from tests.admin.offline_migration.hosts import CLUSTER, FIRST, batch, id_of
 from tests.controller.cluster_state import ClusterState, directory
 from tests.controller.stepped_controller import SteppedController, registration
-from tests.metadata.raft.log.building import voters
+from tests.raft.log.building import voters
 
 DAY_MS = 86_400_000
 NOW_MS = CLOCK_START_MS + 400 * DAY_MS

@@ -21,10 +21,10 @@ from quorate.admin.recovery.inventories import read_inventories
 from quorate.library.cluster.node_client import RequestOptions
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import quorum_name
-from quorate.metadata.network.failures import Failure, FailureKind
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.offsets import EARLIEST
 from quorate.metadata.records import ConfigRecord
+from quorate.network.failures import Failure, FailureKind
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka
 from tests.admin.offline_migration.hosts import CLUSTER
 from tests.controller.recorded_kafka import CLUSTER_ID

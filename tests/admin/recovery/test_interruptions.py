@@ -7,7 +7,7 @@ import pytest
 
 from quorate.admin.directories.new_directory import is_unfinished
 from quorate.admin.entry import main
-from quorate.metadata.raft.log.files import RealFiles
+from quorate.raft.log.files import RealFiles
 
 
 def is_interrupted(args, rename_number):

@@ -11,8 +11,8 @@ from quorate.admin.entry import main
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.storage.conversion import import_tree, prepare_directory
 from quorate.ensemble.storage.source import SourceRefused
-from quorate.metadata.raft.log.files import RealFile, RealFiles
-from quorate.metadata.raft.log.layout import META_PROPERTIES, STAGED_META, occupants
+from quorate.raft.log.files import RealFile, RealFiles
+from quorate.raft.log.layout import META_PROPERTIES, STAGED_META, occupants
 from tests.ensemble.storage.artefacts import picture
 from tests.ensemble.storage.conversion_rig import source
 

@@ -9,9 +9,9 @@ from quorate.metadata.protocol import configs
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
-from quorate.metadata.raft.core.messages import FetchSnapshotRequest
 from quorate.metadata.records.features import ELR_VERSION, format_records
-from quorate.metadata.server.queries.configs import DescribingNode, describe_configs_response
+from quorate.raft.core.messages import FetchSnapshotRequest
+from quorate.server.queries.configs import DescribingNode, describe_configs_response
 from tests.admin.recovery.site import fetch, guard_of
 from tests.controller.cluster_state import directory
 from tests.controller.stepped_controller import registration

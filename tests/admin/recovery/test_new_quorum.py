@@ -15,21 +15,21 @@ from quorate.admin.recovery.new_quorum import (
 )
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.log.directory import (
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log.directory import (
     FormatPlan,
     Quorum,
     discard_copy,
     format_directory,
     open_directory,
 )
-from quorate.metadata.raft.log.errors import AlreadyFormatted
-from quorate.metadata.raft.log.identity import MetaProperties, read_meta
-from quorate.metadata.raft.log.layout import META_PROPERTIES
-from quorate.metadata.raft.log.segments import LogConfig
-from tests.metadata.raft.log.building import point, row, snapshot_batches, voters
-from tests.metadata.raft.log.faulty_files import FaultyFiles, ProcessEnds
+from quorate.raft.log.errors import AlreadyFormatted
+from quorate.raft.log.identity import MetaProperties, read_meta
+from quorate.raft.log.layout import META_PROPERTIES
+from quorate.raft.log.segments import LogConfig
 from tests.metadata.records.building import recovery
+from tests.raft.log.building import point, row, snapshot_batches, voters
+from tests.raft.log.faulty_files import FaultyFiles, ProcessEnds
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 SOURCE, TARGET = Path("/source"), Path("/target")

@@ -15,7 +15,7 @@ from quorate.metadata.records import RegisterBrokerRecord, VotersRecord
 from tests import ROOT
 from tests.admin.offline_migration.hosts import CLUSTER
 from tests.deploy.terminal import Terminal
-from tests.metadata.raft.log.building import voters
+from tests.raft.log.building import voters
 from tests.rigs.ports import free_port
 
 

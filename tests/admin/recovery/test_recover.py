@@ -22,10 +22,11 @@ from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.writer import digest
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import Failure, FailureKind
-from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
-from quorate.metadata.raft.log.directory import (
+from quorate.metadata.records import BeginTransactionRecord, NoOpRecord
+from quorate.network.addresses import Address
+from quorate.network.connection import Failure, FailureKind
+from quorate.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.raft.log.directory import (
     FormatPlan,
     Quorum,
     describe_directory,
@@ -33,13 +34,12 @@ from quorate.metadata.raft.log.directory import (
     format_directory,
     open_directory,
 )
-from quorate.metadata.raft.log.errors import AlreadyFormatted
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import DirectoryLock
-from quorate.metadata.raft.log.initial_voters import InitialVoter
-from quorate.metadata.raft.log.layout import BOOTSTRAP
-from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
-from quorate.metadata.records import BeginTransactionRecord, NoOpRecord
+from quorate.raft.log.errors import AlreadyFormatted
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import DirectoryLock
+from quorate.raft.log.initial_voters import InitialVoter
+from quorate.raft.log.layout import BOOTSTRAP
+from quorate.raft.log.quorum_state_file import QuorumStateFile
 from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.disks import CLUSTER, Disk, topic

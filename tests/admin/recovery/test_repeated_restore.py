@@ -7,9 +7,9 @@ import attrs
 import pytest
 
 from quorate.metadata.ids import uuid_to_text
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.layout import DISCARDED, FLUSHED, unpack_flushed_offset, unpack_high_watermark
-from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.layout import DISCARDED, FLUSHED, unpack_flushed_offset, unpack_high_watermark
+from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.testing import cluster as local_cluster
 from tests.paper.rig import KEYS
 from tests.rigs.commands import call_main

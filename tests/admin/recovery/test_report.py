@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.records import ConfigRecord
+from quorate.network.addresses import parse_server
 from tests.admin.recovery.site import DAY_MS, NOW_MS
 from tests.controller.cluster_state import directory
 

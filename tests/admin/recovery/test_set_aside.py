@@ -17,10 +17,10 @@ from quorate.admin.directories.set_aside import (
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.joining import join
 from quorate.metadata.ids import quorum_name
-from quorate.metadata.raft.core.recovery_ids import Generation
-from quorate.metadata.raft.log.errors import HalfSetAside
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import DirectoryLock, read_meta
+from quorate.raft.core.recovery_ids import Generation
+from quorate.raft.log.errors import HalfSetAside
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import DirectoryLock, read_meta
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.offline_migration.hosts import CLUSTER, FIRST
 

@@ -5,8 +5,8 @@ from typing import Any
 import attrs
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.failures import Failure, FailureKind
 from quorate.metadata.protocol import offsets, raft
+from quorate.network.failures import Failure, FailureKind
 
 _CURRENT_EPOCH = 99
 

@@ -19,9 +19,9 @@ from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol import cluster, configs, log_dirs, offsets, raft, topics
 from quorate.metadata.records import ConfigRecord, PartitionChangeRecord
+from quorate.network.addresses import Address
 from tests.admin.replicas.partition_logs import PartitionLog, respond
 from tests.controller.cluster_state import ClusterState, directory
 

@@ -14,7 +14,6 @@ from quorate.admin.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS, 
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.metadata import system
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from quorate.metadata.protocol.topics import (
     AlterPartitionReassignmentsRequest,
@@ -22,6 +21,7 @@ from quorate.metadata.protocol.topics import (
     ReassignableTopic,
 )
 from quorate.metadata.records import RemoveTopicRecord
+from quorate.network.cluster_client import NoResponse
 from tests.admin.replicas.rig import Killed, LaggingCluster
 from tests.controller.cluster_state import ClusterState
 

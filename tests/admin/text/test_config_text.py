@@ -12,7 +12,7 @@ from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_ou
 from quorate.admin.errors import Refused
 from quorate.admin.ports import HeldPorts
 from quorate.admin.text.config_text import properties_text, toml_text
-from quorate.metadata.server.config.files import read
+from quorate.server.config.files import read
 from tests.admin.disks import CLUSTER
 
 AWKWARD = " \"a\" 'b' \\n \\ \x00\t\x7f\u2028é\U0001f600 #!=:\r\nnode.id=7 "

@@ -10,8 +10,8 @@ import trio
 
 from quorate.controller.audit import file as audit_file
 from quorate.controller.audit.file import AuditFile
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.server.log_sink import LogSink
+from quorate.raft.log.errors import StorageRefused
+from quorate.server.log_sink import LogSink
 from tests.rigs.waiting import until
 
 

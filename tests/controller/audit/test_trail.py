@@ -14,9 +14,9 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.protocol import acls, brokers, configs, credentials, tokens, topics
 from quorate.metadata.protocol.raft import AddRaftVoterRequest
-from quorate.metadata.raft.core.messages import AddVoterResponse, LeaderAndEpoch
-from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory, VoterSet, voter_entry
-from quorate.metadata.server.log_sink import LINE_BYTES
+from quorate.raft.core.messages import AddVoterResponse, LeaderAndEpoch
+from quorate.raft.core.voters import NO_VOTERS, VoterHistory, VoterSet, voter_entry
+from quorate.server.log_sink import LINE_BYTES
 from tests.controller.cluster_state import config, directory
 from tests.controller.handlers.config_requests import BROKER, SET, resource
 from tests.controller.server_rig import Sent

@@ -9,14 +9,14 @@ import trio
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.cluster_client import open_client
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import read_meta
-from quorate.metadata.server.config.settings import RawSettings
-from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.network.addresses import Address
+from quorate.network.background import background_tasks
+from quorate.network.cluster_client import open_client
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import read_meta
+from quorate.server.config.settings import RawSettings
+from quorate.server.node_certificates import NodeCertificates
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import until
 

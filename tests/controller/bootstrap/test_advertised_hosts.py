@@ -14,8 +14,8 @@ from quorate.controller.advertised_hosts import (
 )
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.raft.log.directory import describe_directory
-from quorate.metadata.server.config.settings import RawSettings
+from quorate.raft.log.directory import describe_directory
+from quorate.server.config.settings import RawSettings
 from tests.controller.bootstrap.controllers import controllers
 
 LOCAL_NAMES = ("machine", "listed", "stored", "127.0.0.1")

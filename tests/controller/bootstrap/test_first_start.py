@@ -11,12 +11,12 @@ from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
-from quorate.metadata.raft.bootstrap.machine import Bootstrap
-from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.records.features import format_records
-from quorate.metadata.server.bootstrap_check import API_VERSIONS
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.raft.bootstrap.machine import Bootstrap
+from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.server.bootstrap_check import API_VERSIONS
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.controller.bootstrap.controllers import controllers
 from tests.controller.recorded_kafka import CLUSTER_ID, RecordedKafka
 from tests.rigs.ports import free_port

@@ -7,15 +7,15 @@ import trio
 
 from quorate.controller.bootstrap.queries import PeerQueries, from_response, report_from_versions
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapResponse
 from quorate.metadata.protocol.cluster import ApiVersionsResponse, MetadataRequest
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest
 from quorate.metadata.protocol.raft import FetchRequest
 from quorate.metadata.protocol.table import offered
-from quorate.metadata.raft.bootstrap.machine import Query
-from quorate.metadata.raft.bootstrap.reports import VOTERS_KEY, State
-from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.network.addresses import Address
+from quorate.raft.bootstrap.machine import Query
+from quorate.raft.bootstrap.reports import VOTERS_KEY, State
+from quorate.server.node_certificates import NodeCertificates
 from tests.controller.bootstrap.controllers import controllers
 
 

@@ -7,7 +7,7 @@ import trio
 
 from quorate.controller.bootstrap.startup import bootstrap_directory
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.server.node_certificates import NodeCertificates
 from tests.rigs.commands import call_main
 
 CONFIGS = Path(__file__).parents[3] / "configs"

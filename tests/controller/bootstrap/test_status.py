@@ -5,8 +5,8 @@ import pytest
 from quorate.controller.bootstrap.status import FORGET_AFTER_MS, NEW_QUORUM_MS, BootstrapWarnings
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import ReplicaKey
-from quorate.metadata.raft.core.voters import VoterSet, voter_entry
 from quorate.metadata.records.control import Endpoint
+from quorate.raft.core.voters import VoterSet, voter_entry
 
 RECOVERY_ID = "abcdefghijklmnopqrstuA"
 

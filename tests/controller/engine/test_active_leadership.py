@@ -5,7 +5,6 @@ import pytest
 from quorate.controller.engine.events import BootstrapRead, LeaderChanged, SnapshotLoaded
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import (
     AbortTransactionRecord,
     BeginTransactionRecord,
@@ -15,6 +14,7 @@ from quorate.metadata.records import (
     ZkMigrationStateRecord,
 )
 from quorate.metadata.records.features import format_records
+from quorate.raft.core.messages import LeaderAndEpoch
 from tests.controller.cluster_state import config, directory
 from tests.controller.stepped_controller import (
     NODE,

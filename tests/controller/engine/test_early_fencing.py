@@ -17,7 +17,7 @@ from quorate.metadata.image.table import PAGE_ROWS, Page
 from quorate.metadata.protocol.cluster import MetadataResponsePartition, MetadataResponseTopic
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.metadata.records import MigrationState, RecoveryStateRecord, ZkMigrationStateRecord
-from quorate.metadata.server.queries.reassignments import partition_reassignments_response
+from quorate.server.queries.reassignments import partition_reassignments_response
 from tests.controller.cluster_state import SESSION_MS, config, directory
 from tests.controller.probed_brokers import Connection, ProbedBrokers, ports_of
 from tests.controller.stepped_controller import SteppedController, create, registration

@@ -13,7 +13,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.image.table import PAGE_ROWS
 from quorate.metadata.protocol import brokers, configs, topics
-from quorate.metadata.raft.core.voters import NO_VOTERS
+from quorate.raft.core.voters import NO_VOTERS
 from tests.controller.cluster_state import config
 from tests.controller.probed_brokers import Connection, ProbedBrokers
 from tests.controller.stepped_controller import SteppedController, codes, create, set_config

@@ -20,7 +20,7 @@ from quorate.metadata.image.runs import Run
 from quorate.metadata.records import AnyDataRecord, ConfigRecord, NoOpRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
 from quorate.metadata.records.kafka_format import decoded, encode_batch
-from quorate.metadata.server.kafka_brokers import fetch
+from quorate.server.kafka_brokers import fetch
 from tests.controller.stepped_controller import control_batch, data_batch
 
 BASE = Offset(100)

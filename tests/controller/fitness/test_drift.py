@@ -6,7 +6,7 @@ import pytest
 
 from quorate.controller.fitness.drift import find_drift
 from quorate.controller.mixed.compared_settings import ComparedSettings
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 
 RIGHT = {
     "controller.listener.names": "CONTROLLER,BROKERS",

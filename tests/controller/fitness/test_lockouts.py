@@ -7,7 +7,7 @@ from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.fitness.lockouts import ISOLATION_EXPIRES_MS, Lockouts
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.messages import LeaderAndEpoch
 
 SESSION_MS = 9_000
 

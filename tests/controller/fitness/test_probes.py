@@ -10,10 +10,10 @@ import trio
 from quorate.controller.fitness.probes import probe_brokers
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.cluster import BrokerRegistration
-from quorate.metadata.network.addresses import SecurityProtocol
 from quorate.metadata.protocol.cluster import DescribeClusterResponse
 from quorate.metadata.protocol.table import encode_response
 from quorate.metadata.records import BrokerEndpoint
+from quorate.network.addresses import SecurityProtocol
 
 
 async def proxy_of_a_dead_broker(stream):

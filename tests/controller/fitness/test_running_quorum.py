@@ -14,13 +14,13 @@ from quorate.admin.ports import HeldPorts
 from quorate.controller import main
 from quorate.controller.fitness.watch import FitnessWatch
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.network.background import background_tasks
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import encode_request
-from quorate.metadata.raft.core.events import Fitness
-from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
-from quorate.metadata.raft.messages_codec import request_to_wire
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.network.background import background_tasks
+from quorate.raft.core.events import Fitness
+from quorate.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
+from quorate.raft.messages_codec import request_to_wire
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.rigs.cluster import new_id
 from tests.rigs.commands import call_main, quorate_async
 from tests.rigs.waiting import until

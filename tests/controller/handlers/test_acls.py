@@ -12,7 +12,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest
 from quorate.metadata.records.features import format_records
 from tests.controller.cluster_state import ClusterState, config, rejection_code
-from tests.metadata.network.security.rights import acl_records, on_topic
+from tests.network.security.rights import acl_records, on_topic
 
 TOPIC, GROUP, CLUSTER = 2, 3, 4
 ANY, MATCH, LITERAL, PREFIXED = 1, 2, 3, 4

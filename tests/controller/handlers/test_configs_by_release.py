@@ -7,7 +7,7 @@ from quorate.controller.handlers.topics import create_topics
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import configs, topics
 from quorate.metadata.records import UnregisterBrokerRecord
-from quorate.metadata.server.queries.configs import DescribingNode, describe_configs_response
+from quorate.server.queries.configs import DescribingNode, describe_configs_response
 from tests.controller.cluster_state import ClusterState
 from tests.controller.handlers.config_requests import BROKER, SET, TOPIC, resource
 

@@ -16,7 +16,6 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterControllerRequest
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
-from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.records import (
     AnyDataRecord,
     FeatureLevelRecord,
@@ -29,6 +28,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import LIGHTWEIGHT, METADATA_VERSION, SHARE_VERSION
+from quorate.raft.core.voters import VoterHistory
 from tests.controller.cluster_state import ClusterState
 
 OWN_NODE = 3000

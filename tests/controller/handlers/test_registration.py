@@ -25,7 +25,6 @@ from quorate.metadata.protocol.brokers import (
     UnregisterControllerRequest,
 )
 from quorate.metadata.protocol.coordinators import InitProducerIdRequest
-from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory, VoterSet
 from quorate.metadata.records import (
     NO_LEADER,
     FeatureLevelRecord,
@@ -37,6 +36,7 @@ from quorate.metadata.records import (
     Voter,
 )
 from quorate.metadata.records.features import METADATA_VERSION, SNAPSHOT_FORMAT, format_records
+from quorate.raft.core.voters import NO_VOTERS, VoterHistory, VoterSet
 from tests.controller.cluster_state import (
     CLUSTER_ID,
     SESSION_MS,

@@ -9,10 +9,10 @@ import pytest
 from quorate.controller.handlers.registration import register_controller
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, configs, raft
-from quorate.metadata.raft.core.voters import VoterSet
-from quorate.metadata.raft.disk.disk_speed import DiskSpeed
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.metadata.server.shared_ids import (
+from quorate.raft.core.voters import VoterSet
+from quorate.raft.disk.disk_speed import DiskSpeed
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.server.shared_ids import (
     OBSERVED_DELAYED_SHUTDOWNS,
     OBSERVED_REFUSED_BROKERS,
     OBSERVED_SHARED_IDS,
@@ -20,8 +20,8 @@ from quorate.metadata.server.shared_ids import (
 )
 from tests.controller.cluster_state import ClusterState, directory, incarnation
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, leads, serving
-from tests.metadata.server.kafka_brokers.fetch_rig import BROKER, asking
 from tests.paper.rig import KEYS
+from tests.server.kafka_brokers.fetch_rig import BROKER, asking
 
 CANDIDATE = 7
 ADD = raft.AddRaftVoterRequest(

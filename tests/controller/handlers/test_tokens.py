@@ -21,7 +21,7 @@ from quorate.metadata.protocol.tokens import (
 )
 from quorate.metadata.records import DelegationTokenRecord, RemoveDelegationTokenRecord
 from tests.controller.cluster_state import ClusterState, config, permit_only
-from tests.metadata.network.security.rights import acl_records, on_topic
+from tests.network.security.rights import acl_records, on_topic
 
 ALICE, BOB, CAROL = "User:alice", "User:bob", "User:carol"
 SECRET = "shared by all nodes"

@@ -31,14 +31,14 @@ from quorate.metadata.protocol.brokers import (
 )
 from quorate.metadata.records import MigrationOrder
 from quorate.metadata.records.features import LIGHTWEIGHT
-from quorate.metadata.zookeeper.tree import all_znodes
-from quorate.metadata.zookeeper.tree_dump import load_lines
-from quorate.metadata.zookeeper.znodes import Tree, Znode
+from quorate.zookeeper.tree import all_znodes
+from quorate.zookeeper.tree_dump import load_lines
+from quorate.zookeeper.znodes import Tree, Znode
 from tests import ROOT
 from tests.controller.cluster_state import CLUSTER_ID, config, directory, incarnation
 from tests.controller.stepped_controller import SteppedController
-from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer, FaultyZooKeeper
-from tests.metadata.zookeeper.kafka_znodes.trees import with_lightweight_brokers
+from tests.zookeeper.faulty import Call, Fault, FaultyServer, FaultyZooKeeper
+from tests.zookeeper.kafka_znodes.trees import with_lightweight_brokers
 
 ARTEFACTS = ROOT / "tests" / "artefacts" / "zookeeper"
 SECRETS = (json.loads((ARTEFACTS / "truth-secrets.json").read_text())["password_encoder_secret"],)

@@ -7,11 +7,11 @@ from quorate.controller.migration.plan import PlanOptions
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.verify import Phase, VerifyOptions, verify
 from quorate.metadata.records import MigrationOrder
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.znodes import Tree
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.znodes import Tree
 from tests.controller.migration.rig import SECRETS, Migration, real_tree
 from tests.controller.stepped_controller import create, set_config
-from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, entropy
+from tests.zookeeper.kafka_znodes.trees import SECRET, entropy
 
 S = DriverState
 SMALL = real_tree("small.jsonl")

@@ -14,13 +14,13 @@ from quorate.metadata.findings import Severity
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import EMPTY_PROVENANCE, MetadataImage
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
-from quorate.metadata.zookeeper.znodes import Znode
-from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS
-from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, entropy, made, real
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.kafka_znodes.reconcile import reconcile
+from quorate.zookeeper.znodes import Znode
 from tests.rigs.sizes import size
+from tests.zookeeper.kafka_znodes.images import OPTIONS
+from tests.zookeeper.kafka_znodes.trees import SECRET, entropy, made, real
 
 SMALL = real("small")
 PATHS = sorted(path for path, node in SMALL.items() if node.data)

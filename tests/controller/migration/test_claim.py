@@ -8,15 +8,15 @@ import pytest
 
 from quorate.controller.migration.claim import Claim, ClaimFailed, FenceLost, Owner, claim, read_claim
 from quorate.metadata.ids import Epoch
-from quorate.metadata.zookeeper.kafka_znodes.nodes import (
+from quorate.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
     MigrationZnode,
     decode_controller,
     encode_controller,
     encode_migration,
 )
-from quorate.metadata.zookeeper.znodes import Create, ErrorCode, MultiFailed, SetData, ZooKeeperError
-from tests.metadata.zookeeper.faulty import Fault, FaultyServer, FaultyZooKeeper
+from quorate.zookeeper.znodes import Create, ErrorCode, MultiFailed, SetData, ZooKeeperError
+from tests.zookeeper.faulty import Fault, FaultyServer, FaultyZooKeeper
 
 OURS = Owner(node_id=3000, epoch=Epoch(4), cluster_id="cluster", attempt=uuid.UUID(int=7 << 64))
 

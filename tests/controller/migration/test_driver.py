@@ -14,11 +14,11 @@ from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesR
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
 from quorate.metadata.protocol.topics import DeleteTopicsRequest, DeleteTopicState
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, decode_controller, encode_migration
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.znodes import SetData
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.nodes import MigrationZnode, decode_controller, encode_migration
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.znodes import SetData
 from tests.controller.migration.rig import SECRETS, Crashes, Migration, real_tree
 from tests.controller.migration.stages import (
     NO_BROKERS,
@@ -31,7 +31,7 @@ from tests.controller.migration.stages import (
     roll_back,
 )
 from tests.controller.stepped_controller import create, set_config
-from tests.metadata.zookeeper.faulty import Call, Fault
+from tests.zookeeper.faulty import Call, Fault
 
 
 def topics_there(made: Migration) -> set[str]:

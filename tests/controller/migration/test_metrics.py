@@ -2,11 +2,11 @@
 
 from quorate.controller.migration import metrics
 from quorate.controller.migration.states import DriverState
-from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes import paths
 from tests.controller.migration.stages import copied
 from tests.controller.stepped_controller import create
-from tests.metadata.zookeeper.faulty import Fault
 from tests.rigs.waiting import until
+from tests.zookeeper.faulty import Fault
 
 IN_SYNC = ("the log and ZooKeeper are in sync", False, [])
 NOW_MS = 1_700_000_000_000

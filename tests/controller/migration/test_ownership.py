@@ -7,13 +7,13 @@ import pytest
 
 from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, OwnershipState, ownership_of
 from quorate.metadata.ids import uuid_from_text, uuid_to_text
-from quorate.metadata.zookeeper.kafka_znodes.nodes import (
+from quorate.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
     MigrationZnode,
     encode_controller,
     encode_migration,
 )
-from quorate.metadata.zookeeper.znodes import Stat, Znode
+from quorate.zookeeper.znodes import Stat, Znode
 
 S = OwnershipState
 OURS, THEIRS = uuid.UUID(int=1 << 64), uuid.UUID(int=2 << 64)

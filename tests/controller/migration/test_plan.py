@@ -9,10 +9,10 @@ import pytest
 
 from quorate.controller.migration.plan import Sample, plan
 from quorate.metadata.findings import Category, Severity
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.controller.migration.stages import OPTIONS
-from tests.metadata.zookeeper.kafka_znodes.trees import (
+from tests.zookeeper.kafka_znodes.trees import (
     HEALTHY,
     REAL,
     SECRET,

@@ -21,7 +21,7 @@ from quorate.metadata.protocol.migration import (
     SteerMigrationRequest,
 )
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_migration
+from quorate.zookeeper.kafka_znodes.nodes import decode_migration
 from tests.controller.migration.rig import ATTEMPT, Migration
 from tests.controller.migration.steering import (
     NEW,

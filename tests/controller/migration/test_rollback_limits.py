@@ -6,8 +6,8 @@ from quorate.controller.handlers import migration_guard
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.migration import ROLL_BACK
-from quorate.metadata.zookeeper import embedded
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
+from quorate.zookeeper import embedded
+from quorate.zookeeper.znodes import JUTE_MAXBUFFER
 from tests.controller.migration.steering import copied, rejected, steer
 from tests.extremes.large_requests import DELETE, LONG, new_acls, new_users, plugin_configs
 from tests.extremes.scenarios import acl, credential

@@ -12,7 +12,7 @@ from quorate.controller.migration import operations
 from quorate.controller.migration.ownership import ClaimZnodes
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes import paths
 from tests.controller.migration.rig import Crashes, Migration
 from tests.controller.migration.stages import both_sides_are_equal, copied, migrate, migration, roll_back
 from tests.controller.stepped_controller import create

@@ -31,10 +31,11 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
     ZkMigrationStateRecord,
 )
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.znodes import Tree, Znode
-from tests.metadata.zookeeper.kafka_znodes.trees import (
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.znodes import Tree, Znode
+from tests.rigs.planted_secrets import assert_no_secret, secret
+from tests.zookeeper.kafka_znodes.trees import (
     REAL,
     SECRET,
     STATE,
@@ -44,7 +45,6 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     made,
     real,
 )
-from tests.rigs.planted_secrets import assert_no_secret, secret
 
 REHEARSED = Facts(brokers_registered=False)
 
@@ -450,7 +450,7 @@ def test_partition_without_a_state_znode_is_reported() -> None:
 
 def test_passwords_are_compared_in_clear_text() -> None:
     def tree(clear: str, secret: str) -> dict[str, Znode]:
-        from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
+        from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 
         value = encode_secret(clear, secret, EncoderSettings(iterations=10), entropy())
         return healthy_and(

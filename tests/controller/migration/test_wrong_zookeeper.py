@@ -6,10 +6,10 @@ from quorate.controller.migration.operations import order_of
 from quorate.controller.migration.ownership import ClaimZnodes
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.records import MigrationOrder
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.znodes import SetData
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.znodes import SetData
 from tests.controller.migration.stages import copied
-from tests.metadata.zookeeper.faulty import FaultyServer
+from tests.zookeeper.faulty import FaultyServer
 
 
 async def lead_for_a_minute(made):

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.controller.mixed.denied_voters import DeniedVoters
-from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
-from quorate.metadata.raft.messages_codec import request_to_wire
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
+from quorate.raft.messages_codec import request_to_wire
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.controller.cluster_state import config
 from tests.controller.server_rig import CLUSTER, NOW_MS, FakeBackend
 from tests.paper.rig import KEYS, LOG

@@ -13,7 +13,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.settings import FeaturesImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.features import LIGHTWEIGHT
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 
 JAAS = "listener.name.c.plain.sasl.jaas.config"
 COMMON = {

@@ -5,13 +5,13 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
-from quorate.metadata.raft.core import messages
-from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, Started
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.voters import voter_entry
-from quorate.metadata.raft.messages_codec import request_to_wire
 from quorate.metadata.records import VotersRecord
-from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
+from quorate.raft.core import messages
+from quorate.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, Started
+from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.voters import voter_entry
+from quorate.raft.messages_codec import request_to_wire
+from quorate.server.kafka_controllers.dialect import KafkaDialect
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, serving
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 

@@ -7,12 +7,12 @@ import trio
 
 from quorate.controller.mixed.peer_settings import PeerSettings, ask_controller
 from quorate.metadata.ids import Endpoint, ReplicaKey
-from quorate.metadata.network.connection import Plaintext
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, DescribeClusterResponse
+from quorate.network.connection import Plaintext
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka
 from tests.controller.cluster_state import config
 from tests.controller.recorded_kafka import CLUSTER_ID, standby_of
-from tests.metadata.network.names import NAME, SlowHandshake, Stub, names
+from tests.network.names import NAME, SlowHandshake, Stub, names
 
 __all__ = ["names"]
 

@@ -6,12 +6,12 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID, QUORATE_TOPIC_ID, ReplicaKey
-from quorate.metadata.raft.core.messages import FetchResponse
-from quorate.metadata.raft.core.voters import voter_entry
-from quorate.metadata.raft.messages_codec import fetched_to_wire
 from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
+from quorate.raft.core.messages import FetchResponse
+from quorate.raft.core.voters import voter_entry
+from quorate.raft.messages_codec import fetched_to_wire
 from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka, caught_up, standby_of
 
 OLD_DIRECTORY = uuid.UUID(int=776)

@@ -6,13 +6,13 @@ import structlog.testing
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.controller.mixed import peer_settings
 from quorate.metadata.image.writer import digest
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol import brokers
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.control import KRAFT_VERSION
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.network.cluster_client import open_client
+from quorate.server.kafka_brokers.fetch import in_kafka_format
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.admin.standby_directories import append, append_unknown, make_static
 from tests.controller.recorded_kafka import RecordedKafka, caught_up, fetches, standby_of
 from tests.metadata.records.kafka_logs import ARTEFACTS, load

@@ -12,16 +12,16 @@ from quorate.controller.mixed import static_voters
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Endpoint, ReplicaKey
 from quorate.metadata.protocol.brokers import BrokerRegistrationRequest, Feature
-from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import ResponseReceived
-from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest, FetchRequest, LeaderAndEpoch
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
-from quorate.metadata.raft.service import leader_at
-from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.metadata.server.startup import open_node_directory
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.core.events import ResponseReceived
+from quorate.raft.core.messages import BeginQuorumEpochRequest, FetchRequest, LeaderAndEpoch
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.errors import StorageRefused
+from quorate.raft.messages_codec import request_to_wire, response_from_wire
+from quorate.raft.service import leader_at
+from quorate.server.kafka_controllers.dialect import KafkaDialect
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.server.startup import open_node_directory
 from tests.controller.cluster_state import LIGHTWEIGHT, ClusterState
 from tests.controller.recorded_kafka import CLUSTER_ID, config
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, serving

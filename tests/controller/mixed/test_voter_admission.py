@@ -17,7 +17,7 @@ from quorate.metadata.protocol import brokers, raft
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.records import MigrationOrder, MigrationState, ZkMigrationStateRecord
 from quorate.metadata.records.features import GROUP_VERSION, LIGHTWEIGHT, SNAPSHOT_FORMAT
-from quorate.metadata.server.voter_kinds import NO_FETCHERS
+from quorate.server.voter_kinds import NO_FETCHERS
 from tests.controller.cluster_state import ClusterState, config, incarnation
 from tests.controller.mixed_controller import (
     KAFKA_FETCHES,

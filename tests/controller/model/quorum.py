@@ -10,7 +10,7 @@ from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
-from quorate.metadata.server.voter_kinds import Fetchers
+from quorate.server.voter_kinds import Fetchers
 from tests.controller.cluster_state import config
 from tests.controller.stepped_controller import OTHER, SteppedController, registration
 from tests.metadata.image.snapshots import loaded, snapshot

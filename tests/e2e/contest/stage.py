@@ -11,7 +11,7 @@ import trio
 from quorate.admin.clusters.ensemble import party_of
 from quorate.admin.clusters.proxy import Network, Party, Rule
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.metadata.network.background import background_tasks
+from quorate.network.background import background_tasks
 from quorate.testing.isolation import in_thread
 from tests.e2e.contest.contender import HEAVY, KINDS
 from tests.rigs import zookeeper_servers

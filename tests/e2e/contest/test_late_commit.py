@@ -6,9 +6,9 @@ import pytest
 import trio
 
 from quorate.admin.clusters.proxy import Rule
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.znodes import SessionState
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.znodes import SessionState
 from tests.e2e.contest.stage import staged
 from tests.rigs.waiting import until
 

@@ -24,8 +24,8 @@ from quorate.controller.engine import active, tasks
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.policies import ConfigsToAlter, PolicyViolation, TopicToCreate
 from quorate.metadata.clock import now_ms
-from quorate.metadata.network.background import background_tasks
 from quorate.metadata.records.features import METADATA_VERSIONS
+from quorate.network.background import background_tasks
 from tests.e2e.differential.plan import CONTROLLER_ID, TICK_MS, Plan
 from tests.e2e.java.artifacts import QUICK_START, class_path
 from tests.rigs.waiting import until

@@ -15,11 +15,11 @@ from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
-from quorate.metadata.network.connection import Plaintext
 from quorate.metadata.protocol import topics
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
+from quorate.network.connection import Plaintext
 from tests.e2e.differential.controllers import PATIENCE_S, KafkaController, OurController
 from tests.e2e.differential.plan import CONTROLLER_ID
 from tests.e2e.differential.wire import CLIENT_ID, Route, Wire

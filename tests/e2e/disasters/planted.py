@@ -15,8 +15,8 @@ from quorate.admin.entry import main
 from quorate.admin.recovery import disks_comparison, outdated
 from quorate.controller.handlers import absence, former_isr, recovery
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.raft.core import recovery_ids
 from quorate.metadata.records import PartitionRecord
+from quorate.raft.core import recovery_ids
 
 
 @attrs.frozen(kw_only=True)

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from quorate.metadata.protocol import quotas
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.conftest import needs
 from tests.e2e.disasters.servers import BROKER_SETTINGS, METADATA_LOG
 from tests.e2e.kafka.cluster import KafkaCluster

@@ -4,8 +4,8 @@ import pathlib
 from typing import Final
 
 from quorate.admin.ports import LOOPBACK
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
+from quorate.network.addresses import Address
 from tests.e2e.mixed.cluster import Cell, MixedCluster
 from tests.e2e.scraping import scrape
 from tests.rigs.nodes import Kind, Node

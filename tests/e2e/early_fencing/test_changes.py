@@ -15,8 +15,8 @@ import trio
 
 from quorate.controller.engine.events import PortState
 from quorate.controller.port_probes import probe_port
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
+from quorate.network.addresses import Address
 from tests.e2e.conftest import needs
 from tests.e2e.early_fencing.cluster import ProbedCluster
 from tests.e2e.kafka.messages import Stream

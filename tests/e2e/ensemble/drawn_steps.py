@@ -7,8 +7,8 @@ from typing import Final, TypeVar
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import make_digest_acl_credential
 
-from quorate.metadata.zookeeper.jute import Writer
-from quorate.metadata.zookeeper.messages import Kind
+from quorate.zookeeper.jute import Writer
+from quorate.zookeeper.messages import Kind
 from tests.e2e.ensemble.sides import SECRETS, Ask, Move, Step, auth
 from tests.rigs.zookeeper_requests import WHO_AM_I, Raw, create, multi
 

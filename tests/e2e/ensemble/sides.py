@@ -11,9 +11,9 @@ import attrs
 import trio
 from kazoo.protocol import serialization as kazoo
 
-from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.messages import WATCH_XID, Kind
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.zookeeper.jute import Reader, Writer
+from quorate.zookeeper.messages import WATCH_XID, Kind
+from quorate.zookeeper.znodes import ErrorCode
 from tests.rigs.zookeeper_client import Port, RawClient
 from tests.rigs.zookeeper_requests import Raw, Reply, encoded
 

@@ -14,9 +14,9 @@ import pytest
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import ACL, Id
 
-from quorate.metadata.zookeeper.jute import Writer
-from quorate.metadata.zookeeper.messages import Kind
-from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.zookeeper.jute import Writer
+from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.znodes import ErrorCode
 from tests import ROOT
 from tests.e2e.ensemble.drawn_steps import ODD_IDS, drawn_steps
 from tests.e2e.ensemble.sides import Ask, Move, Observed, Side, Step, auth

@@ -12,8 +12,8 @@ from concurrent.futures import Future
 import attrs
 import trio
 
-from quorate.metadata.zookeeper.client.kazoo_changes import reconnects_paused
 from quorate.testing import ClusterError, LocalEnsemble, ensemble
+from quorate.zookeeper.client.kazoo_changes import reconnects_paused
 from tests.e2e.ensemble_faults.clients import (
     COUNTER,
     EPHEMERALS,

@@ -27,10 +27,10 @@ from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, OutcomeUnknown, open_client
-from quorate.metadata.network.connection import ClientSecurity, ConnectFailed, Connection, Failure, connect
 from quorate.metadata.protocol import cluster, configs, raft, topics
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import ClusterClient, NoResponse, OutcomeUnknown, open_client
+from quorate.network.connection import ClientSecurity, ConnectFailed, Connection, Failure, connect
 
 SLOTS: Final = 6
 """The number of topic names in use at one time."""

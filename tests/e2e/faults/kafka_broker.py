@@ -2,7 +2,7 @@
 
 It replays what it fetches, and notes the digest of its image now and then, for the verdict. Sometimes it forgets its
 log and starts again from offset 0. A response that would end a real broker is a problem; the docstring of
-`quorate.metadata.server.kafka_brokers` lists them.
+`quorate.server.kafka_brokers` lists them.
 """
 
 import random
@@ -21,15 +21,15 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.writer import digest
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
-from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol import brokers, raft
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.features import supported_ranges
 from quorate.metadata.records.kafka_format import checked_snapshot, read_batches
-from quorate.metadata.server.startup import registered_features
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
+from quorate.network.connection import ClientSecurity
+from quorate.server.startup import registered_features
 
 BROKER_ID: Final = 201
 PARTY: Final = Party(f"broker-{BROKER_ID}")

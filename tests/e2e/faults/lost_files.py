@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from quorate.metadata.raft.log.layout import META_PROPERTIES, QUORUM_STATE, segment_base, snapshot_id_of
+from quorate.raft.log.layout import META_PROPERTIES, QUORUM_STATE, segment_base, snapshot_id_of
 
 IsRepaired = Callable[[], bool]
 

@@ -13,7 +13,7 @@ import trio
 from quorate.admin.clusters.cluster import NodeProcess
 from quorate.admin.clusters.cluster_files import NodeFiles
 from quorate.admin.ports import LOOPBACK
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 
 _FILLER: Final = b"\0"
 _REFUSES_WITHIN_S: Final = 10.0

@@ -20,8 +20,8 @@ from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.validators import InRange
-from quorate.metadata.server.config.settings import settings_of
-from quorate.metadata.server.config.timeouts import MIN_IDLE_INTERVAL_MS
+from quorate.server.config.settings import settings_of
+from quorate.server.config.timeouts import MIN_IDLE_INTERVAL_MS
 from tests.e2e.disks import MEBIBYTE
 
 Values = Mapping[str, int]

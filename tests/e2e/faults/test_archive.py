@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e.faults.archive import Gap, whole_log
-from tests.metadata.raft.log.building import batch
+from tests.raft.log.building import batch
 
 
 def copies(**logs):

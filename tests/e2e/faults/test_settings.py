@@ -6,9 +6,9 @@ import pytest
 
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
+from quorate.server.config.settings import InvalidSettings, RawSettings
 from tests.e2e.faults.settings import KEYS, RETENTION_BYTES, RETENTION_MS, draw, draw_any, legal_range
-from tests.metadata.server.config.minimal import BROKER, CONTROLLER
+from tests.server.config.minimal import BROKER, CONTROLLER
 
 ROLES = {"one": "controller", "small": "controller", "four": "broker"}
 

@@ -11,9 +11,9 @@ import trustme
 from cryptography import x509
 
 from quorate.metadata.configs.keys import BROKER_KEYS, InvalidConfigValue
-from quorate.metadata.network.security.jks import JavaStore
-from quorate.metadata.network.security.kerberos_names import KafkaNames, parse_kafka_rules
-from quorate.metadata.network.security.settings import KERBEROS_RULES, StoreSource
+from quorate.network.security.jks import JavaStore
+from quorate.network.security.kerberos_names import KafkaNames, parse_kafka_rules
+from quorate.network.security.settings import KERBEROS_RULES, StoreSource
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS, class_path
 from tests.rigs.jks_stores import jks

@@ -9,7 +9,7 @@ import attrs
 import trio
 
 from quorate.admin.cli.command import credentials_from
-from quorate.metadata.network.connection import ClientSecurity
+from quorate.network.connection import ClientSecurity
 from tests.e2e.java.jvm import Jvm
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.nodes import Node

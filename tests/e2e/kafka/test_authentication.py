@@ -4,7 +4,7 @@ import pytest
 
 from quorate.admin.cli.command import credentials_from
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
+from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
 from tests.e2e.conftest import needs
 from tests.e2e.java.artifacts import VERSIONS
 from tests.ensemble.kdc import running_realm

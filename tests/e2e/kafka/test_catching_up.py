@@ -17,8 +17,8 @@ from quorate.lab.sim.history import Ending, History, Kind
 from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC
-from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol import brokers, raft, topics
+from quorate.network.cluster_client import ClusterClient, open_client
 from tests.e2e.conftest import needs
 from tests.e2e.faults.kafka_broker import registration
 from tests.e2e.kafka.cluster import FIRST_ID, NEWEST, Cell, KafkaCluster, kafka_cluster

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.raft.log.identity import read_swap_mark
-from quorate.metadata.raft.log.retired import HAND_BACK, TAKE_OVER
+from quorate.raft.log.identity import read_swap_mark
+from quorate.raft.log.retired import HAND_BACK, TAKE_OVER
 from tests.admin.directories.crash_states import crash_states, read_tree, restore
 from tests.admin.directories.swap_rig import Host
 from tests.e2e.java.artifacts import VERSIONS

@@ -12,7 +12,7 @@ import trio
 from quorate.admin.cli.command import credentials_from
 from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.network.connection import ClientSecurity
+from quorate.network.connection import ClientSecurity
 from tests.e2e.conftest import needs
 from tests.e2e.kafka.leaders import LONGEST_LOG, expect
 from tests.e2e.kafka.messages import produce

@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from quorate.admin.directories.kraft_directory import PARTITION
-from quorate.metadata.raft.log.layout import snapshot_id_of
+from quorate.raft.log.layout import snapshot_id_of
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka import scenes
 from tests.e2e.kafka.cluster import (

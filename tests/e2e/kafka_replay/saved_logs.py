@@ -8,11 +8,11 @@ from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import FIRST_OFFSET, OffsetAndEpoch
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
-from quorate.metadata.raft.log.layout import segment_name, snapshot_name
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
+from quorate.raft.log.layout import segment_name, snapshot_name
+from quorate.raft.log.snapshot_format import SnapshotComposer
+from quorate.server.kafka_brokers.fetch import in_kafka_format
+from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.controller.model import histories
 
 _WRITERS: Final = (snapshot_records, packed_snapshot_records, snapshot_records)

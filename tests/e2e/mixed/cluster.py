@@ -12,7 +12,7 @@ import trio
 from quorate.admin.cli.command import credentials_from
 from quorate.admin.clusters.proxy import Network, Party
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.network.connection import ClientSecurity
+from quorate.network.connection import ClientSecurity
 from tests.e2e.faults.parties import party_of
 from tests.rigs import jvms
 from tests.rigs.cluster import Cluster, Layout

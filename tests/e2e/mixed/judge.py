@@ -11,7 +11,7 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
+from quorate.server.kafka_brokers.fetch import in_kafka_format
 from tests.e2e.mixed.cluster import MixedCluster
 from tests.e2e.mixed.writes import Writes
 from tests.rigs.nodes import Kind, Node

@@ -10,8 +10,8 @@ from quorate.controller import server
 from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.handlers.context import Context
 from quorate.metadata.protocol import error_responses
-from quorate.metadata.raft.core import elections
-from quorate.metadata.raft.core.events import Fitness, FitnessChanged, PeerFailure
+from quorate.raft.core import elections
+from quorate.raft.core.events import Fitness, FitnessChanged, PeerFailure
 
 _on_vote_failure: Final = elections.on_vote_failure
 

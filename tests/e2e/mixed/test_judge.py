@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e.mixed.judge import CommittedLog, faults_in
-from tests.metadata.raft.log.building import batch
+from tests.raft.log.building import batch
 
 
 def test_logs_that_begin_later_or_have_an_uncommitted_tail_are_equal() -> None:

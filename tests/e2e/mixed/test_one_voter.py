@@ -5,8 +5,8 @@ import pathlib
 import pytest
 
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.metadata.server.snapshot_formats import stored_format
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.server.snapshot_formats import stored_format
 from tests.compatibility.releases import check_out, command_of
 from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import REGISTERED, STANDBY_ID, Cell, background

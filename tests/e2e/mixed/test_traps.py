@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.mixed import manual, planted, stand_ins
 from tests.e2e.mixed.cluster import Cell
 from tests.e2e.mixed.one_voter import OneVoter, one_voter

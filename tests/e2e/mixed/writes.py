@@ -12,8 +12,8 @@ import trio
 
 from quorate.library.cluster.node_client import connected_node
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.connection import CallFailed, ConnectFailed
 from quorate.metadata.protocol import acls
+from quorate.network.connection import CallFailed, ConnectFailed
 from tests.e2e.mixed.cluster import background
 from tests.rigs.cluster import Cluster
 from tests.rigs.nodes import Kind, Node

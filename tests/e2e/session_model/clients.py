@@ -8,7 +8,7 @@ from typing import Final
 import trio
 from kazoo.protocol import serialization as kazoo
 
-from quorate.metadata.zookeeper.messages import WATCH_XID
+from quorate.zookeeper.messages import WATCH_XID
 from tests.e2e.session_model.calls import Call, Event, Result, draw_batch, request_of, result_of
 from tests.e2e.session_model.judge import History
 from tests.rigs.waiting import until

@@ -8,8 +8,8 @@ import trio
 from quorate.ensemble.connections import Connections
 from quorate.ensemble.reads import fast_path
 from quorate.ensemble.serving import RequestScheduler
-from quorate.metadata.zookeeper.acls import OPEN
 from quorate.testing import ensemble
+from quorate.zookeeper.acls import OPEN
 from tests.e2e.session_model.calls import Call, Result
 from tests.e2e.session_model.clients import TIMEOUT_MS, Round
 from tests.e2e.session_model.judge import History, violations

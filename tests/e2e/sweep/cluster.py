@@ -11,8 +11,8 @@ from typing import Final
 from quorate.admin.cli.command import credentials_from
 from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.network.addresses import Address
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import Cell, MixedCluster
 from tests.rigs.nodes import Kind, Node

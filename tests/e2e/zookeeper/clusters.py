@@ -12,14 +12,14 @@ from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.ensemble import Ensemble
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, lay_out, running_on_zookeeper
 from quorate.admin.ports import HeldPorts
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_controller
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
-from quorate.metadata.zookeeper.live_tree import read_tree
-from quorate.metadata.zookeeper.znodes import Tree
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.nodes import decode_controller
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import Reading, ReadOptions
+from quorate.zookeeper.live_tree import read_tree
+from quorate.zookeeper.znodes import Tree
 from tests.e2e.conftest import WITHIN_S
 
 

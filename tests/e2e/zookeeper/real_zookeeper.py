@@ -16,8 +16,8 @@ from quorate.admin.demos.migration_parts import Deployment
 from quorate.admin.ports import HeldPorts
 from quorate.admin.text.config_text import toml_text
 from quorate.metadata.ids import NodeId
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
 from tests.e2e.conftest import WITHIN_S
 from tests.rigs.zookeeper_servers import real_zookeeper
 

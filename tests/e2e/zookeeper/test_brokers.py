@@ -9,8 +9,8 @@ import trio
 
 from quorate.admin.demos.failover_parts import Writer, create_topics
 from quorate.metadata.findings import Severity
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.configs import decode_config
 from tests.e2e.conftest import WITHIN_S, full, needs
 from tests.e2e.progress import progress
 from tests.e2e.zookeeper.clusters import ZooKeeperCluster, zookeeper_cluster

@@ -8,8 +8,8 @@ import pytest
 from quorate.admin.demos import migration_parts as parts
 from quorate.admin.demos.failover_parts import KEY, TOPIC
 from quorate.metadata.protocol import migration
-from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
-from quorate.metadata.zookeeper.kafka_znodes.paths import topic_config
+from quorate.zookeeper.kafka_znodes.configs import decode_config
+from quorate.zookeeper.kafka_znodes.paths import topic_config
 from tests.e2e.conftest import WITHIN_S, full
 from tests.e2e.zookeeper.real_zookeeper import on_a_real_zookeeper
 from tests.rigs.commands import quorate_async

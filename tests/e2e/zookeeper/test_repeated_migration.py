@@ -29,10 +29,10 @@ from quorate.controller.migration.verify import verify as compare
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_cluster_id, decode_migration
+from quorate.network.cluster_client import NoResponse, open_client
+from quorate.zookeeper.kafka_znodes import paths
+from quorate.zookeeper.kafka_znodes.nodes import decode_cluster_id, decode_migration
 from tests.e2e.conftest import full
 from tests.e2e.zookeeper.real_zookeeper import on_a_real_zookeeper
 

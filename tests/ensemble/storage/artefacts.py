@@ -10,7 +10,7 @@ import attrs
 from kazoo.client import KazooClient
 
 import tests
-from quorate.metadata.zookeeper.state import ServerState
+from quorate.zookeeper.state import ServerState
 
 DIRECTORY: Final = tests.ROOT / "tests" / "artefacts" / "ensemble"
 RELEASES: Final = ("0491d6f", "2c718cc")

@@ -10,14 +10,14 @@ from crc32c import crc32c
 from quorate.ensemble.records import Entry, write_entry, write_node
 from quorate.ensemble.snapshot import load_state
 from quorate.ensemble.storage.old_format import MAGIC
-from quorate.metadata.raft.log.files import Files, RealFiles
-from quorate.metadata.raft.log.layout import snapshot_id_of
-from quorate.metadata.raft.log.snapshot_files import read_batches
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper.acls import OPEN, Acl
-from quorate.metadata.zookeeper.jute import Writer
-from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.transactions import Transaction
+from quorate.raft.log.files import Files, RealFiles
+from quorate.raft.log.layout import snapshot_id_of
+from quorate.raft.log.snapshot_files import read_batches
+from quorate.zookeeper.acls import OPEN, Acl
+from quorate.zookeeper.jute import Writer
+from quorate.zookeeper.state import ServerState
+from quorate.zookeeper.transactions import Transaction
 
 _ENTRY_HEAD_BYTES: Final = 25
 _LIFETIME_BYTES: Final = 8

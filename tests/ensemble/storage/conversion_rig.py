@@ -8,14 +8,14 @@ from typing import Any, Final
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.ids import NodeId
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.files import Files, Mode
-from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
-from quorate.metadata.raft.log.segments import LogConfig
-from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY
-from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.transactions import Created, SessionOpened, Transaction
-from tests.metadata.raft.log.faulty_files import FaultyFile, FaultyFiles, ProcessEnds
+from quorate.raft.log.directory import open_directory
+from quorate.raft.log.files import Files, Mode
+from quorate.raft.log.identity import ENSEMBLE_FORMAT
+from quorate.raft.log.segments import LogConfig
+from quorate.zookeeper.acls import OPEN, READ_ONLY
+from quorate.zookeeper.state import ServerState
+from quorate.zookeeper.transactions import Created, SessionOpened, Transaction
+from tests.raft.log.faulty_files import FaultyFile, FaultyFiles, ProcessEnds
 
 HOME: Final = Path("/member")
 CONFIG: Final = MemberConfig(directory=HOME)

@@ -20,8 +20,8 @@ from kazoo.exceptions import KazooException
 from kazoo.security import READ_ACL_UNSAFE, make_acl, make_digest_acl
 
 from quorate.admin.ports import HeldPorts
-from quorate.metadata.zookeeper.acls import OPEN
-from quorate.metadata.zookeeper.jute import Writer
+from quorate.zookeeper.acls import OPEN
+from quorate.zookeeper.jute import Writer
 from tests.ensemble.storage.artefacts import DIRECTORY, client, served_by
 from tests.rigs.zookeeper_servers import Server, apache_release
 

@@ -17,13 +17,13 @@ from quorate.ensemble.storage.conversion import PRE_CONVERSION_DIR, import_tree,
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
 from quorate.ensemble.storage.source import SourceRefused
 from quorate.metadata.ids import NodeId
-from quorate.metadata.raft.core.log_interface import StorageFailed
-from quorate.metadata.raft.log.errors import AlreadyFormatted, DirectoryLocked, IdentityLost
-from quorate.metadata.raft.log.files import Files, RealFiles, read_whole, replace_file
-from quorate.metadata.raft.log.identity import DirectoryLock
-from quorate.metadata.raft.log.layout import META_PROPERTIES
-from quorate.metadata.zookeeper.acls import OPEN
-from quorate.metadata.zookeeper.transactions import Created, Deleted, Transaction
+from quorate.raft.core.log_interface import StorageFailed
+from quorate.raft.log.errors import AlreadyFormatted, DirectoryLocked, IdentityLost
+from quorate.raft.log.files import Files, RealFiles, read_whole, replace_file
+from quorate.raft.log.identity import DirectoryLock
+from quorate.raft.log.layout import META_PROPERTIES
+from quorate.zookeeper.acls import OPEN
+from quorate.zookeeper.transactions import Created, Deleted, Transaction
 from tests.ensemble.storage import artefacts
 from tests.ensemble.storage.artefacts import picture
 from tests.ensemble.storage.building import first_state, journal, old_snapshot

@@ -3,8 +3,8 @@
 import pytest
 import trio
 
-from quorate.metadata.raft.log.errors import IdentityLost
-from quorate.metadata.raft.log.file_checks import FileLost
+from quorate.raft.log.errors import IdentityLost
+from quorate.raft.log.file_checks import FileLost
 from tests.ensemble.cluster import members
 from tests.rigs.zookeeper_client import PATIENCE_S
 

@@ -9,10 +9,10 @@ from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import RECOVERING, import_tree, prepare_directory
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, take_over
 from quorate.ensemble.storage.source import SourceRefused
-from quorate.metadata.raft.log.files import read_whole
-from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, read_meta
-from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.tree import Node
+from quorate.raft.log.files import read_whole
+from quorate.raft.log.identity import ENSEMBLE_FORMAT, read_meta
+from quorate.zookeeper.state import ServerState
+from quorate.zookeeper.tree import Node
 from tests.ensemble.storage.artefacts import picture
 from tests.ensemble.storage.building import first_state
 from tests.ensemble.storage.conversion_rig import (

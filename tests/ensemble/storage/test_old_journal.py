@@ -7,10 +7,10 @@ import pytest
 
 from quorate.ensemble.storage.old_journal import FENCE, read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.zookeeper.acls import OPEN
-from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.transactions import Created, Deleted, Transaction
+from quorate.raft.log.files import RealFiles
+from quorate.zookeeper.acls import OPEN
+from quorate.zookeeper.state import ServerState
+from quorate.zookeeper.transactions import Created, Deleted, Transaction
 from tests.ensemble.storage.building import (
     frame,
     journal,

@@ -18,9 +18,9 @@ from quorate.ensemble.settings import MemberSettings, Server
 from quorate.ensemble.storage.conversion import PRE_CONVERSION_DIR, prepare_directory
 from quorate.ensemble.storage.old_journal import FENCE
 from quorate.metadata.ids import NodeId
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.zookeeper.acls import OPEN
-from quorate.metadata.zookeeper.transactions import Created, Transaction
+from quorate.network.addresses import Address
+from quorate.zookeeper.acls import OPEN
+from quorate.zookeeper.transactions import Created, Transaction
 from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.admin.commands.zookeeper.server_process import server

@@ -26,12 +26,12 @@ from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.steps import finish
-from quorate.metadata.zookeeper import messages
-from quorate.metadata.zookeeper.acls import OPEN, Acl, Identity
-from quorate.metadata.zookeeper.jute import Writer
-from quorate.metadata.zookeeper.messages import Kind
-from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
+from quorate.zookeeper import messages
+from quorate.zookeeper.acls import OPEN, Acl, Identity
+from quorate.zookeeper.jute import Writer
+from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.state import ServerState
+from quorate.zookeeper.znodes import JUTE_MAXBUFFER
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.rigs import zookeeper_requests as requests
 
@@ -199,5 +199,5 @@ TARGET: Final = Target(
         Parser(record, (RemoteProtocolError, InvariantViolated), _record_seeds),
         Parser(snapshot, (InvariantViolated,), lambda: [SEPARATOR.join(blocks(busy_host().member.state))]),
     ),
-    ("metadata/zookeeper/", "ensemble/"),
+    ("zookeeper/", "ensemble/"),
 )

@@ -14,9 +14,9 @@ from quorate.metadata.records import FeatureLevelRecord, kafka_format
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, encode_records
 from quorate.metadata.records.kafka_records import encode_entries, encode_record
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
-from quorate.metadata.server.kafka_controllers.dialect import wrapped_batches
 from quorate.metadata.steps import finish
+from quorate.server.kafka_brokers.fetch import in_kafka_format
+from quorate.server.kafka_controllers.dialect import wrapped_batches
 from tests.fuzz.target import SEPARATOR, Parser, Target, outcome
 from tests.fuzz.targets import samples
 from tests.metadata.image.sample_records import TOPIC, change, varied
@@ -111,6 +111,6 @@ TARGET: Final = Target(
         "metadata/records/batch.py",
         "metadata/image/kafka_flats.py",
         "metadata/image/runs.py",
-        "metadata/server/kafka_controllers/",
+        "server/kafka_controllers/",
     ),
 )

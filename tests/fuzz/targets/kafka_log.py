@@ -10,11 +10,11 @@ from quorate.admin.directories import kraft_log
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.errors import Refused
 from quorate.metadata.ids import Offset, OffsetAndEpoch
-from quorate.metadata.raft.log import layout
-from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.records import ControlRecord, kafka_format, kafka_records
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
+from quorate.raft.log import layout
+from quorate.raft.log.errors import StorageRefused
 from tests.fuzz.target import Parser, Target
 from tests.fuzz.targets.log_files import records_may_contradict
 from tests.fuzz.targets.samples import KAFKA_LOGS, kafka_pieces, with_kafka_checksums
@@ -137,7 +137,7 @@ TARGET: Final = Target(
     ),
     (
         "metadata/records/kafka_",
-        "metadata/raft/core/voters.py",
+        "raft/core/voters.py",
         *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions", "delta")),
         *(f"admin/directories/{name}.py" for name in ("kraft_log", "offline_log")),
     ),

@@ -10,11 +10,11 @@ from quorate.metadata.errors import CannotReplay
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.writer import digest
-from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import CorruptBatch
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
-from quorate.metadata.server.kafka_controllers.snapshots import SnapshotFromKafka
+from quorate.raft.log.memory import MemoryLog
+from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
+from quorate.server.kafka_controllers.snapshots import SnapshotFromKafka
 from tests.fuzz.target import Parser, Target
 from tests.fuzz.targets import samples
 from tests.metadata.image import snapshots
@@ -68,7 +68,7 @@ TARGET: Final = Target(
         "metadata/image/kafka_flats.py",
         "metadata/image/kafka_pages.py",
         "metadata/image/loading.py",
-        "metadata/raft/log/snapshot_format.py",
-        "metadata/server/kafka_controllers/",
+        "raft/log/snapshot_format.py",
+        "server/kafka_controllers/",
     ),
 )

@@ -19,16 +19,16 @@ from quorate.admin.errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.raft.log import layout
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import read_meta
-from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
-from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import SnapshotFooterRecord
 from quorate.metadata.records.batch import HEADER_BYTES, CorruptBatch, RecordBatch, decode_batches
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
+from quorate.raft.log import layout
+from quorate.raft.log.directory import open_directory
+from quorate.raft.log.errors import StorageRefused
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import read_meta
+from quorate.raft.log.quorum_state_file import QuorumStateFile
+from quorate.raft.log.segments import LogConfig
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.fuzz.targets.cbor_mutation import mutated_rows
 from tests.fuzz.targets.samples import released_files, with_checksums, without_checksums
@@ -193,8 +193,8 @@ TARGET: Final = Target(
         Parser(meta_properties, (StorageRefused,), lambda: _of_both_nodes(layout.META_PROPERTIES)),
     ),
     (
-        "metadata/raft/log/",
-        "metadata/raft/core/voters.py",
+        "raft/log/",
+        "raft/core/voters.py",
         "metadata/records/batch.py",
         *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions")),
         *(f"admin/directories/{name}.py" for name in ("backup", "verify", "offline_log", "quorate_log")),

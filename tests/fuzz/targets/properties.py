@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from quorate.metadata.network.security import jaas
-from quorate.metadata.server.config import files
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.network.security import jaas
+from quorate.server.config import files
+from quorate.server.config.settings import InvalidSettings
 from tests.fuzz.target import Parser, Target
 from tests.fuzz.targets.samples import released_files
 
@@ -91,8 +91,8 @@ TARGET: Final = Target(
         Parser(login, (InvalidLogin,), _login_seeds),
     ),
     (
-        "metadata/server/config/files.py",
-        "metadata/server/config/settings.py",
-        "metadata/network/security/jaas.py",
+        "server/config/files.py",
+        "server/config/settings.py",
+        "network/security/jaas.py",
     ),
 )

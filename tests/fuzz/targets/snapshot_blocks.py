@@ -8,7 +8,7 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.packed import format_block, topic_blocks
 from quorate.metadata.image.writer import digest, packed_snapshot_records
 from quorate.metadata.records import OpaqueRecord
-from quorate.metadata.server.snapshot_formats import in_format_1
+from quorate.server.snapshot_formats import in_format_1
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.metadata.image.format_2 import blocks_of_format_2
 from tests.metadata.image.snapshots import LEVEL, in_kafka_format, loaded, snapshot, topic
@@ -49,5 +49,5 @@ def _seeds() -> Iterator[bytes]:
 
 TARGET: Final = Target(
     (Parser(blocks, (InvariantViolated,), _seeds),),
-    ("metadata/image/", "metadata/server/snapshot_formats.py"),
+    ("metadata/image/", "server/snapshot_formats.py"),
 )

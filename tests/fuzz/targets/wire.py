@@ -14,10 +14,10 @@ from quorate.metadata.protocol import table
 from quorate.metadata.protocol.convert import StructPlan, WireField, message_plan
 from quorate.metadata.protocol.framing import FrameBuffer, framed
 from quorate.metadata.protocol.principal import decode_principal, encode_principal
-from quorate.metadata.raft import messages_codec as codec
-from quorate.metadata.raft.core import messages as raft
-from quorate.metadata.raft.fetch_codec import FETCH, FetchCodec, RequestReader, ResponseWriter
 from quorate.metadata.records import NoOpRecord
+from quorate.raft import messages_codec as codec
+from quorate.raft.core import messages as raft
+from quorate.raft.fetch_codec import FETCH, FetchCodec, RequestReader, ResponseWriter
 from tests.fuzz.target import SEPARATOR, Parser, Target, outcome
 from tests.fuzz.targets.samples import sealed
 
@@ -181,7 +181,7 @@ TARGET: Final = Target(
     ),
     (
         *(f"metadata/protocol/{name}.py" for name in ("reading", "table", "framing", "principal")),
-        *(f"metadata/raft/{name}.py" for name in ("fetch_codec", "messages_codec")),
+        *(f"raft/{name}.py" for name in ("fetch_codec", "messages_codec")),
         "metadata/records/batch.py",
     ),
 )

@@ -13,15 +13,15 @@ from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.conversion import import_tree
 from quorate.ensemble.storage.old_journal import read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
-from quorate.metadata.raft.log.files import replace_file
-from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY
-from quorate.metadata.zookeeper.jute import Writer
+from quorate.raft.log.files import replace_file
+from quorate.zookeeper.acls import OPEN, READ_ONLY
+from quorate.zookeeper.jute import Writer
 from tests.ensemble.storage import artefacts, building
 from tests.ensemble.storage.building import apache_create, apache_header, apache_node
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.fuzz.targets.jute import blocks, busy_host
 from tests.fuzz.targets.samples import released_files
-from tests.metadata.raft.log.faulty_files import FaultyFiles
+from tests.raft.log.faulty_files import FaultyFiles
 
 _JOURNAL: Final = f"journal.{0:016x}"
 _SEAL_BYTES: Final = 13

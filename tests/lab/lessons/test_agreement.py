@@ -8,7 +8,7 @@ from quorate.lab.lesson import Step
 from quorate.lab.lessons.agreement import LESSON
 from quorate.lab.models.beside_raft import BesideRaft
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.raft.core.voters import VoterSet
+from quorate.raft.core.voters import VoterSet
 
 NO_FAULT, LOSS, DUPLICATION, REORDERING, CRASH, DELAY = LESSON.steps
 

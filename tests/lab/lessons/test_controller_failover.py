@@ -5,7 +5,7 @@ import pytest
 from quorate.lab.lessons.controller_failover import LESSON, measure
 from quorate.lab.run import Run
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.zookeeper.live_tree import _Traversal
+from quorate.zookeeper.live_tree import _Traversal
 from tests.lab.models.mutation import mutated
 from tests.rigs.sizes import size
 

@@ -7,8 +7,8 @@ import pytest
 
 from quorate.library.cluster.listener_order import with_used_listener_first
 from quorate.library.cluster.node_client import RequestOptions
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.raft import DescribeQuorumNode, DescribeQuorumResponse, Listener
+from quorate.network.addresses import Address
 from tests.controller.recorded_kafka import CLUSTER_ID, RecordedKafka
 
 

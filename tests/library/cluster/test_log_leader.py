@@ -4,7 +4,7 @@ import pytest
 
 from quorate.admin.client.session import open_session
 from quorate.library.cluster.log_leader import Leader
-from quorate.metadata.network.addresses import Address
+from quorate.network.addresses import Address
 from tests.admin.standby_directories import WITHIN_S, until_fetched
 from tests.controller.recorded_kafka import CLUSTER_ID, RecordedKafka, standby_of
 

@@ -14,8 +14,6 @@ from quorate.metadata.protocol.cluster import (
     DescribeClusterRequest,
     DescribeClusterResponse,
 )
-from quorate.metadata.raft.core.messages import FetchResponse
-from quorate.metadata.raft.messages_codec import fetched_to_wire
 from quorate.metadata.records import (
     FeatureLevelRecord,
     NoOpRecord,
@@ -25,6 +23,8 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
+from quorate.raft.core.messages import FetchResponse
+from quorate.raft.messages_codec import fetched_to_wire
 from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka
 
 FORMATTED = FeatureLevelRecord(name="metadata.version", feature_level=21)

@@ -14,7 +14,7 @@ from quorate.admin.clusters.security_files import FOLDER, SecurityFiles
 from quorate.library.cluster.log_identity import LogIdentity
 from quorate.library.feed.positions import Position, parse_position
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.network.security import tls_contexts
+from quorate.network.security import tls_contexts
 from quorate.testing import cluster, ensemble
 from tests.library.feed.model import WITHIN_S, Model
 from tests.library.feed.workload import (

@@ -19,10 +19,7 @@ from quorate.library.cluster.live_log import LiveLog
 from quorate.library.feed import follower, replay, source, subscription
 from quorate.library.feed.failures import feed_error
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.network import cluster_client, own_cluster
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.raft import DescribeQuorumRequest, FetchRequest
-from quorate.metadata.raft.log.snapshot_format import BadSnapshot
 from quorate.metadata.records import (
     AbortTransactionRecord,
     BeginTransactionRecord,
@@ -37,6 +34,9 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
 )
 from quorate.metadata.records.codec import MalformedRecord
+from quorate.network import cluster_client, own_cluster
+from quorate.network.addresses import Address
+from quorate.raft.log.snapshot_format import BadSnapshot
 from tests.library.feed.model import WITHIN_S, Model
 from tests.library.feed.scripted_kafka import (
     BATCHES_IN_A_RESPONSE,

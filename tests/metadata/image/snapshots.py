@@ -6,10 +6,10 @@ import attrs
 
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import FeatureLevelRecord, TopicRecord
 from quorate.metadata.records.kafka_format import decode_batches
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
+from quorate.raft.log.snapshot_format import SnapshotComposer
+from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.metadata.image.sample_records import varied
 from tests.metadata.records.building import image_of
 

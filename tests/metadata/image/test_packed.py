@@ -16,8 +16,8 @@ from quorate.metadata.image.packed import BLOCK_BYTES, format_block, topic_block
 from quorate.metadata.image.writer import digest, image_records, packed_snapshot_records, snapshot_records
 from quorate.metadata.records import OpaqueRecord, RemoveTopicRecord
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
-from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
+from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
+from quorate.server.snapshot_formats import in_format_1, stored_format
 from tests.metadata.image.format_2 import blocks_of_format_2, in_format_2
 from tests.metadata.image.sample_records import everything
 from tests.metadata.image.snapshots import LEVEL, SMALL, in_kafka_format, loaded, snapshot, topic

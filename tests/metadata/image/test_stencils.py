@@ -14,7 +14,7 @@ from quorate.metadata.image.writer import packed_snapshot_records, snapshot_reco
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
 from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import encode_entries, encode_record
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
+from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.metadata.image.format_2 import in_format_2
 from tests.metadata.image.odd_clusters import odd_cluster
 from tests.metadata.image.snapshots import LEVEL, snapshot, topic

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from quorate.metadata.network.security.sasl_server import SASL_KEYS
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import Api
+from quorate.network.security.sasl_server import SASL_KEYS
 from tests.broker.authorizing_broker import AuthorizingBroker
 from tests.controller.server_rig import FakeBackend, serving
 

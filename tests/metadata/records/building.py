@@ -8,7 +8,6 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.runs import Run
-from quorate.metadata.raft.core.recovery_ids import unelected_epoch
 from quorate.metadata.records import (
     AnyRecord,
     BrokerEndpoint,
@@ -23,6 +22,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.cbor_rows import FORMS
+from quorate.raft.core.recovery_ids import unelected_epoch
 
 HERE = Provenance(offset=10, epoch=2, append_time_ms=1_700_000_000_000)
 A, B = uuid.UUID(int=0xA000), uuid.UUID(int=0xB000)

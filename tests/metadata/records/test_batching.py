@@ -18,7 +18,7 @@ from quorate.metadata.records.batching import (
 )
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 from quorate.metadata.records.kafka_records import encode_record
-from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
+from quorate.server.kafka_brokers.fetch import in_kafka_format
 from tests.controller.cluster_state import directory
 from tests.properties.strategies import records
 

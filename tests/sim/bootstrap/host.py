@@ -16,15 +16,15 @@ from quorate.lab.sim.disk import Disk, SimLog
 from quorate.lab.sim.network import FIRST_PORT, LISTENER
 from quorate.lab.sim.node import SimNode
 from quorate.metadata.ids import NodeId, ReplicaKey
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format, Query
-from quorate.metadata.raft.bootstrap.reports import Report, running_report
-from quorate.metadata.raft.bootstrap.storage import BootstrapDirectory
-from quorate.metadata.raft.log import layout
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
-from quorate.metadata.raft.log.segments import LogConfig
-from tests.metadata.raft.log.faulty_files import FaultyFiles, ProcessEnds
+from quorate.network.addresses import Address
+from quorate.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format, Query
+from quorate.raft.bootstrap.reports import Report, running_report
+from quorate.raft.bootstrap.storage import BootstrapDirectory
+from quorate.raft.log import layout
+from quorate.raft.log.directory import open_directory
+from quorate.raft.log.quorum_state_file import QuorumStateFile
+from quorate.raft.log.segments import LogConfig
+from tests.raft.log.faulty_files import FaultyFiles, ProcessEnds
 
 if TYPE_CHECKING:
     from tests.sim.bootstrap.world import BootstrapWorld

@@ -6,10 +6,10 @@ from unittest.mock import patch
 import attrs
 import pytest
 
-from quorate.metadata.raft.bootstrap.machine import Bootstrap, Format
-from quorate.metadata.raft.bootstrap.reports import Report
-from quorate.metadata.raft.bootstrap.storage import BootstrapDirectory
-from quorate.metadata.raft.log import directory
+from quorate.raft.bootstrap.machine import Bootstrap, Format
+from quorate.raft.bootstrap.reports import Report
+from quorate.raft.bootstrap.storage import BootstrapDirectory
+from quorate.raft.log import directory
 from tests.sim.bootstrap.world import BootstrapWorld
 from tests.sim.hunting import seeds_from
 

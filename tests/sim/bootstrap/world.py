@@ -22,9 +22,9 @@ from quorate.lab.sim.trace import Trace
 from quorate.lab.sim.world import CONVERGED_WITHIN_MS, Outcome
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
-from quorate.metadata.raft.bootstrap.reports import ListedVoter
-from quorate.metadata.raft.core.state import QuorumConfig
-from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.raft.bootstrap.reports import ListedVoter
+from quorate.raft.core.state import QuorumConfig
+from quorate.raft.log.identity import MetaProperties
 from tests.sim.bootstrap.host import Host
 from tests.sim.bootstrap.invariants import BootstrapInvariants
 

@@ -26,13 +26,13 @@ from quorate.admin.offline_migration.formats import (
 )
 from quorate.ensemble import child
 from quorate.metadata.clock import wall_ms
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.zookeeper.client.session import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
-from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
-from quorate.metadata.zookeeper.tree_loading import load_tree
-from quorate.metadata.zookeeper.znodes import Create, SetData
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.zookeeper.client.session import connected
+from quorate.zookeeper.interface import ConnectSettings
+from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
+from quorate.zookeeper.tree_dump import Dump, dump_lines
+from quorate.zookeeper.tree_loading import load_tree
+from quorate.zookeeper.znodes import Create, SetData
 from tests import ROOT
 from tests.admin.command import check_golden, dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES, check_documented
@@ -50,8 +50,8 @@ from tests.admin.offline_migration.stopped import (
     tree,
 )
 from tests.compatibility.record import members
-from tests.metadata.zookeeper.kafka_znodes.trees import BROKER
 from tests.rigs.commands import Ran
+from tests.zookeeper.kafka_znodes.trees import BROKER
 
 DROPPED = {CONFIG: config({"message.format.version": "0.10.2"})}
 

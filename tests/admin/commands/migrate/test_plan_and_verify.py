@@ -20,17 +20,17 @@ from quorate.metadata.records import (
     ProducerIdsRecord,
     ZkMigrationStateRecord,
 )
-from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.kafka_znodes.writer import writes
-from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
+from quorate.zookeeper.kafka_znodes.layout import WriteOptions
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.kafka_znodes.writer import writes
+from quorate.zookeeper.tree_dump import Dump, dump_lines
 from tests.admin.command import check_golden, dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.admin.disks import Disk
 from tests.compatibility.record import members
-from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
-from tests.metadata.zookeeper.kafka_znodes.trees import ARTEFACTS, SECRET, entropy, healthy_and, real
+from tests.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
+from tests.zookeeper.kafka_znodes.trees import ARTEFACTS, SECRET, entropy, healthy_and, real
 
 
 @pytest.fixture

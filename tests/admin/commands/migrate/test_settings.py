@@ -13,14 +13,14 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.mixed.compared_settings import published_texts
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker, encode_broker
-from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.zookeeper.kafka_znodes.nodes import decode_broker, encode_broker
+from quorate.zookeeper.tree_dump import Dump, dump_lines
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
-from tests.metadata.zookeeper.faulty import FaultyServer
-from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, real, with_lightweight_brokers
 from tests.rigs.commands import call_main, quorate
 from tests.rigs.ports import PORTS
+from tests.zookeeper.faulty import FaultyServer
+from tests.zookeeper.kafka_znodes.trees import SECRET, real, with_lightweight_brokers
 
 pytestmark = pytest.mark.e2e
 

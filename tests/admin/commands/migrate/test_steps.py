@@ -22,28 +22,28 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.migration.ownership import ClaimZnodes
 from quorate.metadata.ids import uuid_to_text
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest, Feature
 from quorate.metadata.records.features import LIGHTWEIGHT
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, encode_migration
-from quorate.metadata.zookeeper.tree import all_znodes
-from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import open_client
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.zookeeper.kafka_znodes.nodes import MigrationZnode, encode_migration
+from quorate.zookeeper.tree import all_znodes
+from quorate.zookeeper.tree_dump import Dump, dump_lines
 from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.compatibility.record import members
-from tests.metadata.zookeeper.faulty import FaultyServer
-from tests.metadata.zookeeper.kafka_znodes.trees import (
+from tests.rigs import commands
+from tests.rigs.ports import PORTS
+from tests.rigs.waiting import wait_until
+from tests.zookeeper.faulty import FaultyServer
+from tests.zookeeper.kafka_znodes.trees import (
     ARTEFACTS,
     SECRET,
     healthy_and,
     real,
     with_lightweight_brokers,
 )
-from tests.rigs import commands
-from tests.rigs.ports import PORTS
-from tests.rigs.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -9,8 +9,8 @@ from quorate.admin.directories.earlier_releases import RELEASES
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.stored_log import StoredLog
 from quorate.metadata.image.writer import digest, packed_snapshot_records, snapshot_records
-from quorate.metadata.raft.log.layout import snapshot_name
 from quorate.metadata.records import FeatureLevelRecord
+from quorate.raft.log.layout import snapshot_name
 from tests.admin.disks import Disk, recovery_state
 from tests.metadata.image.format_2 import in_format_2
 from tests.metadata.image.snapshots import LEVEL, topic

@@ -13,11 +13,11 @@ from quorate.admin.directories.offline_log import LogFiles, described, node_dire
 from quorate.admin.directories.verify import verify_directory
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.writer import snapshot_records
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.snapshot_format import SnapshotComposer
 from tests.admin.directories.kraft_imports import imported
 from tests.admin.disks import WALL_MS, Disk, topic
 from tests.admin.standby_directories import append_unknown, copy_to

@@ -9,16 +9,16 @@ import pytest
 from quorate.admin.directories.kafka_broker_files import write_meta
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import is_quorum_of, quorum_name
-from quorate.metadata.network.security.sasl_mechanisms import scram_credential
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import read_meta
-from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_512
-from quorate.metadata.server.config.files import read_properties
-from quorate.metadata.server.startup import open_node_directory
+from quorate.network.security.sasl_mechanisms import scram_credential
+from quorate.raft.log.directory import open_directory
+from quorate.raft.log.errors import StorageRefused
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import read_meta
+from quorate.raft.log.segments import LogConfig
+from quorate.server.config.files import read_properties
+from quorate.server.startup import open_node_directory
 
 _CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 _SINCE_4_2 = {

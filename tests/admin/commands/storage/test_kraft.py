@@ -17,9 +17,6 @@ from quorate.admin.directories.offline_log import LogFiles, Piece
 from quorate.admin.errors import Refused
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.writer import digest
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.errors import AlreadyFormatted
-from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import (
     BeginTransactionRecord,
     FeatureLevelRecord,
@@ -29,6 +26,9 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.kafka_format import decode_batches, encode_batch
+from quorate.raft.log.directory import open_directory
+from quorate.raft.log.errors import AlreadyFormatted
+from quorate.raft.log.segments import LogConfig
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.directories.kraft_imports import IDS, VOTERS, finalized, imported
 from tests.metadata.records.kafka_logs import ARTEFACTS, CASES, load

@@ -20,9 +20,6 @@ from quorate.admin.recovery.recover import choose
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.admin.recovery.sources import read_sources
 from quorate.metadata.ids import uuid_to_text
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import DirectoryLock
-from quorate.metadata.raft.log.retired import TAKE_OVER
 from quorate.metadata.records import (
     BeginTransactionRecord,
     FeatureLevelRecord,
@@ -36,6 +33,9 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.records.features import LIGHTWEIGHT, kafka_levels
+from quorate.raft.log.files import RealFiles
+from quorate.raft.log.identity import DirectoryLock
+from quorate.raft.log.retired import TAKE_OVER
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.directories.crash_states import read_tree
 from tests.admin.directories.swap_rig import DYNAMIC, STATIC, Host, append_in_kafka, contents

@@ -7,7 +7,7 @@ import pathlib
 import pytest
 from kazoo.client import KazooClient
 
-from quorate.metadata.zookeeper.tree_dump import load_lines
+from quorate.zookeeper.tree_dump import load_lines
 from tests import ROOT
 from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import EXAMPLES

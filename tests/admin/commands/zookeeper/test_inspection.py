@@ -16,8 +16,8 @@ from quorate.admin.directories.backup_file import backup_content
 from quorate.admin.directories.member_log import salvaged_tree
 from quorate.admin.directories.salvage import salvage
 from quorate.ensemble.snapshot import SnapshotEncoder
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.zookeeper.acls import digest_identity
+from quorate.raft.log.snapshot_format import SnapshotComposer
+from quorate.zookeeper.acls import digest_identity
 from tests.admin.commands.zookeeper.server_process import json_of, server
 from tests.ensemble.cluster import members
 from tests.ensemble.storage.artefacts import client

@@ -1,6 +1,6 @@
 """Draws subjects, mapping rules and login entries."""
 
-from quorate.metadata.network.security.jaas import PLAIN
+from quorate.network.security.jaas import PLAIN
 from tests.rigs.odd_certificates import BMP, CN, IA5, PRINTABLE, TELETEX, UTF8, name
 
 _ATTRIBUTES = (

@@ -12,16 +12,16 @@ import attrs
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata import system
 from quorate.metadata.acls.spellings import spellings
-from quorate.metadata.network.addresses import SecurityProtocol
-from quorate.metadata.network.security.host_names import caller_mismatch
-from quorate.metadata.network.security.principals import PrincipalRules
-from quorate.metadata.network.security.settings import client_settings, listener_settings
-from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
-from quorate.metadata.network.security.tls_stream import client_name
-from quorate.metadata.network.security.values import SecurityValues
-from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.client.connect_settings import connect_settings
-from quorate.metadata.zookeeper.client.tls_settings import tls_settings
+from quorate.network.addresses import SecurityProtocol
+from quorate.network.security.host_names import caller_mismatch
+from quorate.network.security.principals import PrincipalRules
+from quorate.network.security.settings import client_settings, listener_settings
+from quorate.network.security.tls import TlsConfigError, make_context, read_stores
+from quorate.network.security.tls_stream import client_name
+from quorate.network.security.values import SecurityValues
+from quorate.server.config.settings import InvalidSettings
+from quorate.zookeeper.client.connect_settings import connect_settings
+from quorate.zookeeper.client.tls_settings import tls_settings
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS, class_path
 from tests.rigs.sizes import size
 

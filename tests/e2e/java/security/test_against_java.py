@@ -11,13 +11,13 @@ import random
 
 import pytest
 
-from quorate.metadata.network.security.jaas import parse_login_entry
-from quorate.metadata.network.security.principals import ClientName, parse_rules
+from quorate.network.security.jaas import parse_login_entry
+from quorate.network.security.principals import ClientName, parse_rules
 from tests.e2e.conftest import needs
 from tests.e2e.java.security import handshakes
 from tests.e2e.java.security.names import drawn_login, drawn_rules
 from tests.e2e.java.security.sides import Java, Peer, Quorate, Refused
-from tests.metadata.network.security.java_cases import CA, HOSTS, RULES, SUBJECTS, server_certificate
+from tests.network.security.java_cases import CA, HOSTS, RULES, SUBJECTS, server_certificate
 from tests.rigs.pkcs12_stores import truststore
 from tests.rigs.pki import issue
 from tests.rigs.sizes import FULL, size

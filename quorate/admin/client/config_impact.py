@@ -1,0 +1,183 @@
+"""Reads a cluster's topic and broker configs to warn which topics would lose messages through a config change, such
+as a shorter retention.
+
+The brokers themselves are asked for their defaults. A controller does not know their static configuration, and the
+synonyms in Kafka's description of a topic can omit `log.retention.hours`.
+"""
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.client.config_losses import KEYS, Layers, Values, altered, broker_keys, inherited, losses
+from quorate.admin.client.impact import Impact, hidden_topic_warnings
+from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
+from quorate.admin.text.wording import first_names
+from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.cluster import DescribeClusterRequest
+from quorate.metadata.protocol.configs import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+    DescribeConfigsResult,
+    IncrementalAlterableConfig,
+)
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import NeedsBroker
+from quorate.network.connection import Failure
+
+_Changes = Sequence[IncrementalAlterableConfig]
+_MAX_CONCURRENT_REQUESTS: Final = 100
+_CONTROLLERS: Final = 2
+"""DescribeCluster's endpoint type."""
+_ALL_BROKERS: Final = ""
+_UNKNOWN_DEFAULTS_WARNING: Final = (
+    "not every broker has described its defaults, so this may delete more messages than shown. "
+    "That needs running brokers, and DESCRIBE_CONFIGS on the cluster"
+)
+
+
+@attrs.frozen
+class _Topic:
+    own: Values
+    effective: Values
+    """The effective configs, according to the node that responded."""
+
+
+async def topic_config_impact(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
+    """Returns the impact of changing these topics' configs: a warning for each way that they lose messages."""
+    changes = [change for change in changes if change.name in KEYS]
+    if not names or not changes:
+        return Impact()
+    topics, warnings = await _topics(session, names)
+    brokers, is_complete = await _brokers(session)
+    fallbacks = [inherited(layers) for layers in brokers.values()]
+    assumed = {} if fallbacks else inherited(await _cluster_defaults(session))
+    deleted = {change.name for change in changes if change.config_operation == AlterOperation.DELETE}
+    topics_by_loss: defaultdict[str, set[str]] = defaultdict(set)
+    for name, topic in topics.items():
+        if not is_complete and deleted & topic.own.keys():
+            warnings.append(_UNKNOWN_DEFAULTS_WARNING)
+        described = {key: text for key, text in topic.effective.items() if key not in topic.own}
+        for fallback in fallbacks or [assumed | described]:
+            for loss in losses({**fallback, **topic.own}, fallback | altered(topic.own, changes)):
+                topics_by_loss[loss].add(name)
+    return Impact(
+        warnings=[
+            *warnings,
+            *(f"{_topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
+        ]
+    )
+
+
+async def broker_config_impact(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
+    """Returns the impact of changing broker configs. `names` has broker ids, and "" for the cluster-wide default."""
+    changes = [change for change in changes if change.name in broker_keys()]
+    if not names or not changes:
+        return Impact()
+    brokers, is_complete = await _brokers(session)
+    warnings = [] if is_complete else [_UNKNOWN_DEFAULTS_WARNING]
+    topics_by_broker: defaultdict[str, set[str]] = defaultdict(set)
+    for (topic, _), partition in (await read_partitions(session)).items():
+        for holder in (_ALL_BROKERS, *map(str, partition.replica_nodes)):
+            topics_by_broker[holder].add(topic)
+    topics, unread = await _topics(session, sorted(topics_by_broker[_ALL_BROKERS]))
+    warnings += [*unread, *await hidden_topic_warnings(session)]
+    assumed = dict.fromkeys(names, await _cluster_defaults(session))
+    if is_complete:
+        assumed.pop(_ALL_BROKERS, None)
+    topics_by_loss: dict[str, set[str]] = {}
+    for broker, layers in (assumed | brokers).items():
+        changed = dict(layers)
+        for name, source in (
+            (_ALL_BROKERS, ConfigSource.DYNAMIC_DEFAULT_BROKER),
+            (broker, ConfigSource.DYNAMIC_BROKER),
+        ):
+            if name in names:
+                changed[source] = altered(layers.get(source, {}), changes)
+        before, after = inherited(layers), inherited(changed)
+        for loss in losses(before, after):
+            topics_by_loss.setdefault(loss, set())
+        for topic in topics_by_broker[broker] & topics.keys():
+            overrides = topics[topic].own
+            for loss in losses({**before, **overrides}, {**after, **overrides}):
+                topics_by_loss.setdefault(loss, set()).add(topic)
+    return Impact(
+        warnings=[
+            *warnings,
+            *(f"{_topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
+        ]
+    )
+
+
+def _topics_text(topics: Collection[str]) -> str:
+    if not topics:
+        return "new topics"
+    return f"{'topic' if len(topics) == 1 else 'topics'} {first_names(sorted(topics))}"
+
+
+async def _topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _Topic], list[str]]:
+    """Returns the topics that could be described, and a warning about those that could not but may exist."""
+    topics, unread = {}, []
+    for part in in_parts(names):
+        for result in (await session.write(_request(ResourceType.TOPIC, part, KEYS))).results:
+            if result.error_code is ErrorCode.none:
+                effective = {config.name: config.value or "" for config in result.configs}
+                topics[result.resource_name] = _Topic(_layers(result).get(ConfigSource.TOPIC, {}), effective)
+            elif result.error_code is not ErrorCode.unknown_topic_or_partition:
+                unread.append(result.resource_name)
+    warning = f"could not read what this destroys in {_topics_text(unread)}: that needs DESCRIBE_CONFIGS"
+    return topics, [warning] if unread else []
+
+
+async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
+    """Returns the configs of the running brokers that describe them, and whether all did."""
+    addresses = await broker_addresses(session)
+    configs = {}
+    for part in in_parts(sorted(addresses), _MAX_CONCURRENT_REQUESTS):
+        requests = {id: (addresses[id], _request(ResourceType.BROKER, [id], broker_keys())) for id in part}
+        for id, response in (await call_nodes(requests, session.request_options)).items():
+            if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:
+                configs[id] = _layers(response.results[0])
+    return configs, bool(configs) and len(configs) == len(addresses)
+
+
+async def broker_addresses(session: Session) -> Mapping[str, Address]:
+    """Returns the brokers' addresses by id, without the active controller, which lists itself among them."""
+    with contextlib.suppress(NeedsBroker):
+        nodes = (await session.read(DescribeClusterRequest())).brokers
+        controllers = (await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))).brokers
+        return {
+            str(node.broker_id): Address(node.host, node.port) for node in nodes if node not in controllers
+        }
+    return {}
+
+
+async def _cluster_defaults(session: Session) -> Layers:
+    response = await session.write(_request(ResourceType.BROKER, [_ALL_BROKERS], broker_keys()))
+    return _layers(response.results[0])
+
+
+def _layers(result: DescribeConfigsResult) -> Layers:
+    layers: defaultdict[int, dict[str, str]] = defaultdict(dict)
+    for config in result.configs:
+        if config.value is not None and not config.synonyms:
+            layers[config.config_source][config.name] = config.value
+        for synonym in config.synonyms:
+            if synonym.value is not None:
+                layers[synonym.source][synonym.name] = synonym.value
+    return layers
+
+
+def _request(kind: ResourceType, names: Sequence[str], keys: Collection[str]) -> DescribeConfigsRequest:
+    resources = tuple(
+        DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=tuple(keys))
+        for name in names
+    )
+    return DescribeConfigsRequest(resources=resources, include_synonyms=True)

@@ -1,0 +1,284 @@
+"""Models the status of a quorum's voters and observers, and derives the problems and the remedy that `quorate
+quorum status` reports, such as lag, a slow disk or a lost majority.
+
+It sends no requests: `quorum_view` collects the status.
+"""
+
+import enum
+import uuid
+from collections.abc import Mapping
+from typing import Any, Final
+
+import attrs
+
+from quorate.metadata.ids import ZERO_UUID, uuid_to_text
+from quorate.network.addresses import Address
+from quorate.raft.disk.disk_speed import (
+    is_slow,
+    verdict,
+)
+from quorate.server.reported_quorums import (
+    SEVERAL_QUORUMS_REMEDY,
+    ReportedQuorum,
+    describe_conflict,
+)
+
+LAGGING_MS: Final = 5_000
+"""A voter that has not caught up for this time is lagging, and would be a poor leader."""
+DISPLAY_NAMES: Final = {
+    "in step": "in sync",
+    "answers": "reachable",
+    "silent": "not fetching",
+    "asked": "unknown",
+}
+"""The text output's names for roles and states whose JSON values keep an older name."""
+EMPTY_MEMBER: Final = "run `quorate storage set-aside` for it, and start it"
+"""The advice for emptying an ensemble member, which corresponds to reformatting a controller."""
+_SEVERAL_ENSEMBLES_REMEDY: Final = (
+    f"keep one of them. On every member of the others: stop it, {EMPTY_MEMBER}. Changes that were written to the "
+    "other ensembles are lost"
+)
+_RECOVER: Final = (
+    "if the voters' directories still exist, start the voters on them. Otherwise stop all {nodes}, and run "
+    "`quorate storage recover DIRECTORY` on an intact one; {then} (docs/recovery.md). "
+    "Writes that only the lost directories had are lost"
+)
+_NO_LOG_REMEDY: Final = (
+    "if the voters' directories still exist, start the voters on them. The controllers that responded have empty "
+    "logs, so otherwise recover from another node's log or a backup (docs/recovery.md). Only if the cluster was "
+    "never used: stop all controllers, delete their directories, and repeat the first start (docs/bootstrap.md)"
+)
+_NO_VOTERS: Final = (
+    "the controllers that responded know no voters: they were formatted without initial voters, and have not found "
+    "a quorum to join"
+)
+_NO_VOTERS_REMEDY: Final = (
+    "if the cluster has voters, start them, and check controller.quorum.bootstrap.servers. If their disks are lost, "
+    "recover the quorum (docs/recovery.md). Only if the cluster has never run: set quorate.bootstrap.voters and "
+    "quorate.bootstrap.cluster.id={cluster_id} on each controller, and restart them (docs/bootstrap.md)"
+)
+
+
+class Kind(enum.StrEnum):
+    """The implementation that a node runs: Quorate or Apache Kafka."""
+
+    QUORATE = "quorate"
+    KAFKA = "kafka"
+
+
+@attrs.frozen(kw_only=True)
+class Replica:
+    """The status of one node of the quorum. Times use the leader's clock, and None means never."""
+
+    id: int | None
+    role: str
+    address: str | None
+    directory_id: uuid.UUID | None = None
+    kind: Kind | None = None
+    """The node's implementation, or None if it could not be asked. The leader knows no observer's address."""
+    leads: bool = False
+    log_end_offset: int | None = None
+    lag: int | None = None
+    fetched_ms_ago: int | None = None
+    caught_up_ms_ago: int | None = None
+    flush_median_ms: int | None = None
+    """The median flush time that the node reports; None: not reported."""
+    flush_slow_ms: int | None = None
+    """The flush time from which the node considers its disk slow."""
+    disk_stalled: bool = False
+    """Whether the node reports an overdue flush. `QuorumView.remarks` says for how long."""
+    error: str | None = None
+    not_asked: str | None = None
+    """Why this client could not query the node, although it is probably running."""
+    leaderless: bool = False
+    """Whether the node's lag is unknown because there is no leader to report it."""
+    no_vote: str | None = None
+    """Why the process at this voter's address cannot act as that voter."""
+    is_replaced: bool = False
+    """Whether the node now runs on a new directory, so that starting or reaching it cannot make it a voter."""
+    has_lost_log: bool = False
+    """Whether the voter has a new directory, but votes again once it has caught up, as in a static quorum."""
+
+    @property
+    def needs_leader(self) -> bool:
+        """Whether it cannot vote until the other voters have elected a leader."""
+        return self.is_replaced or self.has_lost_log
+
+    @property
+    def can_vote(self) -> bool:
+        return self.error is None and self.no_vote is None
+
+    @property
+    def state(self) -> str:
+        """The state in one word. A node that does not respond is unreachable, whatever the leader reports."""
+        if self.error is not None:
+            return "unreachable"
+        if self.no_vote is not None:
+            return "no vote"
+        if self.disk_stalled:
+            return "disk stalled"
+        if self.leaderless:
+            return "answers"
+        if self.fetched_ms_ago is not None and self.fetched_ms_ago > LAGGING_MS:
+            return "silent"
+        if self.caught_up_ms_ago is None:
+            return "catching up"
+        return "lagging" if self.caught_up_ms_ago > LAGGING_MS else "in step"
+
+    def document(self) -> dict[str, Any]:
+        directory = None if self.directory_id is None else uuid_to_text(self.directory_id)
+        return {
+            "id": self.id,
+            "role": self.role,
+            "kind": None if self.kind is None else self.kind.value,
+            "address": self.address,
+            "directory_id": directory,
+            "leader": self.leads,
+            "state": self.state,
+            "log_end_offset": self.log_end_offset,
+            "lag": self.lag,
+            "last_fetch_ms_ago": self.fetched_ms_ago,
+            "last_caught_up_ms_ago": self.caught_up_ms_ago,
+            "flush_median_ms": self.flush_median_ms,
+            "error": self.error,
+            "not_asked": self.not_asked,
+        }
+
+
+@attrs.frozen(kw_only=True)
+class QuorumView:
+    """The status of the quorum at one moment."""
+
+    cluster_id: str | None
+    leader_id: int | None
+    leader_epoch: int | None
+    high_watermark: int | None
+    recovery_id: uuid.UUID | None = None
+    """The id of the last recovery without a majority; None: there was none."""
+    replicas: tuple[Replica, ...]
+    quorums: Mapping[ReportedQuorum, tuple[Address, ...]] = attrs.field(factory=dict)
+    """The quorum of each given server."""
+    remarks: tuple[str, ...] = ()
+    """Problems that the leader or a given server reports."""
+    warnings: tuple[str, ...] = ()
+    """Reported conditions that do not make the quorum unhealthy."""
+    is_ensemble: bool = False
+    """Whether the nodes are members of a ZooKeeper ensemble."""
+    is_unused: bool = False
+    """Whether every node that described the quorum is a formatted controller that has seen no election."""
+
+    @property
+    def has_no_voters(self) -> bool:
+        return self.is_unused and not self.voters
+
+    @property
+    def voters(self) -> list[Replica]:
+        return [replica for replica in self.replicas if replica.role == "voter"]
+
+    @property
+    def is_reachable(self) -> bool:
+        return self.leader_id is not None or any(replica.error is None for replica in self.replicas)
+
+    def problems(self) -> list[str]:
+        """Returns the problems to show to the operator. A healthy quorum has none."""
+        problems = [] if (several := describe_conflict(self.quorums)) is None else [several]
+        if self.leader_id is None and self.is_reachable:
+            problems += ["there is no active controller", *self._majority_messages()]
+        problems += self.remarks
+        for replica in self.replicas:
+            role = "controller" if replica.role == "asked" else replica.role
+            name = f"{role} {replica.id}" if replica.id is not None else f"{replica.address}"
+            if (
+                replica.no_vote is not None
+            ):  # this comes first, because it may be why the node does not respond
+                problems.append(f"{name} has no vote: {replica.no_vote}")
+            elif replica.error is not None:
+                problems.append(f"{name} does not respond: {replica.error}")
+            elif replica.role == "voter" and replica.caught_up_ms_ago is None and not replica.leaderless:
+                problems.append(f"{name} has not caught up since this leader was elected")
+            elif replica.role == "voter" and (replica.caught_up_ms_ago or 0) > LAGGING_MS:
+                problems.append(
+                    f"{name} lags by {replica.lag} records, for {(replica.caught_up_ms_ago or 0) / 1000:.1f} s"
+                )
+            median_ms, slow_ms = replica.flush_median_ms, replica.flush_slow_ms
+            if median_ms is not None and slow_ms is not None and is_slow(median_ms, slow_ms):
+                problems.append(f"{name} has a slow disk: {verdict(median_ms, slow_ms)}")
+        return problems
+
+    @property
+    def _majority(self) -> int:
+        return len(self.voters) // 2 + 1
+
+    @property
+    def _has_lost_majority(self) -> bool:
+        """Whether too many voters have new directories for a majority, even if all stopped or unreachable ones
+        return.
+        """
+        return 0 < len(self.voters) < self._majority + sum(voter.needs_leader for voter in self.voters)
+
+    def _majority_messages(self) -> list[str]:
+        """Returns a message that compares the available votes with the majority, if the voters are known."""
+        total, votes = len(self.voters), sum(voter.can_vote for voter in self.voters)
+        if total == 0:
+            return [_NO_VOTERS] if self.has_no_voters else []
+        outcome = "a leader should be elected soon" if votes >= self._majority else "there is no majority"
+        if votes >= self._majority and self.remarks:
+            outcome = "that is a majority, but the nodes report other problems"
+        if self._has_lost_majority:
+            outcome = "no leader can be elected"
+        counted = "can vote" if any(voter.no_vote for voter in self.voters) else "are reachable"
+        return [f"{votes} of {total} voters {counted}, {self._majority} are needed: {outcome}"]
+
+    @property
+    def remedy(self) -> str | None:
+        """The remedy, if there is one for the whole quorum."""
+        if len(self.quorums) > 1:
+            return _SEVERAL_ENSEMBLES_REMEDY if self.is_ensemble else SEVERAL_QUORUMS_REMEDY
+        if self.leader_id is not None:
+            replaced = [voter.id for voter in self.voters if voter.is_replaced]
+            if replaced and not self.is_ensemble:  # an ensemble member rejoins the voters automatically
+                is_mixed = any(replica.kind is Kind.KAFKA for replica in self.replicas)
+                condition = "to make the new controller a voter" if is_mixed else "if its former disk is lost"
+                return f"{condition}, run `quorate quorum replace-controller {replaced[0]}`"
+            return None
+        if self.has_no_voters:
+            return _NO_VOTERS_REMEDY.format(cluster_id=self.cluster_id)
+        if self._has_lost_majority and self.is_unused:
+            return _NO_LOG_REMEDY
+        if self._has_lost_majority and self.is_ensemble:
+            then = "then run `quorate storage set-aside` for the others, and start all members"
+            return _RECOVER.format(nodes="members", then=then)
+        if self._has_lost_majority:
+            then = "then start it, and run `quorate storage join` for the others"
+            return _RECOVER.format(nodes="controllers", then=then)
+        if not self.voters or sum(voter.can_vote for voter in self.voters) >= self._majority:
+            return None
+        if any(voter.no_vote and not voter.needs_leader for voter in self.voters):
+            return "start each voter on its own directory, at its own address"
+        return "start the voters that do not respond, or repair the network to them"
+
+    def document(self) -> dict[str, Any]:
+        problems = self.problems()
+        return {
+            "cluster_id": self.cluster_id,
+            "leader_id": self.leader_id,
+            "leader_epoch": self.leader_epoch,
+            "high_watermark": self.high_watermark,
+            "recovery_id": None if self.recovery_id is None else uuid_to_text(self.recovery_id),
+            "healthy": not problems,
+            "problems": problems,
+            "warnings": list(self.warnings),
+            "nodes": [replica.document() for replica in self.replicas],
+            "quorums": [
+                {
+                    "leader_id": quorum.leader_id,
+                    "leader_epoch": quorum.epoch,
+                    "voters": [
+                        {"id": key.id, "directory_id": uuid_to_text(key.directory_id or ZERO_UUID)}
+                        for key in sorted(quorum.voters, key=lambda key: key.id)
+                    ],
+                    "servers": [str(address) for address in servers],
+                }
+                for quorum, servers in self.quorums.items()
+            ],
+        }

@@ -1,0 +1,117 @@
+"""Opens the admin client's session with a cluster, which sends requests to any node, to the active controller, or
+to several nodes at once.
+
+async with open_session(parse_servers(["localhost:9092"]), reporter=CollectedWarnings()) as session:
+    cluster_id = await session.cluster_id()
+"""
+
+import contextlib
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+import trio
+
+from quorate.admin.errors import belongs_to_ensemble
+from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
+from quorate.library.cluster.access import Access
+from quorate.library.cluster.node_client import API_VERSIONS, CLIENT_ID, call_node, is_zookeeper_server
+from quorate.library.reporting import Reporter
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.protocol.cluster import DescribeClusterRequest
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import NeedsBroker, NoResponse, open_client
+from quorate.network.connection import ClientSecurity, Plaintext
+from quorate.network.failures import CallFailed
+
+_MAX_CONCURRENT_REQUESTS: Final = 100
+_PER_NODE_MS: Final = 10_000
+_LEADERLESS: Final = (
+    "knows no active controller, so this result may lack committed changes: after a restart, a controller shows only "
+    "its last snapshot. Check `quorate quorum status`."
+)
+
+
+@attrs.frozen(kw_only=True)
+class Session(Access):
+    """A client session with a cluster, with the requests that many commands need."""
+
+    async def brokers(self) -> tuple[Any, bool]:
+        """Returns the DescribeCluster response, and whether it lists fenced brokers, which Kafka 3.9 cannot."""
+        try:
+            return await self.read(DescribeClusterRequest(include_fenced_brokers=True)), True
+        except NeedsBroker:
+            raise
+        except RequestRejected:
+            return await self.read(DescribeClusterRequest()), False
+
+    async def call_each(
+        self, nodes: Mapping[int, Address], request_for: Callable[[int], Any]
+    ) -> dict[int, Any]:
+        """Calls these nodes concurrently, without retries. Returns the response or the `Failure` of each."""
+        options = attrs.evolve(self.request_options, timeout_ms=min(self.timeout_ms, _PER_NODE_MS))
+        responses: dict[int, Any] = dict.fromkeys(nodes)
+        limiter = trio.CapacityLimiter(_MAX_CONCURRENT_REQUESTS)
+
+        async def ask(id: int) -> None:
+            async with limiter:
+                responses[id] = await call_node(nodes[id], request_for(id), options)
+
+        async with trio.open_nursery() as nursery:
+            for id in nodes:
+                nursery.start_soon(ask, id)
+        return responses
+
+    async def refuse_ensemble(self) -> None:
+        """Raises `Refused` if the servers respond as members of a ZooKeeper ensemble."""
+        with contextlib.suppress(NoResponse, CallFailed, RequestRejected):
+            if is_zookeeper_server(await self.client.call_any(API_VERSIONS, self.timeout_ms)):
+                raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
+
+    async def read(self, request: Any) -> Any:
+        """Sends a request to any node, and returns its response. Warns if that node knows no active controller."""
+        response, leaderless = await self.client.read_from_node_with_leader(request, self.timeout_ms)
+        if leaderless:
+            self.reporter.warn([f"{leaderless} {_LEADERLESS}"])
+        return response
+
+    async def write(self, request: Any) -> Any:
+        """Sends a request to the active controller, directly or through a broker, and returns its response.
+
+        Reads use this too if they should see the latest changes, because other nodes may lag. That is no guarantee
+        through a Kafka broker, which answers reads such as Metadata itself.
+        """
+        return await self.client.call_controller(request, self.timeout_ms)
+
+
+@contextlib.asynccontextmanager
+async def open_session(
+    servers: Sequence[Address],
+    *,
+    reporter: Reporter,
+    timeout_ms: int = DEFAULT_TIMEOUT_S * 1000,
+    client_id: str = CLIENT_ID,
+    security: ClientSecurity | None = None,
+) -> AsyncIterator[Session]:
+    """Opens a session with the cluster of these brokers or controllers. Without `security`, it uses PLAINTEXT.
+
+    Raises:
+        Refused: a request in the block was not supported, because the servers are a ZooKeeper ensemble.
+    """
+    if security is None:
+        security = Plaintext()
+    async with open_client(servers, client_id=client_id, security=security) as client:
+        session = Session(
+            servers=tuple(servers),
+            timeout_ms=timeout_ms,
+            client_id=client_id,
+            security=security,
+            client=client,
+            reporter=reporter,
+        )
+        try:
+            yield session
+        except RequestRejected as error:
+            if error.code is ErrorCode.unsupported_version:
+                await session.refuse_ensemble()
+            raise

@@ -1,0 +1,48 @@
+"""`quorate broker`: run a broker in this process."""
+
+import os
+import socket
+
+from quorate.admin.cli.node_files import load_broker, warn_of_jvm_flags
+from quorate.admin.cli.options import ConfigArgument, command_group
+from quorate.admin.cli.output import warn
+from quorate.admin.cli.serving import StopAtEof, serve
+from quorate.admin.logs import configure_logs
+from quorate.broker.main import run_broker
+from quorate.server.config.files import read
+from quorate.server.config.settings import RawSettings
+from quorate.zookeeper_mode.settings import is_zookeeper_mode
+
+app = command_group("Run a broker.")
+
+
+@app.callback()
+def _broker() -> None:
+    """Run a broker."""
+
+
+@app.command("start")
+def start(config: ConfigArgument, stop_at_eof: StopAtEof = False) -> None:
+    """Runs the broker that CONFIG describes.
+
+    Runs until SIGTERM or Ctrl-C, then does a controlled shutdown. A second signal stops the process at once.
+    A file with zookeeper.connect and without process.roles describes a broker in ZooKeeper mode.
+    """
+    raw = read(config)
+    if is_zookeeper_mode(raw):
+        _start_in_zookeeper_mode(raw, stop_at_eof)
+        return
+    node = load_broker(raw)
+    configure_logs(node)
+    serve(lambda stop: run_broker(node, stop=stop), stop_at_eof=stop_at_eof)
+
+
+def _start_in_zookeeper_mode(raw: RawSettings, stop_at_eof: bool) -> None:
+    # Imports the controller's code and kazoo.
+    from quorate.zookeeper_mode.node import load_zookeeper_node, run_zookeeper_node
+
+    warn_of_jvm_flags(uses_zookeeper=True)
+    node, warnings = load_zookeeper_node(raw, os.environ, socket.gethostname())
+    warn(warnings)
+    configure_logs(node.broker)
+    serve(lambda stop: run_zookeeper_node(node, stop=stop), stop_at_eof=stop_at_eof)

@@ -1,0 +1,309 @@
+"""`quorate features`: describe, upgrade and downgrade feature levels; the options are those of kafka-features."""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any, Final
+
+import trio
+import typer
+
+from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.options import command_group
+from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text import parsing
+from quorate.admin.text.table import Table
+from quorate.library.cluster.node_client import API_VERSIONS, failure_text
+from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.features import (
+    FeatureUpdateKey,
+    UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
+    pack_min_isr,
+)
+from quorate.metadata.records.features import (
+    ELR_VERSION,
+    METADATA_VERSION,
+    METADATA_VERSIONS,
+    parse_metadata_version,
+)
+from quorate.network.addresses import Address
+
+app = command_group("Describe, upgrade and downgrade feature levels.")
+
+_UPGRADE: Final = 1
+_SAFE_DOWNGRADE: Final = 2
+_UNSAFE_DOWNGRADE: Final = 3
+_MIN_ISR: Final = "min.insync.replicas"
+_BROKERS_ASKED_AT_ONCE: Final = 50
+
+LevelsOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--feature",
+        metavar="NAME=LEVEL",
+        help="Feature and level; may be repeated. The level of metadata.version may be a release: 4.0, 4.0-IV3.",
+    ),
+]
+MetadataOption = Annotated[
+    str | None,
+    typer.Option("--metadata", "--release-version", metavar="RELEASE", help="The level of metadata.version."),
+]
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="Have the controller validate the request; change nothing.")
+]
+UnsafeOption = Annotated[
+    bool, typer.Option("--unsafe", help="Allow loss of metadata. No node supports this yet.")
+]
+
+
+@app.command("describe")
+@cluster_command
+async def describe_features(session: CommandSession) -> None:
+    """Shows each feature's finalized level and supported levels.
+
+    The supported levels are those of the node that responds.
+    """
+    response = await session.read(API_VERSIONS)
+    check_response("Could not describe the features.", response.error_code, None)
+    finalized = {feature.name: feature.max_version_level for feature in response.finalized_features}
+    supported = {
+        feature.name: (feature.min_version, feature.max_version) for feature in response.supported_features
+    }
+    names = sorted({*finalized, *supported})
+    documents = [
+        {
+            "name": name,
+            "finalized_level": finalized.get(name, 0),
+            "finalized_name": _level_name(name, finalized.get(name, 0)),
+            "supported": dict(zip(("min", "max"), supported[name], strict=True))
+            if name in supported
+            else None,
+        }
+        for name in names
+    ]
+    rows = [
+        (
+            name,
+            _level_text(name, finalized.get(name, 0)),
+            *(_level_text(name, level) for level in supported.get(name, ())),
+        )
+        if name in supported
+        else (name, _level_text(name, finalized.get(name, 0)), None, None)
+        for name in names
+    ]
+    session.printer.show(
+        {"features": documents, "epoch": response.finalized_features_epoch},
+        Table(("FEATURE", "FINALIZED", "SUPPORTED FROM", "TO"), rows),
+        f"Epoch (offset of the last change seen): {response.finalized_features_epoch}",
+    )
+
+
+# --- upgrade, downgrade, disable
+
+
+@app.command("upgrade")
+@cluster_command
+async def upgrade(
+    session: CommandSession,
+    feature: LevelsOption = None,
+    metadata: MetadataOption = None,
+    dry_run: DryRunOption = False,
+) -> None:
+    """Upgrades features. Every node must support the levels. Either all features change, or none."""
+    await _update(session, _levels(feature, metadata), _UPGRADE, "upgraded", dry_run=dry_run)
+
+
+@app.command("downgrade")
+@cluster_command
+async def downgrade(
+    session: CommandSession,
+    feature: LevelsOption = None,
+    metadata: MetadataOption = None,
+    unsafe: UnsafeOption = False,
+    dry_run: DryRunOption = False,
+) -> None:
+    """Downgrades features, if no metadata is lost."""
+    kind = _UNSAFE_DOWNGRADE if unsafe else _SAFE_DOWNGRADE
+    await _update(session, _levels(feature, metadata), kind, "downgraded", dry_run=dry_run)
+
+
+@app.command("disable")
+@cluster_command
+async def disable(
+    session: CommandSession,
+    feature: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Feature; comma-separated or repeated.")
+    ] = None,
+    unsafe: UnsafeOption = False,
+    dry_run: DryRunOption = False,
+) -> None:
+    """Disables features. This is a downgrade to level 0."""
+    levels = dict.fromkeys(parsing.names(feature or ()), 0)
+    if not levels:
+        raise WrongUsage("No feature given.", remedy="add --feature NAME")
+    kind = _UNSAFE_DOWNGRADE if unsafe else _SAFE_DOWNGRADE
+    await _update(session, levels, kind, "disabled", dry_run=dry_run)
+
+
+def _levels(features: Sequence[str] | None, metadata: str | None) -> dict[str, int]:
+    pairs = parsing.one_pair_each("--feature", features or ())
+    if metadata is not None:
+        if METADATA_VERSION in pairs:
+            raise WrongUsage(f"{METADATA_VERSION} is given twice.", why="with --feature and with --metadata")
+        pairs[METADATA_VERSION] = metadata
+    if not pairs:
+        raise WrongUsage("No feature given.", remedy="add --feature NAME=LEVEL, or --metadata RELEASE")
+    return {name: _level(name, text) for name, text in pairs.items()}
+
+
+def _level(name: str, text: str) -> int:
+    if text.isascii() and text.isdecimal() and int(text) < 2**15:
+        return int(text)
+    if name != METADATA_VERSION:
+        raise WrongUsage("Invalid --feature.", why=f"{text!r} is not a level of {name}")
+    try:
+        return parse_metadata_version(text)
+    except ValueError as error:
+        raise WrongUsage(f"{METADATA_VERSION} cannot be set.", why=str(error)) from error
+
+
+async def _update(
+    session: CommandSession, levels: Mapping[str, int], kind: int, verb: str, *, dry_run: bool
+) -> None:
+    before = {
+        feature.name: feature.max_version_level
+        for feature in (await session.write(API_VERSIONS)).finalized_features
+    }
+    enables_elr = levels.get(ELR_VERSION, 0) > 0 and before.get(ELR_VERSION, 0) == 0
+    min_isr = await _brokers_min_isr(session) if enables_elr else {}
+    response = await session.write(
+        UpdateFeaturesRequest(
+            timeout_ms=session.timeout_ms,
+            feature_updates=tuple(
+                FeatureUpdateKey(feature=name, max_version_level=level, upgrade_type=kind)
+                for name, level in levels.items()
+            ),
+            validate_only=dry_run,
+            brokers_min_isr=pack_min_isr({id: value for id, value in min_isr.items() if value is not None}),
+        )
+    )
+    outcomes = dict.fromkeys(levels, (response.error_code, response.error_message))
+    if response.error_code is ErrorCode.none:  # Kafka 3.9 decides about each feature separately
+        outcomes |= {result.feature: (result.error_code, result.error_message) for result in response.results}
+    documents, lines, errors = [], [], []
+    for name, level in levels.items():
+        code, message = outcomes[name]
+        error = error_document(code, message)
+        documents.append(
+            {"name": name, "level": level, "level_name": _level_name(name, level), "error": error}
+        )
+        if error is None:
+            lines.append(_outcome_line(name, before.get(name, 0), level, verb, dry_run=dry_run))
+        else:
+            errors.append(ItemError(item=f"feature {name}", code=code, message=message))
+    is_enabled = enables_elr and outcomes[ELR_VERSION][0] is ErrorCode.none
+    warnings = _min_isr_warnings(response, min_isr) if is_enabled else []
+    session.printer.show({"features": documents, "dry_run": dry_run, "warnings": warnings}, *lines)
+    session.printer.warn(warnings)
+    check_response(
+        "No feature was changed.",
+        response.error_code,
+        response.error_message,
+        _remedy(response.error_message),
+    )
+    check_items(verb, errors, len(levels))
+
+
+async def _brokers_min_isr(session: CommandSession) -> dict[int, int | None]:
+    """Returns each broker's own min.insync.replicas, or None for one that did not respond in time.
+
+    A broker that uses the cluster-wide default counts as 1.
+    """
+    try:
+        brokers = (await session.brokers())[0].brokers
+    except RequestRejected:  # Kafka controllers do not list brokers
+        return {}
+    min_isr: dict[int, int | None] = dict.fromkeys(broker.broker_id for broker in brokers)
+    with trio.move_on_after(session.timeout_ms / 1000):
+        for first in range(0, len(brokers), _BROKERS_ASKED_AT_ONCE):
+            requests = {
+                broker.broker_id: (Address(broker.host, broker.port), _min_isr_request(broker.broker_id))
+                for broker in brokers[first : first + _BROKERS_ASKED_AT_ONCE]
+            }
+            responses = await call_nodes(requests, session.request_options)
+            min_isr |= {broker_id: _own_min_isr(response) for broker_id, response in responses.items()}
+    return min_isr
+
+
+def _min_isr_request(broker_id: int) -> DescribeConfigsRequest:
+    resource = DescribeConfigsResource(
+        resource_type=ResourceType.BROKER, resource_name=str(broker_id), configuration_keys=(_MIN_ISR,)
+    )
+    return DescribeConfigsRequest(resources=(resource,))
+
+
+def _own_min_isr(response: Any) -> int | None:
+    for result in response.results if failure_text(response) is None else ():
+        for config in result.configs:
+            if config.name == _MIN_ISR and re.fullmatch(r"[0-9]{1,9}", config.value or ""):
+                return 1 if config.config_source == ConfigSource.DYNAMIC_DEFAULT_BROKER else int(config.value)
+    return None
+
+
+def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, int | None]) -> list[str]:
+    """Returns warnings about how eligible leader replicas affect min.insync.replicas.
+
+    The controller's own warning is preferred. Kafka controllers and earlier releases do not compare the values, so
+    for them the warning is built from the brokers' values.
+    """
+    if response.min_isr_compared:
+        return [response.warning] if response.warning else []
+    if min_isr and set(min_isr.values()) == {1}:
+        return []
+    highest = max(filter(None, min_isr.values()), default=1)
+    of_highest = f"; the highest is {highest}" if highest > 1 else ""
+    warning = (
+        f"With eligible leader replicas, the brokers' own values of {_MIN_ISR} no longer count"
+        f"{of_highest}. Topics that do not set it get the cluster's value, "
+        "or else the one in the controller's configuration. Check it with `quorate configs describe --broker-defaults`."
+    )
+    return [warning]
+
+
+def _remedy(message: str | None) -> str | None:
+    """Returns the remedy for a node that blocks a feature level. Only the error message names that node."""
+    match = re.search(
+        r"(Broker|Controller) (\d+) (only supports|does not support|has not registered)", message or ""
+    )
+    if match is None:
+        return None
+    role, node_id = match[1].lower(), match[2]
+    removal = f"`quorate brokers unregister --id {node_id}`"
+    if role == "controller":
+        removal = f"`quorate quorum remove-controller {node_id}`"
+        if match[3] != "has not registered":
+            removal += f", then `quorate quorum unregister-controller --id {node_id}`"
+    return f"run {role} {node_id} with a release that supports the level. If it is permanently gone, run:\n{removal}"
+
+
+def _outcome_line(name: str, before: int, level: int, verb: str, *, dry_run: bool) -> str:
+    if before == level:
+        return (
+            f"{name} is already at {_level_text(name, level)}." if level else f"{name} is already disabled."
+        )
+    outcome = f"can be {verb}" if dry_run else f"was {verb}"
+    return f"{name} {outcome}." if verb == "disabled" else f"{name} {outcome} to {_level_text(name, level)}."
+
+
+def _level_name(feature: str, level: int) -> str | None:
+    version = METADATA_VERSIONS.get(level) if feature == METADATA_VERSION else None
+    return version.name if version else None
+
+
+def _level_text(feature: str, level: int) -> str:
+    name = _level_name(feature, level)
+    return f"{level} ({name})" if name else str(level)

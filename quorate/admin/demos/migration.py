@@ -1,0 +1,348 @@
+"""`quorate migrate demo`: migrates a cluster from ZooKeeper to the quorum under load, and rolls another one back.
+
+Everything is real: a ZooKeeper server, three brokers that keep their metadata there, three controllers, all processes
+with their own disks and ports. A controller is killed on the way, and a ZooKeeper session expires. Any failure ends the
+demo with exit code 1.
+"""
+
+import os
+import pathlib
+import time
+from typing import Annotated, Final
+
+import attrs
+import trio
+import typer
+
+from quorate.admin.cli.make_command import refuse_dash
+from quorate.admin.clusters.ensemble import MAX_MEMBERS
+from quorate.admin.clusters.scratch import scratch_directory
+from quorate.admin.clusters.zookeeper_cluster import SESSION_MS
+from quorate.admin.demos import migration_page as page
+from quorate.admin.demos import migration_parts as parts
+from quorate.admin.demos.failover_parts import KEY, TOPIC, Writer
+from quorate.admin.demos.kafka_migration import kafka_demo
+from quorate.admin.demos.migration_parts import Deployment
+from quorate.admin.demos.runs import run_until_stopped
+from quorate.admin.errors import Refused
+from quorate.admin.ports import HeldPorts
+from quorate.admin.text.wording import plural
+from quorate.controller.migration.plan import Plan, PlanOptions, planned
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.protocol import migration
+from quorate.zookeeper.kafka_znodes.configs import decode_config
+from quorate.zookeeper.kafka_znodes.paths import topic_config
+from quorate.zookeeper.kafka_znodes.reader import read
+from quorate.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.zookeeper.znodes import Tree
+
+_TIMEOUT_S: Final = 300.0
+_PAGE: Final = pathlib.Path("quorate-migrate-demo.html")
+
+PageOption = Annotated[
+    pathlib.Path, typer.Option("--page", metavar="FILE", help="Write a report as one HTML page.")
+]
+MembersOption = Annotated[
+    int,
+    typer.Option("--members", metavar="N", min=1, max=MAX_MEMBERS, help="Size of the ZooKeeper ensemble."),
+]
+KafkaOption = Annotated[
+    str | None,
+    typer.Option(
+        "--kafka",
+        metavar="RELEASE",
+        help="Instead, migrate this Apache Kafka release (2.0.0 to 3.9.x) to 4.4 offline. Needs a JDK and Maven.",
+    ),
+]
+
+
+def demo(page: PageOption = _PAGE, members: MembersOption = 1, kafka: KafkaOption = None) -> None:
+    """Migrates a demo cluster under load, and rolls one back.
+
+    Needs no setup, and takes a minute or two. All processes and data are removed at the end, also after Ctrl-C. The
+    report stays.
+    """
+    refuse_dash([page])
+    if kafka is None:
+        trio.run(run_until_stopped, _Demo(page, members).run, _TIMEOUT_S)
+    elif (page, members) != (_PAGE, 1):
+        raise typer.BadParameter("it cannot be combined with --page or --members", param_hint="--kafka")
+    else:
+        kafka_demo(kafka)
+
+
+@attrs.define
+class _Demo:
+    """Runs both parts of the demo: a complete migration, and a migration that is rolled back."""
+
+    path: pathlib.Path
+    members: int
+    report: page.DemoReport = attrs.Factory(page.DemoReport)
+    began: float = attrs.Factory(time.monotonic)
+
+    async def run(self) -> None:
+        self._chapter("From ZooKeeper to the quorum")
+        with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
+            async with parts.running_deployment(directory, ports, self.members) as deployment:
+                await self._migrate(deployment)
+        self._chapter("Migration and rollback to ZooKeeper")
+        with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
+            async with parts.running_deployment(directory, ports, self.members) as deployment:
+                await self._migrate_and_roll_back(deployment)
+        self._summarize()
+
+    # --- the two demos
+
+    async def _migrate(self, deployment: Deployment) -> None:
+        await self._begin(deployment)
+        async with parts.writing(deployment) as client:
+            await client.more_changes()
+            await self._plan(deployment)
+            await self._quorum(deployment)
+            await self._copy(deployment, client)
+            await self._kill_controller(deployment, client)
+            await self._lose_session(deployment, client)
+            await self._move_brokers(deployment, client, parts.BROKERS)
+            await client.more_changes()
+        await self._compare(deployment, client)
+        await self._finalize(deployment)
+
+    async def _migrate_and_roll_back(self, deployment: Deployment) -> None:
+        await self._begin(deployment)
+        async with parts.writing(deployment) as client:
+            await client.more_changes()
+            await self._quorum(deployment)
+            await self._copy(deployment, client)
+            await self._move_brokers(deployment, client, (1,))
+            await client.more_changes()
+            await self._roll_back(deployment, client)
+            await client.more_changes()
+        await self._check_written(deployment, client, in_quorum=False)
+        holder = await deployment.controller_znode()
+        self._print(
+            f"/controller is held by broker {None if holder is None else holder[0]}, in ZooKeeper mode, as at the "
+            "beginning."
+        )
+
+    # --- their steps
+
+    async def _begin(self, deployment: Deployment) -> None:
+        self._step("A cluster with its metadata in ZooKeeper")
+        self._print(
+            "A ZooKeeper server and three brokers in ZooKeeper mode, four processes."
+            if self.members == 1
+            else f"A ZooKeeper ensemble of {self.members} members, and three brokers in ZooKeeper mode."
+        )
+        await parts.create_metadata(deployment)
+        holder = await deployment.controller_znode()
+        self._print(
+            "Topics, a config, a quota and an ACL were created through the brokers. Broker "
+            f"{None if holder is None else holder[0]} holds /controller."
+        )
+        await self._compare_sides(deployment)
+
+    async def _plan(self, deployment: Deployment) -> None:
+        self._step("Plan (read-only)")
+        tree = await deployment.tree()
+        plan = _planned(tree)
+        self._print(f"{plural(plan.znodes, 'znode')}; the copy will write {plural(plan.total, 'record')}.")
+        for issue in plan.issues:
+            self._print(f"  {issue.severity.value}: {issue.path}: {issue.message}")
+        if not plan.can_run:
+            raise Refused("The plan found blockers in a new cluster.")
+
+    async def _quorum(self, deployment: Deployment) -> None:
+        self._step("A new quorum")
+        await parts.start_quorum(deployment)
+        assert deployment.controllers is not None
+        bootstrap = deployment.controllers.files.bootstrap_controllers
+        self._print(
+            "Three controllers start with zookeeper.metadata.migration.enable. They wait and change nothing."
+        )
+        for node in deployment.brokers.brokers:
+            await parts.restart(
+                deployment, node, parts.zookeeper_mode(deployment, node.files, controllers=bootstrap)
+            )
+        self._print(
+            "The brokers are restarted one by one with the same key. They stay in ZooKeeper mode and register with "
+            "the quorum."
+        )
+        status = await deployment.until("WAIT_FOR_ORDER")
+        self._print(f"The driver: {status['state']}. {status['what_to_do']}")
+
+    async def _copy(self, deployment: Deployment, client: Writer) -> None:
+        self._step("Run: copy under load")
+        began = time.monotonic()
+        await deployment.steer(migration.RUN)
+        status = await deployment.until("DUAL_WRITE")
+        copied = status["copied"]
+        holder = await deployment.controller_znode()
+        self._print(
+            f"After {time.monotonic() - began:.1f} s: {copied['records']} records copied in one transaction; "
+            f"dual write is on. /controller is held by controller {None if holder is None else holder[0]}."
+        )
+        await client.more_changes()
+        async with (
+            client.paused()
+        ):  # on a slow machine, a write during the comparison makes both sides differ
+            await self._compare_sides(deployment)
+
+    async def _kill_controller(self, deployment: Deployment, client: Writer) -> None:
+        self._step("A controller is killed")
+        assert deployment.controllers is not None
+        holder = await deployment.controller_znode()
+        active = deployment.controllers.node(-1 if holder is None else holder[0])
+        active.kill()
+        await active.wait()
+        before = len(client.acknowledged)
+        await deployment.until("DUAL_WRITE")
+        await client.more_changes()
+        now = await deployment.controller_znode()
+        self._print(
+            f"SIGKILL to controller {active.files.id}: controller {None if now is None else now[0]} leads, has claimed "
+            f"/controller again and synchronized ZooKeeper; {len(client.acknowledged) - before} changes were "
+            "acknowledged meanwhile."
+        )
+        await active.start()
+
+    async def _lose_session(self, deployment: Deployment, client: Writer) -> None:
+        self._step("A ZooKeeper session expires")
+        broker = deployment.brokers.node(2)
+        broker.suspend()
+        try:
+            await trio.sleep(SESSION_MS * 1.6 / 1000)
+        finally:
+            broker.resume()
+        await deployment.brokers.ready(within_s=30.0)
+        await client.more_changes()
+        self._print(
+            "Broker 2 was paused for longer than its session timeout: its znodes were deleted, then created again. The "
+            f"client waited {client.longest_latency_s:.1f} s at most so far."
+        )
+
+    async def _move_brokers(
+        self, deployment: Deployment, client: Writer, broker_ids: tuple[int, ...]
+    ) -> None:
+        self._step("Brokers move to KRaft mode" if len(broker_ids) > 1 else "One broker moves to KRaft mode")
+        assert deployment.controllers is not None
+        bootstrap = deployment.controllers.files.bootstrap_controllers
+        for broker_id in broker_ids:
+            node = deployment.brokers.node(broker_id)
+            await parts.restart(deployment, node, parts.kraft_mode(node.files, bootstrap))
+            await client.more_changes(3)
+        status = await deployment.until("DUAL_WRITE")
+        modes = ", ".join(f"{broker['id']}: {broker['mode']}" for broker in status["brokers"])
+        self._print(
+            f"Restarted one by one with another configuration; the client kept working. Modes now: {modes}."
+        )
+
+    async def _compare(self, deployment: Deployment, client: Writer) -> None:
+        self._step("Verify: compare both sides")
+        await self._compare_sides(deployment)
+        await self._check_written(deployment, client, in_quorum=True)
+
+    async def _finalize(self, deployment: Deployment) -> None:
+        self._step("Finalize")
+        await deployment.steer(migration.FINALIZE)
+        status = await deployment.until("FINISHED")
+        self._print(f"The log says {status['log']['migration_state']}: the migration is final.")
+        await deployment.server.stop()
+        await parts.write_once(deployment)
+        stopped = "server" if self.members == 1 else "ensemble"
+        self._print(f"The ZooKeeper {stopped} was stopped; the cluster still accepts changes.")
+
+    async def _roll_back(self, deployment: Deployment, client: Writer) -> None:
+        self._step("Rollback")
+        assert deployment.controllers is not None
+        await deployment.steer(migration.ROLL_BACK)
+        status = await deployment.until("ROLLBACK_WAIT_FOR_BROKERS")
+        self._print(f"The rollback was requested; the driver waits for: {', '.join(status['waiting_for'])}.")
+        node = deployment.brokers.node(1)
+        bootstrap = deployment.controllers.files.bootstrap_controllers
+        await parts.restart(
+            deployment, node, parts.zookeeper_mode(deployment, node.files, controllers=bootstrap)
+        )
+        status = await deployment.until("ROLLED_BACK")
+        verified = status["verified"]
+        self._print(
+            f"Broker 1 was restarted in ZooKeeper mode. ZooKeeper was synchronized, compared with the log at offset "
+            f"{verified['offset']} ({'equal' if verified['equal'] else 'NOT equal'}), and released."
+        )
+        await client.more_changes()
+        await deployment.controllers.stop()
+        self._print(
+            "The controllers are stopped. One of the brokers is the controller again, and the client keeps working."
+        )
+
+    # --- output
+
+    async def _check_written(self, deployment: Deployment, client: Writer, *, in_quorum: bool) -> None:
+        in_zookeeper = decode_config((await deployment.tree())[topic_config(TOPIC)].data).get(KEY)
+        last = client.acknowledged[-1].value
+        values = [("ZooKeeper", in_zookeeper)]
+        if in_quorum:
+            values.append(
+                ("the quorum", (await deployment.image()).configs.of(ResourceType.TOPIC, TOPIC).get(KEY))
+            )
+        for side, value in values:
+            if value != last:
+                raise Refused(
+                    "An acknowledged change is missing.",
+                    why=f"{side} has {value}, the client wrote {last}",
+                )
+        self._print(
+            f"The client had {plural(len(client.acknowledged), 'change')} acknowledged and read the topics "
+            f"{client.reads} times. The last value, {last}, is in {' and in '.join(side for side, _ in values)}. "
+            f"It never waited longer than {client.longest_latency_s:.1f} s."
+        )
+
+    async def _compare_sides(self, deployment: Deployment) -> None:
+        """Compares ZooKeeper with the log."""
+        if deployment.controllers is None:
+            tree = await deployment.tree()
+            plan = _planned(tree)
+            rows = [page.Row(kind, str(count), "-") for kind, count in plan.records.items()]
+        else:
+            verification = await deployment.compare_metadata()
+            if not verification.is_equal:
+                raise Refused("ZooKeeper and the log differ.", why=str(verification.differences[:1]))
+            rows = [
+                page.Row(
+                    tally.category.value,
+                    str(tally.zookeeper),
+                    str(tally.log),
+                    digest=tally.digest_log[:8] if tally.digest_log == tally.digest_zookeeper else None,
+                    note="as expected",
+                )
+                for tally in verification.categories
+                if tally.zookeeper or tally.log
+            ]
+        self.report.add_comparison(rows)
+        for line in page.table(rows).lines():
+            typer.echo(f"    {line}")
+
+    def _chapter(self, title: str) -> None:
+        self.report.add_chapter(title)
+        typer.echo(f"\n{title.upper()}")
+
+    def _step(self, title: str) -> None:
+        at = time.monotonic() - self.began
+        self.report.add_step(title, at)
+        typer.echo(f"\n{title}  ({at:.1f} s)")
+
+    def _print(self, text: str) -> None:
+        self.report.add_text(text)
+        typer.echo(f"  {text}")
+
+    def _summarize(self) -> None:
+        took = time.monotonic() - self.began
+        self.path.write_text(self.report.html(took), encoding="utf-8")
+        typer.echo(
+            f"\nMigration and rollback succeeded, in {took:.0f} s. No acknowledged change was lost. Report: {self.path}"
+        )
+
+
+def _planned(tree: Tree) -> Plan:
+    ids = tuple(parts.FIRST_CONTROLLER + index for index in range(3))
+    options = PlanOptions(reading=ReadOptions(), controller_ids=ids, entropy=os.urandom)
+    return planned(tree, read(tree, options.reading), options)

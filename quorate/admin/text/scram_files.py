@@ -1,0 +1,77 @@
+"""Reads the SCRAM credentials in the `--add-config-file` of `quorate users`.
+
+kafka-configs reads that file as Java properties. The default here is literal, so that existing files keep their
+passwords.
+"""
+
+import enum
+import pathlib
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text.scram_text import ScramText, user_credential
+from quorate.library.reporting import Warn
+from quorate.server.config import files
+from quorate.server.config.settings import InvalidSettings, Text
+
+_OPTION: Final = "--add-config-file"
+
+
+class FileFormat(enum.StrEnum):
+    LITERAL = "literal"
+    JAVA = "java"
+
+
+def read_credentials(
+    path: pathlib.Path | None, file_format: FileFormat | None, warn: Warn
+) -> list[ScramText]:
+    """Reads the file, if there is one. Without a format, it warns if Java would read other passwords.
+
+    Raises:
+        InvalidSettings, WrongUsage
+    """
+    if path is None:
+        if file_format is not None:
+            raise WrongUsage(f"--file-format needs {_OPTION}.")
+        return []
+    if file_format is FileFormat.JAVA:
+        return _from_properties(files.read_as_kafka(path))
+    content = files.read_text(path)
+    try:
+        in_java = _from_properties(files.parse_as_kafka(content, str(path)))
+    except (InvalidSettings, WrongUsage):
+        in_java = []
+    lines = (line.lstrip() for line in content.splitlines())
+    try:
+        literal = _from_lines(line for line in lines if line and not line.startswith("#"))
+    except WrongUsage:
+        if not in_java:
+            raise
+        why = "it uses Java's properties syntax, such as a continued line"
+        raise WrongUsage(
+            f"Invalid {_OPTION}.", where=str(path), why=why, remedy="use --file-format java"
+        ) from None
+    # The caller rejects a repeated mechanism.
+    if file_format is None and list({text.mechanism: text for text in literal}.values()) != in_java:
+        message = (
+            f"{path}: the passwords are read literally, and kafka-configs would not set the same ones: it decodes "
+            "backslash escapes, and reads Latin-1. Choose with --file-format java or --file-format literal"
+        )
+        warn([message])
+    return literal
+
+
+def _from_properties(texts: Mapping[str, Text]) -> list[ScramText]:
+    return _from_lines(f"{key}={text.value}" for key, text in texts.items())
+
+
+def _from_lines(lines: Iterable[str]) -> list[ScramText]:
+    credentials = [user_credential(_OPTION, line, in_file=True) for line in lines]
+    if not credentials:
+        raise WrongUsage(
+            f"Invalid {_OPTION}.",
+            why="it has no credentials",
+            remedy="add a line such as SCRAM-SHA-256=password=secret",
+        )
+    return credentials

@@ -1,0 +1,51 @@
+"""Warns about the variables from which Apache ZooKeeper container images write their zoo.cfg (pure).
+
+A deployment that only changes its image still has them, and would silently lose authentication or TLS. They come
+from the Docker and Bitnami images (`ZOO_*`) and the Confluent image (`ZOOKEEPER_*`). No warning shows a value.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from quorate.ensemble.config.unused_keys import reason
+from quorate.server.config.settings import SettingProblem
+
+_JAAS: Final = "in the JAAS file that java.security.auth.login.config names"
+_REMEDIES: Final = {
+    r"ZOO_(ENABLE_AUTH|SERVER_(USERS|PASSWORDS))(_FILE)?|ZOOKEEPER_SASL_ENABLED": f"Define the users {_JAAS}",
+    r"ZOO_(ENABLE_QUORUM_AUTH|QUORUM_(LEARNER|SERVER)_)\w*": f"Set quorum.auth.* in zoo.cfg, with the users {_JAAS}",
+    r"(ZOO_TLS|ZOOKEEPER_SSL)_QUORUM\w*": "Set sslQuorum and ssl.quorum.* in zoo.cfg",
+    r"(ZOO_TLS|ZOOKEEPER_(SSL|SECURE))_\w+": "Set secureClientPort and ssl.* in zoo.cfg",
+    r"ZOO(KEEPER)?_\w+|JVMFLAGS_FILE": "Put its setting into zoo.cfg",
+}
+"""Each entry has a pattern of variables, and what to do in their place. The first match counts."""
+_NO_SETTING: Final = re.compile(
+    r"\w+_(HOME|PREFIX|VERSION|(BASE|BIN|CONF|VOLUME)_DIR|CONF|HEAP_SIZE|OPTS|SERVICE_(HOST|PORT\w*)|PORT_\d+_\w+)"
+    r"|ZOO(KEEPER)?_((LOG|DAEMON_)\w*|USER|CLIENT_(USER|PASSWORD)|CONNECT|HOSTS?|URL)"
+)
+"""Matches variables that are not server settings: they describe an installation, a JVM, a client or a Kubernetes
+service.
+"""
+_LINK: Final = "tcp://"
+"""Kubernetes gives NAME_PORT such a value for each service."""
+_OFF_BY_DEFAULT: Final = re.compile(r"ZOO_(ENABLE_(QUORUM_)?AUTH|TLS_\w+_ENABLE)|ZOOKEEPER_SASL_ENABLED")
+
+
+def unused_image_variables(environment: Mapping[str, str]) -> list[SettingProblem]:
+    """Returns a warning for each variable that would configure an Apache ZooKeeper image."""
+    warnings = []
+    for name, value in sorted(environment.items()):
+        remedy = reason(_REMEDIES, name)
+        if remedy is not None and _is_setting(name, value.strip()):
+            why = f"it is ignored: only container images of Apache's server read it. {remedy}, and unset the variable"
+            warnings.append(
+                SettingProblem(origin="the environment", key=name[:200], why=why, is_warning=True)
+            )
+    return warnings
+
+
+def _is_setting(name: str, value: str) -> bool:
+    if not value or value.startswith(_LINK) or _NO_SETTING.fullmatch(name):
+        return False
+    return not (_OFF_BY_DEFAULT.fullmatch(name) and value.lower() in ("no", "false", "0"))

@@ -1,0 +1,53 @@
+"""The subject of a certificate as text, exactly as Java's X500Principal writes it (pure; RFC 2253).
+
+The most specific part comes first: `CN=alice,OU=Ops,O=Example`. An attribute without a keyword is written as its object
+identifier and its encoded value, `2.5.4.17=#0c0431323334`. That depends on the value's ASN.1 type, which neither `ssl`
+nor `cryptography` exposes, so the subject is read from the certificate's DER.
+"""
+
+import re
+from typing import Final
+
+from quorate.network.security.der import Element, certificate_fields, dotted, elements
+
+_KEYWORDS: Final = {
+    "2.5.4.3": "CN",
+    "2.5.4.6": "C",
+    "2.5.4.7": "L",
+    "2.5.4.8": "ST",
+    "2.5.4.9": "STREET",
+    "2.5.4.10": "O",
+    "2.5.4.11": "OU",
+    "0.9.2342.19200300.100.1.1": "UID",
+    "0.9.2342.19200300.100.1.25": "DC",
+}
+_STRINGS: Final = frozenset({0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E})
+"""UTF8String, PrintableString, TeletexString, IA5String, GeneralString and BMPString. JDK 17 reads all as UTF-8."""
+_SPECIAL: Final = re.compile(r'[,=+<>#;"\\]')
+_BLANKS: Final = " \r"
+
+
+def distinguished_name(certificate: bytes) -> str:
+    """The subject of a certificate in DER.
+
+    Raises:
+        ValueError: the certificate is not in DER.
+    """
+    _serial, _algorithm, _issuer, _validity, subject, *_ = certificate_fields(certificate)
+    parts = ["+".join(map(_attribute, elements(part.content))) for part in elements(subject.content)]
+    return ",".join(reversed(parts))
+
+
+def _attribute(attribute: Element) -> str:
+    kind, value = elements(attribute.content)
+    identifier = dotted(kind.content)
+    keyword = _KEYWORDS.get(identifier)
+    if keyword is None or value.tag not in _STRINGS:
+        return f"{keyword or identifier}=#{value.encoded.hex()}"
+    return f"{keyword}={_escaped(value.content.decode(errors='replace'))}"
+
+
+def _escaped(value: str) -> str:
+    text = _SPECIAL.sub(r"\\\g<0>", value).replace("\0", r"\00")
+    begin, end = len(text) - len(text.lstrip(_BLANKS)), len(text.rstrip(_BLANKS))
+    return "".join(char if begin <= position < end else f"\\{char}" for position, char in enumerate(text))

@@ -1,0 +1,91 @@
+"""Extracts from a PKCS12 truststore the certificates that Java would trust (pure; RFC 7292).
+
+A store is a list of bags. Java makes an entry of each encrypted key, and of each certificate that has its attribute for
+trusted key usage. It trusts those certificates, and each key's own. Other certificates only complete the chains.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import attrs
+from asn1crypto import pkcs12
+
+from quorate.network.security.pkcs12_ciphers import decrypt
+
+_KEY: Final = "pkcs8_shrouded_key_bag"
+_FIRST_KEY_ID: Final = b"01"
+"""Java gives it to the first key, and to a certificate that opens a section after that key, if they have no id."""
+
+
+@attrs.frozen(kw_only=True)
+class _Bag:
+    """A certificate or a key, with its attributes."""
+
+    alias: str | None
+    key_id: bytes | None
+    certificate: bytes | None = None
+    is_private_key: bool = False
+
+
+def trusted_certificates(content: bytes, password: str | None, *, with_keys: bool) -> list[bytes]:
+    """Returns the trusted certificates of a PKCS12 store, in DER.
+
+    Without a password, encrypted sections are skipped. The store's MAC is not checked.
+
+    `with_keys`: whether the certificates of keys count.
+
+    Raises:
+        ValueError, TypeError, LookupError: the store is damaged, or cannot be decrypted.
+    """
+    entries: dict[str, _Bag] = {}
+    others: list[_Bag] = []
+    keys = unnamed = 0
+    for position, bag in _bags(content, password):
+        kind = bag["bag_id"].native
+        attributes = {
+            attribute["type"].native: attribute["values"] for attribute in bag["bag_attributes"] or ()
+        }
+        alias, key_id = (
+            attributes[name][0].native if name in attributes else None
+            for name in ("friendly_name", "local_key_id")
+        )
+        keys += kind == _KEY
+        if key_id is None and keys == 1 and (kind == _KEY or position == 0):
+            key_id = _FIRST_KEY_ID
+        certificate = bytes(bag["bag_value"]["cert_value"]) if kind == "cert_bag" else None
+        if certificate is not None and "trusted_key_usage" not in attributes:
+            others.append(_Bag(alias=alias and alias.lower(), key_id=key_id, certificate=certificate))
+        elif certificate is not None or kind == "secret_bag" or (kind == _KEY and key_id is not None):
+            unnamed += alias is None
+            alias = str(unnamed) if alias is None else alias.lower()  # a later entry replaces its namesake
+            entries[alias] = _Bag(
+                alias=alias, key_id=key_id, certificate=certificate, is_private_key=kind == _KEY
+            )
+    trusted = (
+        _certificate_of(entry, others) if entry.is_private_key else entry.certificate
+        for entry in entries.values()
+        if with_keys or not entry.is_private_key
+    )
+    return [der for der in trusted if der is not None]
+
+
+def _certificate_of(key: _Bag, certificates: Sequence[_Bag]) -> bytes | None:
+    by_id = [bag for bag in certificates if bag.key_id == key.key_id]
+    by_alias = [bag for bag in certificates if bag.alias == key.alias]
+    by_both = [bag for bag in by_id if bag.alias == key.alias]
+    return next((bag.certificate for bag in (*by_both, *by_id[-1:], *by_alias[-1:])), None)
+
+
+def _bags(content: bytes, password: str | None) -> Iterator[tuple[int, Any]]:
+    """Each bag, with its position in its section."""
+    for section in pkcs12.Pfx.load(content).authenticated_safe:
+        if section["content_type"].native == "data":
+            plain = section["content"].native
+        elif section["content_type"].native != "encrypted_data":
+            raise ValueError("it is protected by a public key")
+        elif password is None:
+            continue
+        else:
+            info = section["content"]["encrypted_content_info"]
+            plain = decrypt(info["content_encryption_algorithm"], info["encrypted_content"].native, password)
+        yield from enumerate(pkcs12.SafeContents.load(plain))

@@ -1,0 +1,56 @@
+"""Finds and reads Kafka's JAAS file, which has the login entries that `sasl.jaas.config` does not give (shell)."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from quorate.network.security import jaas
+from quorate.network.security.file_names import parse_path
+from quorate.server.config import files
+from quorate.server.config.settings import InvalidSettings, SettingProblem
+
+JAAS_PROPERTY: Final = "java.security.auth.login.config"
+KRB5_PROPERTY: Final = "java.security.krb5.conf"
+FLAG_VARIABLES: Final = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "_JAVA_OPTIONS")
+"""The variables whose flags reach Kafka's JVM. A later one overrides an earlier one."""
+_FLAG: Final = re.compile(r"""(?<![^\s"'])-D([^\s=]+)=+("[^"]*"|'[^']*'|[^\s"']*)""")
+
+
+def jvm_properties(environment: Mapping[str, str]) -> dict[str, str]:
+    """Returns the system properties that Kafka would get from this environment."""
+    flags = " ".join(environment.get(name, "") for name in FLAG_VARIABLES)
+    return {name: value.strip("\"'") for name, value in _FLAG.findall(flags)}
+
+
+def is_applied(flag: SettingProblem, environment: Mapping[str, str]) -> bool:
+    """Tells whether a JVM flag has its effect here too, so that this warning about it is wrong."""
+    value = jvm_properties(environment).get(flag.key)
+    if flag.key == KRB5_PROPERTY:
+        return bool(value) and environment.get("KRB5_CONFIG") == value
+    return bool(value) and flag.key == JAAS_PROPERTY
+
+
+def jaas_path(configured: str | None) -> str | None:
+    """Returns the configured JAAS file, or else the one that Kafka would read in this environment."""
+    path = configured or jvm_properties(os.environ).get(JAAS_PROPERTY, "")
+    return re.sub(r"\Afile:(//)?", "", path) or None
+
+
+def read_entry(configured: str | None, sections: Sequence[str], module: str) -> jaas.LoginEntry | None:
+    """Returns the module's entry in the first of the sections that exists, or None if there is no JAAS file.
+
+    Raises:
+        ValueError: with the reason.
+    """
+    path = jaas_path(configured)
+    if path is None:
+        return None
+    properties = {"user.home": os.path.expanduser("~"), **jvm_properties(os.environ)}
+    try:
+        return jaas.kafka_entry(files.read_text(parse_path(path)), sections, module, properties.get)
+    except InvalidSettings as error:
+        why = error.problems[0].why.rstrip(".")
+    except ValueError as error:
+        why = str(error)
+    raise ValueError(f"The JAAS file {path} cannot be used in its place. {why}")

@@ -1,0 +1,219 @@
+"""Decides whether a controller without a log creates a quorum, joins one, or keeps waiting (pure).
+
+The controller works in rounds: `begin_round`, a query to each of `addresses`, and `end_round` with the answers to
+those queries. Meanwhile it passes the queries of its peers to `on_query`.
+
+An empty controller reports the directory id that it has reserved on its disk. When all listed voters are empty, the
+one with the lowest id formats itself with all of them as initial voters. The others find their reserved ids in its
+report, and do the same. So Raft itself needs a majority of the listed voters for the first write, and a wiped disk,
+which reserves another id, is never taken for a voter.
+
+An answer may be outdated when it arrives. Two rules deal with that:
+
+- The creator needs the same directory ids in a second, confirming round. A directory never becomes empty again under
+  the same id, so all voters were empty at the same moment, between the rounds.
+- A controller that answers a confirming query discards its own current round. Otherwise a delayed answer from before
+  that moment could make it join a quorum whose disks have all been lost since.
+"""
+
+import random
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.metadata.ids import NodeId, is_quorum_of, random_uuid, uuid_to_text
+from quorate.network.addresses import Address
+from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, ListedVoter, Report, State
+from quorate.raft.bootstrap.rules import majority_quorum, why_not_create
+from quorate.raft.log.initial_voters import InitialVoter
+
+Answers = Mapping[Address, Report | str]
+"""The report from each address, or the reason why there is none. A missing address has not responded either."""
+_SAME_ID: Final = "is another process with this controller's node.id"
+
+
+@attrs.frozen(kw_only=True)
+class Query:
+    """A request for a controller's bootstrap report."""
+
+    node_id: int
+    """The sender's id."""
+    is_confirming: bool = False
+
+
+@attrs.frozen
+class Wait:
+    """The decision to wait for another bootstrap round."""
+
+    why: str
+
+
+@attrs.frozen(kw_only=True)
+class Format:
+    """The decision to format the directory, with the reserved directory id, and start."""
+
+    quorum_name: str
+    initial_voters: tuple[InitialVoter, ...] = ()
+    """The quorum's initial voters. If it is empty, the controller learns the voters from the leader's log."""
+    creates_quorum: bool = False
+    static_voters: tuple[NodeId, ...] = ()
+    """The voters that the leader of a static quorum has reported."""
+
+
+ASK_AGAIN: Final = Wait("it is confirming that all listed voters are empty")
+"""The decision to begin the next round without a pause."""
+
+
+class Bootstrap:
+    """The bootstrap state machine of one controller process. Only its reported directory id must survive a crash."""
+
+    def __init__(self, own: Report, rng: random.Random, servers: Sequence[Address] = ()) -> None:
+        """`own` is EMPTY or a VETO. `servers` are further addresses at which a controller may be running."""
+        self._own = own
+        self._rng = rng
+        self._listed = {voter.address: voter.id for voter in own.listed_voters}
+        self.addresses = tuple(dict.fromkeys([*self._listed, *servers]))
+        self._unconfirmed: tuple[InitialVoter, ...] = ()
+        self._is_round_valid = False
+
+    def on_query(self, query: Query) -> Report:
+        if query.is_confirming and query.node_id != self._own.node_id:
+            self._is_round_valid = False
+        return self._own
+
+    def begin_round(self) -> Query:
+        self._is_round_valid = True
+        return Query(node_id=self._own.node_id, is_confirming=bool(self._unconfirmed))
+
+    def end_round(self, answers: Answers) -> Wait | Format:
+        """Decides what to do, given the answers to queries sent since `begin_round`. No round follows a `Format`."""
+        previous, self._unconfirmed = self._unconfirmed, ()
+        if not self._is_round_valid:
+            return ASK_AGAIN
+        self._is_round_valid = False
+        reports = {address: answer for address, answer in answers.items() if isinstance(answer, Report)}
+        decision = self._join(reports) or self._create(answers, reports, previous)
+        if isinstance(decision, Format):
+            self._own = attrs.evolve(self._own, state=State.VETO, reason="is formatting its directory")
+        return decision
+
+    def _join(self, reports: Mapping[Address, Report]) -> Wait | Format | None:
+        """Decides whether to join a peer's quorum. Returns None if no peer has one that this controller may join."""
+        required = self._own.quorum_name
+        members = [
+            report
+            for address, report in reports.items()
+            if report.state is State.IN_QUORUM
+            and self._is_expected(address, report)
+            and (not required or is_quorum_of(report.quorum_name, required))
+        ]
+        names = sorted({report.quorum_name for report in members})
+        if not names:
+            return None
+        by_node = {NodeId(report.node_id): report.quorum_name for report in members}
+        name = names[0] if len(names) == 1 else majority_quorum(self._listed.values(), by_node)
+        if name is None:
+            return Wait(f"its peers belong to different quorums, {' and '.join(names)}: stop the wrong ones")
+        for address, report in reports.items():
+            if report in members and (report.quorum_name, report.node_id) == (name, self._own.node_id):
+                return Wait(f"controller {report.node_id} of cluster {name} at {address} {_SAME_ID}")
+        own_key = (self._own.node_id, self._own.directory_id)
+        for report in members:
+            keys = [(voter.id, voter.directory_id) for voter in report.initial_voters]
+            if report.quorum_name == name and own_key in keys:
+                return Format(quorum_name=name, initial_voters=report.initial_voters)
+        return Format(quorum_name=name)
+
+    def _create(
+        self, answers: Answers, reports: Mapping[Address, Report], previous: tuple[InitialVoter, ...]
+    ) -> Wait | Format:
+        """Decides whether to create a quorum, which needs the same empty directories in two successive rounds."""
+        node_id = NodeId(self._own.node_id)
+        empty: dict[NodeId, uuid.UUID] = {node_id: self._own.directory_id}
+        failures: dict[NodeId, str] = {}
+        for address, voter_id in self._listed.items():
+            answer = answers.get(address, "no response")
+            if isinstance(answer, str):
+                failures[voter_id] = answer
+            elif answer.state is State.EMPTY:
+                empty.setdefault(voter_id, answer.directory_id)
+        objections = list(self._objections(reports))
+        why = why_not_create(
+            node_id,
+            self._listed.values(),
+            empty=empty,
+            failures=failures,
+            objections=objections,
+            noun="controller",
+        )
+        why = why or "; ".join(self._unresponsive_addresses(answers))
+        if why:
+            return Wait(why)
+        voters = tuple(voter.with_directory(empty[voter.id]) for voter in self._own.listed_voters)
+        if voters != previous:
+            self._unconfirmed = voters
+            return ASK_AGAIN
+        cluster_id = self._own.quorum_name or uuid_to_text(random_uuid(self._rng))
+        return Format(quorum_name=cluster_id, initial_voters=voters, creates_quorum=True)
+
+    def _unresponsive_addresses(self, answers: Answers) -> Iterator[str]:
+        """Describes the unresponsive addresses that might have a log, once the other listed voters have responded.
+
+        A bootstrap server may be a voter that was added later. If this controller's own address does not respond,
+        it may belong to another host, whose configuration this one has copied.
+        """
+        for address in self.addresses:
+            answer = answers.get(address, "no response")
+            if isinstance(answer, Report):
+                continue
+            if address in self._listed:
+                yield f"it cannot reach itself at {address} ({answer}): check node.id and {VOTERS_KEY}"
+            else:
+                yield (
+                    f"the bootstrap server {address} might have a log ({answer}): start it, or, if the cluster "
+                    "is new, remove it from controller.quorum.bootstrap.servers"
+                )
+
+    def _is_expected(self, address: Address, report: Report) -> bool:
+        return self._listed.get(address, report.node_id) == report.node_id
+
+    def _objections(self, reports: Mapping[Address, Report]) -> Iterator[str]:
+        if self._own.state is not State.EMPTY:
+            yield f"this controller {self._own.reason}"
+        for address in self.addresses:
+            report = reports.get(address)
+            if report is not None and (objection := self._objection(address, report)):
+                who = "the server" if report.node_id < 0 else f"controller {report.node_id}"
+                yield f"{who} at {address} {objection}"
+
+    def _objection(self, address: Address, report: Report) -> str | None:
+        """Returns why this peer's report forbids creating a quorum, or None if it does not."""
+        own = self._own
+        if report.state is State.KAFKA:
+            return "is an Apache Kafka node (a static voter waits for a leader; otherwise see docs/mixed-quorum.md)"
+        if report.state is State.VETO and report != own:
+            is_shared = own.state is State.VETO and report.reason == own.reason
+            return "waits for the same reason" if is_shared else report.reason or "is not empty"
+        if not self._is_expected(address, report):
+            return f"is listed as controller {self._listed[address]} in {VOTERS_KEY}"
+        if report.state is State.IN_QUORUM:
+            return (
+                f"has a log of cluster {report.quorum_name}, but this controller requires {own.quorum_name}"
+            )
+        if report.node_id == own.node_id and report.directory_id != own.directory_id:
+            return _SAME_ID
+        if report.listed_voters != own.listed_voters:
+            return _difference(VOTERS_KEY, _joined(report.listed_voters), _joined(own.listed_voters))
+        if report.quorum_name != own.quorum_name and own.state is State.EMPTY:
+            return _difference(CLUSTER_ID_KEY, report.quorum_name, own.quorum_name)
+        return None
+
+
+def _joined(voters: Sequence[ListedVoter]) -> str:
+    return ",".join(map(str, voters))
+
+
+def _difference(key: str, peer_value: str, own_value: str) -> str:
+    return f"has {key}={peer_value!r}, but this controller has {own_value!r}: make them equal"

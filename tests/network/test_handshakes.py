@@ -1,0 +1,35 @@
+"""Explanations of failed TLS handshakes, for the errors of every Python version."""
+
+import ssl
+
+import pytest
+
+from quorate.network.handshakes import closed_without_alert, explain_handshake
+
+
+def _failed(kind: type[ssl.SSLError], reason: str | None) -> ssl.SSLError:
+    error = kind(1, "a handshake failed")
+    error.reason = reason  # type: ignore[assignment]  Python leaves it out at times
+    return error
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        _failed(ssl.SSLZeroReturnError, None),
+        _failed(ssl.SSLEOFError, None),
+        _failed(ssl.SSLError, "UNEXPECTED_EOF_WHILE_READING"),
+        ConnectionResetError(),
+    ],
+    ids=lambda error: type(error).__name__,
+)
+def test_end_of_stream_is_recognized_as_a_close_without_an_alert(error: BaseException) -> None:
+    assert closed_without_alert(error)
+    assert explain_handshake(error) == "the other side closed the connection during the TLS handshake"
+
+
+def test_tls_alert_is_explained_and_is_not_a_plain_close() -> None:
+    error = _failed(ssl.SSLError, "NO_SHARED_CIPHER")
+
+    assert not closed_without_alert(error)
+    assert explain_handshake(error) == "the two sides have no cipher in common"

@@ -1,0 +1,59 @@
+"""DescribeAcls: the ACLs that match a filter, grouped by resource."""
+
+import pytest
+
+from quorate.metadata.acls.permissions import Operation, Permission
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.protocol.acls import DescribeAclsRequest
+from quorate.server.queries.acls import describe_acls_response
+from tests.network.security.rights import acl_records, on_cluster, on_topic
+
+
+@pytest.fixture(scope="module")
+def image() -> MetadataImage:
+    delta = MetadataDelta(MetadataImage.EMPTY)
+    delta.replay_all(
+        [
+            *acl_records([on_topic(Operation.WRITE, "b"), on_topic(Operation.READ, "b")]),
+            *acl_records([on_topic(Operation.READ, "a"), on_cluster(Operation.ALTER)]),
+            *acl_records([on_topic(Operation.READ, "b")], principal="User:bob", permission=Permission.DENY),
+        ]
+    )
+    return delta.apply(Provenance(offset=5, epoch=1, append_time_ms=0))
+
+
+def asked(**conditions: object) -> DescribeAclsRequest:
+    everything = {"resource_type_filter": 1, "pattern_type_filter": 1, "operation": 1, "permission_type": 1}
+    return DescribeAclsRequest(**(everything | conditions))  # type: ignore[arg-type]
+
+
+def described(image: MetadataImage, **conditions: object) -> list[tuple[str, list[tuple[str, int, int]]]]:
+    found = describe_acls_response(image, asked(**conditions))
+    return [
+        (one.resource_name, [(acl.principal, acl.operation, acl.permission_type) for acl in one.acls])
+        for one in found.resources
+    ]
+
+
+def test_describe_acls_groups_all_acls_by_resource_in_order(image: MetadataImage) -> None:
+    assert described(image) == [
+        ("a", [("User:alice", 3, 3)]),
+        ("b", [("User:alice", 3, 3), ("User:alice", 4, 3), ("User:bob", 3, 2)]),
+        ("kafka-cluster", [("User:alice", 7, 3)]),
+    ]
+
+
+def test_describe_acls_returns_only_acls_that_match_the_filter(image: MetadataImage) -> None:
+    assert described(image, principal_filter="User:bob") == [("b", [("User:bob", 3, 2)])]
+    assert described(image, resource_name_filter="a") == [("a", [("User:alice", 3, 3)])]
+    assert described(image, resource_name_filter="nothing") == []
+    assert described(image, resource_type_filter=4) == [("kafka-cluster", [("User:alice", 7, 3)])]
+
+
+def test_describe_acls_rejects_an_unknown_enum_value(image: MetadataImage) -> None:
+    with pytest.raises(RequestRejected) as raised:
+        describe_acls_response(image, asked(operation=77))
+
+    assert raised.value.code is ErrorCode.invalid_request
