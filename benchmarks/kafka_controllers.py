@@ -12,10 +12,10 @@ from quorate.admin.clusters.server_process import (
     ServerProcess,
     node_settings,
 )
-from quorate.admin.directories.kafka_broker_files import (
+from quorate.admin.metadata_logs.kafka_broker_files import (
     write_meta,
 )
-from quorate.admin.directories.kraft_log import read_identity
+from quorate.admin.metadata_logs.kraft_log import read_identity
 from quorate.admin.ports import LOOPBACK
 from quorate.metadata.ids import LOG_START, METADATA_TOPIC, Endpoint, NodeId
 from quorate.metadata.records import Voter, VotersRecord, features

@@ -16,6 +16,7 @@ import trio
 from quorate.broker.config import BrokerConfig
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import cluster_id_warning, split_quorum_name
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
@@ -24,7 +25,6 @@ from quorate.network.workers import run_blocking
 from quorate.raft.core.election_state import NOT_BEGUN
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.raft.log.errors import HalfFormatted, NotFormatted
-from quorate.raft.log.files import RealFiles, failing_storage
 from quorate.raft.log.identity import read_meta
 from quorate.raft.log.layout import QUORUM_STATE, TEMPORARY_SUFFIX, occupants
 from quorate.server.authorizer_loading import load_custom_authorizer

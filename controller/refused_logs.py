@@ -23,10 +23,10 @@ from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.findings import HealthProblem
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed
+from quorate.metadata.files import RealFiles, failing_storage, replace_file
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
-from quorate.raft.core import reverted_log
 from quorate.raft.core.messages import FetchRequest, FetchSnapshotRequest
-from quorate.raft.log.files import RealFiles, failing_storage, replace_file
+from quorate.raft.core.safeguards import reverted_log
 from quorate.raft.log.layout import REFUSED_LOGS
 from quorate.raft.replica import Replica
 from quorate.server.voter_kinds import VoterKind, voter_kinds

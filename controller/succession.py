@@ -26,8 +26,8 @@ from quorate.network.addresses import Address, parse_server
 from quorate.network.background import first_error
 from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.network.connection import CallFailed
-from quorate.raft.core import recovery_ids
-from quorate.raft.core.recovery_ids import Generation
+from quorate.raft.core.safeguards import recovery_ids
+from quorate.raft.core.safeguards.recovery_ids import Generation
 from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.successors import FORGET, MetSuccessors
 from quorate.server.startup import NodeParts

@@ -185,7 +185,7 @@ class CannotReplay(InvariantViolated):
 class LogReverted(InvariantViolated):
     """Raised when this node's log contradicts the quorum's, for example after disks were reverted.
 
-    `raft.core.reverted_log` has the rules.
+    `raft.core.safeguards.reverted_log` has the rules.
     """
 
 

@@ -54,7 +54,7 @@ from quorate.raft.core.messages import (
     VersionsResponse,
     VoteRequest,
 )
-from quorate.raft.core.remedies import FOR_KRAFT_NODES, Remedies
+from quorate.raft.core.safeguards.remedies import FOR_KRAFT_NODES, Remedies
 from quorate.raft.fetch_codec import FetchCodec
 from quorate.raft.messages_codec import request_to_wire, response_from_wire
 

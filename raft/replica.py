@@ -17,7 +17,7 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaK
 from quorate.raft import retention
 from quorate.raft.append_times import AppendTimes
 from quorate.raft.applier import Applier
-from quorate.raft.core import handover, pacing, replication
+from quorate.raft.core import replication
 from quorate.raft.core.core import RaftCore
 from quorate.raft.core.effects import Flush, ReadResult, SendRequest, SnapshotChunk
 from quorate.raft.core.election_state import ElectionState
@@ -41,9 +41,11 @@ from quorate.raft.core.events import (
     TimePassed,
     Token,
 )
+from quorate.raft.core.flow_control import pacing
 from quorate.raft.core.log_interface import Log, StorageFailed
 from quorate.raft.core.messages import FetchRequest, LeaderAndEpoch, Request, Response
 from quorate.raft.core.roles import Leader
+from quorate.raft.core.safeguards import handover
 from quorate.raft.core.state import LogState, QuorumConfig
 from quorate.raft.core.voters import VoterHistory
 from quorate.raft.disk.free_space import FreeSpace, InsufficientDiskSpace

@@ -8,6 +8,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.files import MAX_UNFLUSHED_BYTES
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit
 from quorate.metadata.records.control import KRaftVersionRecord
@@ -18,7 +19,6 @@ from quorate.raft.core.snapshots import max_snapshot_end
 from quorate.raft.core.state import CoreState
 from quorate.raft.core.voters import VoterHistory
 from quorate.raft.disk.free_space import FreeSpace
-from quorate.raft.log.files import MAX_UNFLUSHED_BYTES
 from quorate.raft.log.snapshot_format import EXACT_TIME_MARK_MS, SnapshotComposer
 from quorate.raft.state_machine import SnapshotSource
 

@@ -16,7 +16,7 @@ from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_last_lines, java_command
 from quorate.admin.clusters.proxy import Network, Party, Rule
 from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, node_settings
-from quorate.admin.directories.kafka_broker_files import write_meta
+from quorate.admin.metadata_logs.kafka_broker_files import write_meta
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.configs.codes import ResourceType

@@ -17,6 +17,7 @@ from quorate.controller.bootstrap.service import NOT_BOOTSTRAPPED, WaitingServic
 from quorate.controller.bootstrap.static_quorum import as_static_voter, join_static_quorum
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -27,7 +28,6 @@ from quorate.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format
 from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, Report, State
 from quorate.raft.bootstrap.storage import BootstrapDirectory
 from quorate.raft.log.errors import FormatRefused, new_cluster_advice
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import DirectoryLock, MetaProperties
 from quorate.raft.log.initial_voters import own_entry
 from quorate.server.node_certificates import NodeCertificates

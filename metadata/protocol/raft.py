@@ -249,7 +249,7 @@ class FetchRequest:
     rack_id: str = ""
     history_id: int = own_tag(10_002, "int64", default=-1)
     accepted_by: int = own_tag(10_003, "int64", default=-1)
-    """This field and the next two let the leader compare the logs (`raft.core.reverted_log`)."""
+    """This field and the next two let the leader compare the logs (`raft.core.safeguards.reverted_log`)."""
     last_append_ms: int = own_tag(10_004, "int64", default=-1)
     objects: bool = own_tag(10_005, "bool", default=False)
     read_round: int = own_tag(10_006, "int64", default=0)

@@ -44,6 +44,7 @@ from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import prepare_directory
 from quorate.ensemble.storage.log_trace import LogMissing, update_trace_file
 from quorate.ensemble.storage.new_ensemble import has_empty_log, remove_log
+from quorate.metadata.files import Files, RealFiles, failing_storage
 from quorate.metadata.protocol.ensemble import ForwardRequest
 from quorate.metadata.protocol.raft import RAFT_REQUESTS
 from quorate.metadata.protocol.table import prepare_codecs
@@ -64,7 +65,6 @@ from quorate.raft.log.errors import (
     NotFormatted,
     with_ensemble_remedies,
 )
-from quorate.raft.log.files import Files, RealFiles, failing_storage
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, read_meta
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.raft.log.segments import LogConfig

@@ -12,6 +12,7 @@ import structlog
 import trio
 
 from quorate.metadata.errors import RequestRejected
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import is_quorum_of
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest
 from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
@@ -21,7 +22,6 @@ from quorate.network.cluster_client import CONTROLLERS, ClusterClient, NoRespons
 from quorate.network.connection import CallFailed, ClientSecurity
 from quorate.raft.core.messages import LeaderAndEpoch
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.server.config.node import NodeConfig
 from quorate.server.reported_quorums import (

@@ -33,7 +33,7 @@ from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.slices import in_fair_slices
 from quorate.network.call import Call
-from quorate.raft.core.holds import MAX_HELD_SNAPSHOTS
+from quorate.raft.core.flow_control.holds import MAX_HELD_SNAPSHOTS
 from quorate.raft.core.log_interface import Log, SnapshotNotFound
 from quorate.raft.core.messages import FetchSnapshotRequest, FetchSnapshotResponse, Response
 from quorate.raft.disk.free_space import FreeSpace, InsufficientDiskSpace

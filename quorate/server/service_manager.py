@@ -15,9 +15,9 @@ import attrs
 import structlog
 
 from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.files import failing_storage
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import ForeignDirectory, IdentityMismatch, NotFormatted, StorageRefused
-from quorate.raft.log.files import failing_storage
 from quorate.server.config.settings import EXIT_CODE_VARIABLE
 
 _SEND_TIMEOUT_S: Final = 5.0

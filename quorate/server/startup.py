@@ -40,7 +40,7 @@ from quorate.network.security.listener_security import ListenerSecurity
 from quorate.network.security.settings import ListenerSettings
 from quorate.network.workers import run_blocking
 from quorate.raft.core.core import RaftCore
-from quorate.raft.core.remedies import FOR_KRAFT_NODES, FOR_MEMBERS
+from quorate.raft.core.safeguards.remedies import FOR_KRAFT_NODES, FOR_MEMBERS
 from quorate.raft.core.state import QuorumConfig
 from quorate.raft.core.voters import VoterSet
 from quorate.raft.disk.disk_speed import DiskSpeed

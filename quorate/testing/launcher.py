@@ -16,8 +16,8 @@ from quorate.admin.clusters.cluster_files import FIRST_BROKER_ID, ClusterFiles, 
 from quorate.admin.clusters.in_process import LOG, NodeTask
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
-from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.testing.isolation import collectable_afterwards, logging_to
 

@@ -10,9 +10,9 @@ import random
 import uuid
 from pathlib import Path
 
+from quorate.metadata.files import RealFiles
 from quorate.raft.log.directory import FormatPlan, Quorum, discard_copy, format_directory
 from quorate.raft.log.errors import HalfFormatted, NotFormatted
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import MetaProperties, check_identity, read_meta
 from quorate.raft.log.layout import QUORUM_STATE
 from quorate.server.service_manager import check_writable

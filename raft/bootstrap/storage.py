@@ -18,6 +18,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.files import Files, failing_storage, read_whole, replace_file
 from quorate.metadata.ids import (
     FIRST_OFFSET,
     LOG_START,
@@ -47,7 +48,6 @@ from quorate.raft.log.errors import (
     QuorumStateRefused,
     new_cluster_advice,
 )
-from quorate.raft.log.files import Files, failing_storage, read_whole, replace_file
 from quorate.raft.log.identity import DirectoryLock, MetaProperties, check_identity, read_meta
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 

@@ -21,7 +21,7 @@ from typing import Final
 
 from quorate.metadata.errors import ErrorCode, LogReverted, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
-from quorate.raft.core import addresses, duplicates, handover, participants, replication, resignation
+from quorate.raft.core import replication, resignation
 from quorate.raft.core.effects import Peer
 from quorate.raft.core.election_state import MAX_EPOCH, ElectionState
 from quorate.raft.core.events import Correlation, Fitness, PeerFailure, Token
@@ -35,8 +35,9 @@ from quorate.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.raft.core.remedies import REVERTED_DISKS_HINT
 from quorate.raft.core.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
+from quorate.raft.core.safeguards import addresses, duplicates, handover, participants
+from quorate.raft.core.safeguards.remedies import REVERTED_DISKS_HINT
 from quorate.raft.core.state import CoreState
 from quorate.raft.core.transitions import Why
 

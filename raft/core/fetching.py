@@ -23,23 +23,20 @@ import attrs
 from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
-from quorate.raft.core import (
-    addresses,
-    elections,
-    history_ids,
-    joining,
-    pacing,
-    participants,
-    recovery_ids,
-    replication,
-    reverted_log,
-    snapshots,
-    static_quorum,
-)
+from quorate.raft.core import elections, joining, replication, snapshots
 from quorate.raft.core.effects import Peer
 from quorate.raft.core.events import PeerFailure, ResponseArriving
+from quorate.raft.core.flow_control import pacing
 from quorate.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse, Response
 from quorate.raft.core.roles import Follower, Unattached
+from quorate.raft.core.safeguards import (
+    addresses,
+    history_ids,
+    participants,
+    recovery_ids,
+    reverted_log,
+    static_quorum,
+)
 from quorate.raft.core.state import CoreState
 
 _RETRY_WITHOUT_LEADER_MS: Final = 50

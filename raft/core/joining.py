@@ -16,7 +16,6 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import ErrorCode
-from quorate.raft.core import addresses
 from quorate.raft.core.messages import (
     AddVoterRequest,
     AddVoterResponse,
@@ -25,6 +24,7 @@ from quorate.raft.core.messages import (
     Response,
 )
 from quorate.raft.core.roles import Follower
+from quorate.raft.core.safeguards import addresses
 from quorate.raft.core.state import CoreState
 
 JOIN_INTERVAL_FETCH_TIMEOUTS = 3

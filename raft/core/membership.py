@@ -22,7 +22,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, Offset, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.control import Voter
-from quorate.raft.core import addresses, replication
+from quorate.raft.core import replication
 from quorate.raft.core.effects import Peer
 from quorate.raft.core.events import Correlation, PeerFailure, Token
 from quorate.raft.core.messages import (
@@ -38,6 +38,7 @@ from quorate.raft.core.messages import (
     VersionsResponse,
 )
 from quorate.raft.core.roles import AddressTrial, DuplicateVoter, Follower, Leader, VoterChange
+from quorate.raft.core.safeguards import addresses
 from quorate.raft.core.state import CoreState
 from quorate.raft.core.voters import VoterSet, voter_entry
 

@@ -18,7 +18,7 @@ Writes: `role`.
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset
-from quorate.raft.core import addresses, elections, replication
+from quorate.raft.core import elections, replication
 from quorate.raft.core.effects import ReadResult
 from quorate.raft.core.events import Correlation, ReadId, Token
 from quorate.raft.core.messages import (
@@ -28,6 +28,7 @@ from quorate.raft.core.messages import (
     Response,
 )
 from quorate.raft.core.roles import HeldResponse, Leader, PendingRead, ReadRound
+from quorate.raft.core.safeguards import addresses
 from quorate.raft.core.state import CoreState
 
 

@@ -6,10 +6,10 @@ Writes: nothing.
 from typing import NamedTuple
 
 from quorate.metadata.ids import NodeId, ReplicaKey
-from quorate.raft.core import addresses
 from quorate.raft.core.effects import Peer
 from quorate.raft.core.messages import EndQuorumEpochRequest
 from quorate.raft.core.roles import Leader, Resigned
+from quorate.raft.core.safeguards import addresses
 from quorate.raft.core.state import CoreState
 from quorate.raft.core.transitions import Why
 

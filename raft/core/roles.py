@@ -20,7 +20,9 @@ import attrs
 
 from quorate.metadata.ids import FIRST_OFFSET, Endpoint, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.raft.core.events import Correlation, PeerFailure, ReadId, Token
-from quorate.raft.core.holds import SnapshotHolds
+from quorate.raft.core.flow_control.holds import SnapshotHolds
+from quorate.raft.core.flow_control.pacing import Pace
+from quorate.raft.core.flow_control.transfers import ResponseSize
 from quorate.raft.core.messages import (
     AddVoterRequest,
     BeginQuorumEpochResponse,
@@ -30,8 +32,6 @@ from quorate.raft.core.messages import (
     UpdateVoterRequest,
     VersionsResponse,
 )
-from quorate.raft.core.pacing import Pace
-from quorate.raft.core.transfers import ResponseSize
 from quorate.raft.core.transitions import RoleName
 
 

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import attrs
 
+from quorate.metadata.files import Files, RealFiles, failing_storage, replace_file
 from quorate.metadata.ids import (
     FIRST_OFFSET,
     LOG_START,
@@ -46,7 +47,6 @@ from quorate.raft.log.errors import (
     QuorumStateRefused,
     SnapshotRefused,
 )
-from quorate.raft.log.files import Files, RealFiles, failing_storage, replace_file
 from quorate.raft.log.identity import (
     FORMAT,
     DirectoryLock,

@@ -16,12 +16,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from quorate.metadata.files import RealFiles, copy_file
 from quorate.metadata.ids import FIRST_OFFSET, Offset
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.control import LeaderChangeRecord
 from quorate.metadata.records.declare import Record
 from quorate.raft.core.log_interface import MAX_BATCHES_PER_READ, Log
-from quorate.raft.log.files import RealFiles, copy_file
 from quorate.raft.log.layout import (
     BOOTSTRAP,
     DISCARDED,

@@ -10,9 +10,9 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple, Self
 
+from quorate.metadata.files import File, Files, Mode, read_fully, storage_failed
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import REPLACE
-from quorate.raft.log.files import File, Files, Mode, read_fully, storage_failed
 
 _PROBE_BYTES: Final = 64
 _NO_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)

@@ -11,12 +11,12 @@ from typing import Any, Final
 
 from crc32c import crc32c
 
+from quorate.metadata.files import Files, failing_storage, read_whole, replace_file
 from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey, uuid_from_text, uuid_to_text
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import REPLACE, QuorumStateRefused
 from quorate.raft.log.file_checks import FileLost, checking
-from quorate.raft.log.files import Files, failing_storage, read_whole, replace_file
 from quorate.raft.log.layout import QUORUM_STATE
 from quorate.raft.log.reserve import Reserve
 

@@ -19,10 +19,10 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.files import Files, Mode, failing_storage, read_whole, write_fully
 from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.raft.log.errors import REPLACE, CorruptLog, LogStartsTooLate, UnknownRecord
-from quorate.raft.log.files import Files, Mode, failing_storage, read_whole, write_fully
 from quorate.raft.log.history import LogHistory
 from quorate.raft.log.layout import (
     FLUSHED,

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from quorate.raft.log.files import Files
+from quorate.metadata.files import Files
 from quorate.raft.log.layout import RESERVE
 
 _T = TypeVar("_T")

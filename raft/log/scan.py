@@ -8,9 +8,9 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.files import File, only_zeros, read_fully
 from quorate.metadata.ids import Offset
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch, RecordBatch
-from quorate.raft.log.files import File, only_zeros, read_fully
 from quorate.raft.log.layout import MAGIC, PREFIX_BYTES, PREFIX_CHECK_BYTES, BadPrefix, unpack_prefix
 
 _CHUNK: Final = 1024 * 1024

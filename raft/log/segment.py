@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final, Self
 
 from quorate.metadata.errors import InvariantViolated, check
+from quorate.metadata.files import File, Files, Mode, read_fully, write_fully
 from quorate.metadata.ids import Offset
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.file_checks import Fingerprint, check_same_file, checking
-from quorate.raft.log.files import File, Files, Mode, read_fully, write_fully
 from quorate.raft.log.layout import PREFIX_BYTES, pack_prefix, segment_name
 from quorate.raft.log.scan import ScannedBatch, Stop, scan
 

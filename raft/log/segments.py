@@ -22,6 +22,7 @@ from typing import Final, Self
 import attrs
 
 from quorate.metadata.errors import InvariantViolated, check
+from quorate.metadata.files import Files, failing_storage, storage_failed, write_fully
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.log_interface import (
@@ -35,7 +36,6 @@ from quorate.raft.core.log_interface import (
 )
 from quorate.raft.log.batch_run import BatchRun
 from quorate.raft.log.file_checks import FileLost, TailProbe, check_same_file, checking
-from quorate.raft.log.files import Files, failing_storage, storage_failed, write_fully
 from quorate.raft.log.history import StoredSnapshot
 from quorate.raft.log.layout import FLUSHED, PREFIX_BYTES, pack_flushed_offset, snapshot_name
 from quorate.raft.log.recovery import (

@@ -10,11 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.metadata.errors import InvariantViolated, check
-from quorate.metadata.ids import LOG_START, OffsetAndEpoch
-from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch, RecordBatch
-from quorate.raft.core.log_interface import SnapshotNotFound
-from quorate.raft.log.errors import REPLACE, SnapshotRefused
-from quorate.raft.log.files import (
+from quorate.metadata.files import (
     MAX_UNFLUSHED_BYTES,
     File,
     Files,
@@ -23,6 +19,10 @@ from quorate.raft.log.files import (
     read_fully,
     write_fully,
 )
+from quorate.metadata.ids import LOG_START, OffsetAndEpoch
+from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch, RecordBatch
+from quorate.raft.core.log_interface import SnapshotNotFound
+from quorate.raft.log.errors import REPLACE, SnapshotRefused
 from quorate.raft.log.history import StoredSnapshot
 from quorate.raft.log.layout import (
     FETCHED_PART_SUFFIX,

@@ -16,8 +16,8 @@ from typing import Final
 
 import structlog
 
+from quorate.metadata.files import Files, RealFiles, failing_storage, read_whole, replace_file
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import Files, RealFiles, failing_storage, read_whole, replace_file
 from quorate.raft.log.identity import DirectoryLock
 from quorate.raft.log.layout import SUCCESSOR
 

@@ -11,8 +11,8 @@ from typing import Final
 import attrs
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, ReplicaKey
-from quorate.raft.core import duplicates
 from quorate.raft.core.roles import Follower, Leader, Progress
+from quorate.raft.core.safeguards import duplicates
 from quorate.raft.core.state import CoreState
 
 UNKNOWN: Final = -1

@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from quorate.admin.console.sources import StoredSource
-from quorate.admin.directories.backup import read_backup
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.backup import read_backup
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import BrokerEndpoint, FeatureLevelRecord, RegisterControllerRecord
 from quorate.network.addresses import Address

@@ -11,7 +11,7 @@ import pytest
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import open_session
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.directories.log_source import ClusterSource, DirectorySource
+from quorate.admin.metadata_logs.log_source import ClusterSource, DirectorySource
 from quorate.admin.recovery import recover, recovered_controller, sources
 from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.library.cluster.client_settings import load_client_settings
@@ -25,7 +25,7 @@ _OPERATIONS: Final = (
     "quorate.admin.client",
     "quorate.admin.clusters",
     "quorate.admin.console",
-    "quorate.admin.directories",
+    "quorate.admin.metadata_logs",
     "quorate.admin.offline_migration",
     "quorate.admin.recovery",
     "quorate.testing",

@@ -16,7 +16,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.directories.offline_log import LogFiles, described
+from quorate.admin.metadata_logs.offline_log import LogFiles, described
 from quorate.metadata.image.former_isrs import FormerIsr, former_isr_records
 from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.raft.log.directory import open_directory

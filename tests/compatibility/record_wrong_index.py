@@ -15,7 +15,7 @@ from collections.abc import Iterator
 
 import trio
 
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.metadata.protocol import brokers, topics
 from quorate.network.addresses import parse_servers
 from quorate.network.cluster_client import open_client

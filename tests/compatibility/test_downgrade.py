@@ -7,8 +7,8 @@ import uuid
 
 import pytest
 
-from quorate.admin.directories.offline_log import LogFiles, described
 from quorate.admin.entry import main
+from quorate.admin.metadata_logs.offline_log import LogFiles, described
 from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.metadata.records import FeatureLevelRecord, FormerIsrRecord, KRaftVersionRecord
 from quorate.raft.core.election_state import ElectionState

@@ -9,9 +9,9 @@ import pytest
 
 import quorate
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.controller.handlers.roll_call import roll_call_brokers
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.raft.log.successors import MetSuccessors
 from tests import unpack

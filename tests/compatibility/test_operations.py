@@ -11,7 +11,7 @@ import pytest
 
 import quorate
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from tests import unpack
 from tests.admin.command import dev_cluster
 from tests.admin.standby_directories import append, copy_to, topic

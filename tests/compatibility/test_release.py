@@ -19,7 +19,7 @@ from quorate.admin.app import root
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.directories import earlier_releases
+from quorate.admin.metadata_logs import earlier_releases
 from quorate.admin.ports import HeldPorts
 from tests import ROOT, unpack
 from tests.admin.commands.documented_json import EXAMPLES, documents_in

@@ -9,11 +9,11 @@ import pytest
 
 import quorate
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.directories.offline_log import LogFiles, described
+from quorate.admin.metadata_logs.offline_log import LogFiles, described
+from quorate.metadata.files import RealFiles
 from quorate.raft.bootstrap.storage import BootstrapDirectory
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.discarded import DiscardedRecords
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.layout import FLUSHED, unpack_high_watermark
 from tests import unpack
 from tests.admin.command import dev_cluster

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.admin.commands.migrate.offline import newer_quorum
 from quorate.admin.console.history import History
-from quorate.admin.directories import image_differences
+from quorate.admin.metadata_logs import image_differences
 from quorate.controller.migration.rows import model_of_image
 from quorate.library.cluster.log_identity import LogIdentity
 from quorate.library.feed.positions import Position
@@ -97,7 +97,7 @@ READERS = [
         {"only the migration's driver needs them": ("migration_claims",)},
         hint="It sees only what metadata/image/writer.py writes.",
     ),
-    Reader("admin/directories/image_differences.py", _is_named_as_a_difference),
+    Reader("admin/metadata_logs/image_differences.py", _is_named_as_a_difference),
     Reader(
         "admin/console/subjects.py",
         lambda step: step.offset in _offsets_in_the_console(),

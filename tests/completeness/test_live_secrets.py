@@ -11,8 +11,8 @@ from kazoo.security import make_digest_acl_credential
 
 import quorate
 from quorate.admin.clusters.server_process import start_command
-from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.entry import main
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.text.config_text import properties_text
 from quorate.controller.config import ControllerConfig
 from quorate.network.addresses import Address

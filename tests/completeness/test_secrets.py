@@ -10,8 +10,8 @@ import attrs
 import pytest
 
 from quorate.admin.console.history import History
-from quorate.admin.directories.image_differences import image_differences
 from quorate.admin.entry import main
+from quorate.admin.metadata_logs.image_differences import image_differences
 from quorate.controller.audit.changes import changes_of
 from quorate.controller.migration.verify import VerifyOptions, verify
 from quorate.library.feed.replay import Replay
@@ -143,7 +143,7 @@ def test_secrets_that_differ_are_reported_but_not_shown():
     lines = [line for pair in pairs for line in image_differences(*pair)]
 
     assert "config 'ssl.key.password' of broker '1' differs" in lines
-    assert_no_secret("\n".join(lines), "see admin/directories/image_differences.py")
+    assert_no_secret("\n".join(lines), "see admin/metadata_logs/image_differences.py")
 
 
 def test_the_evidence_of_a_migration_has_no_secret():

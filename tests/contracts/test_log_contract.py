@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from quorate.metadata.files import RealFiles
 from quorate.raft.core.log_interface import Log
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.memory import MemoryLog
 from quorate.raft.log.segments import LogConfig, SegmentedLog
 from tests.contracts.log_contract import LogContract

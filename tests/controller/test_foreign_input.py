@@ -10,7 +10,7 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint, quorum_name
 from quorate.metadata.protocol import raft
 from quorate.raft.core import messages
-from quorate.raft.core.recovery_ids import Generation, is_successor
+from quorate.raft.core.safeguards.recovery_ids import Generation, is_successor
 from quorate.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.server_rig import CLUSTER, STANDARD_AUTHORIZER, FakeBackend, Sent, config

@@ -14,9 +14,9 @@ import pytest
 
 from quorate.admin.entry import main
 from quorate.admin.ports import HeldPorts
+from quorate.metadata.files import failing_storage
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import DirectoryLocked, NotFormatted
-from quorate.raft.log.files import failing_storage
 from quorate.server.service_manager import configuration_exit_code
 from tests.deploy.files import UNIT
 

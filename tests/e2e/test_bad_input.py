@@ -17,8 +17,8 @@ import trio
 
 from quorate.admin.clusters.cluster import NodeProcess, command, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
-from quorate.admin.directories.offline_log import LogFiles, Piece
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.offline_log import LogFiles, Piece
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text

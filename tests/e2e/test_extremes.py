@@ -9,8 +9,8 @@ import trio
 from quorate.admin.clusters.cluster import NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.readiness import poll_readiness
-from quorate.admin.directories.backup import read_backup
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.backup import read_backup
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.image.writer import digest

@@ -7,7 +7,7 @@ import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.demos.failover_parts import Writer, create_topics, values_in_log
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest

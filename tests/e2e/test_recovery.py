@@ -17,7 +17,7 @@ from quorate.admin.demos.failover_parts import (
     create_topics,
     replicated_to,
 )
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
 from quorate.controller.handlers.recovery import KAFKA_BROKERS_BLOCKED
 from quorate.library.cluster.client_settings import load_client_settings

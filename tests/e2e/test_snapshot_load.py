@@ -10,7 +10,7 @@ import trio
 from quorate.admin.clusters.cluster import NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.readiness import poll_readiness
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import Offset
 from quorate.metadata.protocol.cluster import MetadataRequest

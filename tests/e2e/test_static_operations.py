@@ -10,7 +10,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from tests.e2e.mixed.writes import Writes
 from tests.rigs.cluster import JOINING, Cluster, Layout

@@ -10,8 +10,8 @@ import trio
 from quorate import __version__
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.directories.verify import verify_directory
+from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.admin.metadata_logs.verify import verify_directory
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.writer import digest

@@ -13,8 +13,8 @@ import trio
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.main import Running, running_member
 from quorate.ensemble.settings import MemberSettings, Server
+from quorate.metadata.files import File, Mode, RealFiles
 from quorate.network.addresses import Address
-from quorate.raft.log.files import File, Mode, RealFiles
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_client import Port

@@ -1,6 +1,6 @@
 """Members whose disks are below the free-space floor."""
 
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 from quorate.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.rigs.waiting import until

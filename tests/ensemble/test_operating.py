@@ -12,8 +12,8 @@ from kazoo.protocol import serialization as kazoo
 from kazoo.security import CREATOR_ALL_ACL
 
 from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.verify import verify_directory
 from quorate.ensemble import metrics, snapshot
 from quorate.ensemble.forward import Forward, Handshake, Touch, Writes, write_forward
 from quorate.metadata.errors import ErrorCode

@@ -9,14 +9,14 @@ import pytest
 import trio
 from kazoo.protocol import serialization as kazoo
 
-from quorate.admin.directories.backup import read_backup
-from quorate.admin.directories.member_log import read_state
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.backup import read_backup
+from quorate.admin.metadata_logs.member_log import read_state
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.ensemble.settings import LISTENER
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import NodeId
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.zookeeper.znodes import ErrorCode
 from tests.admin.commands.documented_json import check_documented

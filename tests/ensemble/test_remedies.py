@@ -5,7 +5,7 @@ import re
 import attrs
 import structlog.testing
 
-from quorate.raft.core.remedies import FOR_MEMBERS
+from quorate.raft.core.safeguards.remedies import FOR_MEMBERS
 from tests.ensemble.cluster import members
 from tests.rigs.commands import quorate
 from tests.rigs.waiting import until

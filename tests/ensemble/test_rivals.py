@@ -11,8 +11,8 @@ from quorate.ensemble.agreement import Rivals
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.metrics import readiness
 from quorate.ensemble.settings import MemberSettings, Server
+from quorate.metadata.files import RealFiles
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.successors import MetSuccessors, forget_successors
 from quorate.zookeeper.lineage import successor_id
 from tests.ensemble.cluster import Members, members, until_found

@@ -5,11 +5,11 @@ import uuid
 
 import attrs
 
-from quorate.admin.directories import kraft_import
-from quorate.admin.directories.backup import write_backup
-from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.kraft_export import export_dynamic, export_static
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs import kraft_import
+from quorate.admin.metadata_logs.backup import write_backup
+from quorate.admin.metadata_logs.image import ImageBuilder
+from quorate.admin.metadata_logs.kraft_export import export_dynamic, export_static
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.recovery import recover, restore
 from quorate.admin.recovery.plan import plan_initial_metadata
 from quorate.metadata.ids import Endpoint, Epoch, NodeId

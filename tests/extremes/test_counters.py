@@ -27,6 +27,7 @@ from quorate.ensemble.forward import (
     write_forward,
 )
 from quorate.ensemble.records import Entry, read_entry, write_entry
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.table import decode_request, encode_request
@@ -38,7 +39,6 @@ from quorate.raft.core.events import TimePassed
 from quorate.raft.core.messages import FetchRequest, VoteRequest
 from quorate.raft.fetch_codec import FetchCodec
 from quorate.raft.log import layout
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.messages_codec import request_from_wire
 from quorate.zookeeper.embedded import EmbeddedServer

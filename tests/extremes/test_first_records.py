@@ -2,7 +2,7 @@
 
 import uuid
 
-from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_directory
+from quorate.admin.metadata_logs.kraft_directory import KraftPlan, make_kraft_directory
 from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.handlers.credentials import scram_record
 from quorate.metadata.records import ConfigRecord

@@ -21,6 +21,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.memo import Memo
 from quorate.metadata.protocol.cluster import MetadataRequest
@@ -36,7 +37,6 @@ from quorate.network.poller import Poller
 from quorate.network.security.tls_stream import TlsStream
 from quorate.raft.disk.flush_thread import FlushThread
 from quorate.raft.log.batch_run import BatchRun
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.segments import LogConfig, SegmentedLog
 from quorate.raft.node import RaftNode
 from quorate.server.kafka_brokers.fetch import KafkaBatches, in_kafka_format

@@ -10,7 +10,7 @@ import trio
 
 from quorate.admin.encoding import escape_what_cannot_be_encoded
 from quorate.ensemble.main import running_server
-from quorate.raft.log.files import UNKNOWN_FREE_BYTES, RealFiles
+from quorate.metadata.files import UNKNOWN_FREE_BYTES, RealFiles
 
 
 def test_a_file_system_without_a_size_is_told_from_a_full_one(tmp_path, monkeypatch):

@@ -24,7 +24,7 @@ import trustme
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata import system
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 from quorate.raft.log.reserve import Reserve
 from tests import PACKAGES, ROOT
 

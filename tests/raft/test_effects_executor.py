@@ -12,6 +12,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.files import Files, RealFiles
 from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.core import RaftCore
@@ -31,7 +32,6 @@ from quorate.raft.core.events import (
 from quorate.raft.core.messages import Response
 from quorate.raft.core.state import QuorumConfig
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
-from quorate.raft.log.files import Files, RealFiles
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.raft.log.segments import LogConfig, SegmentedLog
 from tests.raft.executing import carry_out

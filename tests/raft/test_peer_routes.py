@@ -7,7 +7,6 @@ import trio
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.raft.core import addresses
 from quorate.raft.core.effects import Peer, SendRequest
 from quorate.raft.core.events import (
     Correlation,
@@ -24,6 +23,7 @@ from quorate.raft.core.messages import (
     LeaderAndEpoch,
     VoteResponse,
 )
+from quorate.raft.core.safeguards import addresses
 from quorate.raft.messages_codec import response_to_wire
 from quorate.raft.peers import PeerLinks
 from tests.network.names import NAME, Stub, names

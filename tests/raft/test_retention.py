@@ -5,7 +5,7 @@ import pytest
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.raft.core.effects import DropPrefix, SendResponse
 from quorate.raft.core.events import RetentionReached, SnapshotCreated
-from quorate.raft.core.holds import (
+from quorate.raft.core.flow_control.holds import (
     LOG_READER_TIMEOUT_MS,
     MAX_HELD_SNAPSHOTS,
     OFFER_LIMIT_MS,

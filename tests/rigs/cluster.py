@@ -21,7 +21,7 @@ import trio
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.clusters.server_process import node_settings
-from quorate.admin.directories.kafka_broker_files import small_broker_settings, write_meta
+from quorate.admin.metadata_logs.kafka_broker_files import small_broker_settings, write_meta
 from quorate.admin.ports import HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.errors import ErrorCode

@@ -33,7 +33,6 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.append_times import append_time_before
-from quorate.raft.core import recovery_ids
 from quorate.raft.core.core import RaftCore
 from quorate.raft.core.effects import Flush, ReadResult, SendRequest
 from quorate.raft.core.election_state import ElectionState
@@ -71,6 +70,7 @@ from quorate.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
+from quorate.raft.core.safeguards import recovery_ids
 from quorate.raft.core.state import QuorumConfig
 from quorate.raft.log.snapshot_format import SnapshotComposer
 from quorate.raft.replica import Superseded

@@ -6,7 +6,8 @@ from typing import NamedTuple
 import pytest
 
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.raft.core import elections, participants, replication, reverted_log
+from quorate.raft.core import elections, replication
+from quorate.raft.core.safeguards import participants, reverted_log
 from quorate.raft.core.state import CoreState
 from tests.lab.models.mutation import mutated
 from tests.search import invariants

@@ -8,7 +8,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.broker.state_machine import BrokerMachine
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import Provenance

@@ -21,7 +21,7 @@ import attrs
 from quorate.lab.sim import options
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.raft.core import elections, fetching, replication, reverted_log
+from quorate.raft.core import elections, fetching, replication
 from quorate.raft.core.core import RaftCore
 from quorate.raft.core.effects import Effects, Peer
 from quorate.raft.core.election_state import ElectionState
@@ -42,6 +42,7 @@ from quorate.raft.core.roles import (
     Resigned,
     Unattached,
 )
+from quorate.raft.core.safeguards import reverted_log
 from quorate.raft.core.state import Outstanding
 from quorate.raft.core.transitions import Why
 from quorate.raft.core.voters import VoterHistory, VoterSet

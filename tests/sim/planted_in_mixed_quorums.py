@@ -9,9 +9,10 @@ from quorate.controller.state_machine import ControllerMachine
 from quorate.lab.sim import options
 from quorate.lab.sim.mixed import static_quorum as static_faults
 from quorate.lab.sim.mixed.worlds import generate_drift
-from quorate.raft.core import elections, handover, static_quorum
+from quorate.raft.core import elections
 from quorate.raft.core.events import Fitness, FitnessChanged, PeerFailure
 from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.safeguards import handover, static_quorum
 from quorate.raft.core.state import CoreState
 from quorate.server.voter_kinds import Fetchers
 from tests.sim.planted_bugs import planted

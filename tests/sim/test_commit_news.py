@@ -7,8 +7,8 @@ from quorate.ensemble.in_memory import MemoryLink
 from quorate.lab.sim.ensemble.safety_checks import EnsembleInvariants
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
+from quorate.raft.core.flow_control.pacing import PROMPT_FOR_MS
 from quorate.raft.core.messages import FetchRequest
-from quorate.raft.core.pacing import PROMPT_FOR_MS
 from quorate.zookeeper.messages import Connect
 from tests.rigs.zookeeper_requests import create, encoded
 

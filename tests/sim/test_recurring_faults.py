@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.raft.core import handover
 from quorate.raft.core.roles import Follower
+from quorate.raft.core.safeguards import handover
 from tests.rigs.sizes import size
 from tests.sim.recurring_faults import FAULTS, MAX_COST, pauses, shares
 

@@ -4,7 +4,7 @@ import pytest
 
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.raft.core import handover
+from quorate.raft.core.safeguards import handover
 from tests.rigs.sizes import size
 
 SEEDS = range(12)

@@ -8,8 +8,8 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.output import warn
-from quorate.admin.directories.identity import controller_endpoint
 from quorate.admin.errors import option_value
+from quorate.admin.metadata_logs.identity import controller_endpoint
 from quorate.raft.log.initial_voters import InitialVoter, initial_voter_warnings
 from quorate.server.config.node import NodeConfig
 

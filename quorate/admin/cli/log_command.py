@@ -19,7 +19,7 @@ from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import DirectoryOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.running_note import note_running
-from quorate.admin.directories.log_source import ClusterSource, DirectorySource, LogSource
+from quorate.admin.metadata_logs.log_source import ClusterSource, DirectorySource, LogSource
 
 P = ParamSpec("P")
 

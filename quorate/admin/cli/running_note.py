@@ -3,7 +3,7 @@
 import pathlib
 
 from quorate.admin.cli.output import announce
-from quorate.admin.directories.offline_log import running_on
+from quorate.admin.metadata_logs.offline_log import running_on
 
 
 def note_running(*paths: pathlib.Path) -> None:

@@ -19,13 +19,13 @@ from quorate.admin.cli.options import OutputOption, TimeoutOption
 from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
-from quorate.admin.directories.zookeeper_trees import (
+from quorate.admin.errors import WrongUsage
+from quorate.admin.metadata_logs.zookeeper_trees import (
     LoadedTree,
     encoder_secrets,
     load_dumped_tree,
     load_live_tree,
 )
-from quorate.admin.errors import WrongUsage
 
 P = ParamSpec("P")
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.directories.kafka_broker_files import KafkaBrokerFiles, ensure_logging
+from quorate.admin.metadata_logs.kafka_broker_files import KafkaBrokerFiles, ensure_logging
 
 MAIN_CLASS: Final = "kafka.Kafka"
 _HEAP: Final = "KAFKA_HEAP_OPTS"

@@ -8,8 +8,8 @@ import typer
 from quorate.admin.cli.log_command import log_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
-from quorate.admin.directories.log_source import LogSource
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.log_source import LogSource
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import Offset
 from quorate.metadata.image import tree

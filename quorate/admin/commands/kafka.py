@@ -18,13 +18,13 @@ from quorate.admin.client.results import check_response
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.cluster import report_exits, stop_on_signals
 from quorate.admin.clusters.kafka_process import KafkaProcess
-from quorate.admin.directories.kafka_broker_files import (
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.metadata_logs.kafka_broker_files import (
     KafkaBrokerFiles,
     KafkaBrokerPlan,
     find_broker,
     lay_out_broker,
 )
-from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.process import stop_signals
 from quorate.admin.text.shell import quote

@@ -17,14 +17,14 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import PathArgument, command_group
 from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.cli.running_note import note_running
-from quorate.admin.directories.backup_file import is_backup, read_backup_file
-from quorate.admin.directories.diff import Divergence, compare
-from quorate.admin.directories.export import exported
-from quorate.admin.directories.log_format import Piece, UnreadableTail
-from quorate.admin.directories.log_source import LogSource, newest
-from quorate.admin.directories.offline_log import DirectoryKeptChanging, LogFiles, describe_any_directory
-from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
+from quorate.admin.metadata_logs.backup_file import is_backup, read_backup_file
+from quorate.admin.metadata_logs.diff import Divergence, compare
+from quorate.admin.metadata_logs.export import exported
+from quorate.admin.metadata_logs.log_format import Piece, UnreadableTail
+from quorate.admin.metadata_logs.log_source import LogSource, newest
+from quorate.admin.metadata_logs.offline_log import DirectoryKeptChanging, LogFiles, describe_any_directory
+from quorate.admin.metadata_logs.verify import Verified, verify_directory
 from quorate.admin.text.parsing import names
 from quorate.admin.text.record_text import (
     batch_document,

@@ -14,10 +14,10 @@ from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
 from quorate.admin.client.impact import Impact
-from quorate.admin.directories.backup import Backup, replay_backup
-from quorate.admin.directories.backup_file import check_is_new, read_backup_file
-from quorate.admin.directories.identity import check_cluster_id
 from quorate.admin.errors import WrongUsage
+from quorate.admin.metadata_logs.backup import Backup, replay_backup
+from quorate.admin.metadata_logs.backup_file import check_is_new, read_backup_file
+from quorate.admin.metadata_logs.identity import check_cluster_id
 from quorate.admin.recovery.backup_source import ReadState, read_directory, read_from_leader
 from quorate.admin.recovery.member_backup import TreeBackup, replay_tree_backup
 from quorate.admin.recovery.rotation import Rotation

@@ -25,8 +25,8 @@ from quorate.admin.container.earlier_data import (
 from quorate.admin.container.kafka_variables import controller_settings, kafka_variables
 from quorate.admin.container.variables import plain_value, rejected
 from quorate.admin.errors import Refused
+from quorate.metadata.files import failing_storage
 from quorate.metadata.system import mount_point
-from quorate.raft.log.files import failing_storage
 from quorate.server.config import files, jaas_file
 from quorate.server.config.settings import InvalidSettings, Text
 

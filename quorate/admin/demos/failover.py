@@ -28,8 +28,8 @@ from quorate.admin.demos.failover_parts import (
     values_in_log,
 )
 from quorate.admin.demos.runs import chapter, run_until_stopped
-from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import Offset

@@ -19,8 +19,8 @@ from quorate.admin.clusters.readiness import READY_WITHIN_S
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, running_on_zookeeper
 from quorate.admin.clusters.zookeeper_cluster import lay_out as lay_out_on_zookeeper
 from quorate.admin.demos.failover_parts import KEY, TOPIC, Writer, config_request, controller_session
-from quorate.admin.directories.log_source import ClusterSource
 from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.metadata_logs.log_source import ClusterSource
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import toml_text
 from quorate.controller.migration.checks import Facts

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar, cast
 
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.typed_json import Mismatch, decoder, plain
-from quorate.raft.log.files import RealFiles, replace_file
+from quorate.metadata.files import RealFiles, replace_file
 
 _VERSION: Final = 1
 _MAX_BYTES: Final = 256 * 1024 * 1024

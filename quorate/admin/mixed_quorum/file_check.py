@@ -17,8 +17,8 @@ from quorate.admin.client.quorum_health import Kind
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.quorum_voters import VoterReport, describe_voters, working_voters
 from quorate.admin.client.session import Session, open_session
-from quorate.admin.directories import kraft_log
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs import kraft_log
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.nodes import (
     DescribedNode,
@@ -56,6 +56,7 @@ from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.files import RealFiles
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -64,7 +65,6 @@ from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import CallFailed, ClientSecurity, ConnectFailed
 from quorate.network.security.certificates import FaultKind
 from quorate.network.security.tls import TlsConfigError
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.server.authorizer_loading import load_custom_authorizer
 from quorate.server.config.files import read

@@ -7,8 +7,8 @@ import trio
 
 from quorate.admin.client.quorum_voters import describe_voters
 from quorate.admin.client.session import Session
-from quorate.admin.directories.voter_swap import StoppedVoter
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.voter_swap import StoppedVoter
 from quorate.controller.handlers.unfinished_jobs import brokers_with_unfinished_jobs
 from quorate.controller.mixed.voter_admission import kafka_voter_obstacle
 from quorate.controller.wording import listed

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.directories import kraft_log
 from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs import kraft_log
 from quorate.admin.mixed_quorum.new_directory import choose_directory
 from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.admin.text.wording import printable

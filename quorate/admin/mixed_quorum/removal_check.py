@@ -18,8 +18,8 @@ import trio
 from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.quorum_voters import Step, VoterReport, registered_controllers
 from quorate.admin.client.session import Session
-from quorate.admin.directories.live_image import committed_image
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.live_image import committed_image
 from quorate.controller.mixed.compared_settings import AUTO_JOIN, settings_request
 from quorate.controller.wording import listed
 from quorate.library.cluster.node_client import API_VERSIONS

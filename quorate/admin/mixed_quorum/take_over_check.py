@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Final
 
 from quorate.admin.client.quorum_voters import VoterReport
-from quorate.admin.directories import kraft_log
-from quorate.admin.directories.swap_steps import Swap
-from quorate.admin.directories.voter_swap import source_identity
+from quorate.admin.metadata_logs import kraft_log
+from quorate.admin.metadata_logs.swap_steps import Swap
+from quorate.admin.metadata_logs.voter_swap import source_identity
 from quorate.admin.mixed_quorum.nodes import DescribedNode
 from quorate.controller.audit.file import check_audit_path
 from quorate.controller.config import ControllerConfig

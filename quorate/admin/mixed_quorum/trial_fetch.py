@@ -11,7 +11,7 @@ import attrs
 
 from quorate.admin.client.quorum_view import call_nodes, describe_quorum
 from quorate.admin.client.session import Session
-from quorate.admin.directories.live_image import replayed
+from quorate.admin.metadata_logs.live_image import replayed
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.log_leader import Leader, LeaderMoved
 from quorate.library.cluster.node_client import API_VERSIONS

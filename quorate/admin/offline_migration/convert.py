@@ -14,9 +14,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.directories.backup import backup_bytes, read_backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.metadata_logs.backup import backup_bytes, read_backup
 from quorate.admin.offline_migration import controller_config, conversion, server_properties
 from quorate.admin.offline_migration.claims import Claim, claim_in
 from quorate.admin.offline_migration.formats import (
@@ -28,9 +28,9 @@ from quorate.admin.offline_migration.formats import (
     write_manifest,
 )
 from quorate.metadata import system
+from quorate.metadata.files import RealFiles
 from quorate.metadata.findings import Finding
 from quorate.metadata.image.image import MetadataImage
-from quorate.raft.log.files import RealFiles
 from quorate.zookeeper.interface import ZooKeeper
 from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper.live_tree import ROOTS, differences

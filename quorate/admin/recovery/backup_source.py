@@ -16,12 +16,12 @@ import attrs
 import trio
 
 from quorate.admin.client.session import Session
-from quorate.admin.directories.backup import Backup, write_backup
-from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.member_log import TreeBuilder, salvaged_tree
-from quorate.admin.directories.offline_log import read_consistently
-from quorate.admin.directories.salvage import Salvage, cluster_unknown, salvage
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.backup import Backup, write_backup
+from quorate.admin.metadata_logs.image import ImageBuilder
+from quorate.admin.metadata_logs.member_log import TreeBuilder, salvaged_tree
+from quorate.admin.metadata_logs.offline_log import read_consistently
+from quorate.admin.metadata_logs.salvage import Salvage, cluster_unknown, salvage
 from quorate.admin.recovery.member_backup import TreeBackup, write_tree_backup
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot

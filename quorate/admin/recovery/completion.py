@@ -20,7 +20,7 @@ from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.records import NO_LEADER
-from quorate.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.raft.core.safeguards.recovery_ids import EPOCHS_SKIPPED
 
 Partition = tuple[str, int]
 

@@ -11,7 +11,7 @@ import attrs
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.session import Session
-from quorate.admin.directories.live_image import committed_image
+from quorate.admin.metadata_logs.live_image import committed_image
 from quorate.admin.recovery.completion import (
     Expected,
     Partition,

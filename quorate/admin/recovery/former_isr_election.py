@@ -8,8 +8,8 @@ from collections import defaultdict
 from quorate.admin.client.elections import Outcomes
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.directories.live_image import committed_image
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.live_image import committed_image
 from quorate.admin.replicas.checks import broker_names
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.longest_log import LongestLogElection

@@ -23,7 +23,7 @@ from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.former_isrs import NO_FORMER_ISRS
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import RecoveryStateRecord
-from quorate.raft.core.recovery_ids import first_epoch
+from quorate.raft.core.safeguards.recovery_ids import first_epoch
 
 _OLD_INVENTORY_MS: Final = 3_600_000
 

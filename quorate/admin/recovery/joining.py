@@ -11,17 +11,17 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.directories.set_aside import set_aside
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.set_aside import set_aside
 from quorate.controller.config import ControllerConfig
 from quorate.controller.succession import generation_at
+from quorate.metadata.files import Files, failing_storage, replace_file
 from quorate.metadata.ids import is_quorum_of, quorum_name, split_quorum_name, uuid_from_text
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterClient, open_client
-from quorate.raft.core.recovery_ids import Generation, is_successor
+from quorate.raft.core.safeguards.recovery_ids import Generation, is_successor
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import Files, failing_storage, replace_file
 from quorate.raft.log.identity import read_meta
 from quorate.raft.log.layout import JOINS
 from quorate.raft.log.quorum_state_file import QuorumStateFile

@@ -18,7 +18,7 @@ from quorate.controller.wording import listed
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import NO_LEADER
-from quorate.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.raft.core.safeguards.recovery_ids import EPOCHS_SKIPPED
 
 _STOP_BROKERS_REMEDY = "stop the brokers, and recover with an --inventory of each instead (docs/recovery.md)"
 _WHILE_LEADERS_ARE_ALONE = {

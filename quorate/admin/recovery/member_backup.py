@@ -11,16 +11,16 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.directories.backup_file import (
+from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.backup_file import (
     BackupFile,
     backup_content,
     read_backup_file,
     write_backup_file,
 )
-from quorate.admin.directories.member_log import TreeBuilder, replay_tree
-from quorate.admin.directories.new_directory import MYID, check_can_create, claiming_directory, occupied
-from quorate.admin.directories.salvage import UNKNOWN_CLUSTER, read_myid, salvage
-from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.member_log import TreeBuilder, replay_tree
+from quorate.admin.metadata_logs.new_directory import MYID, check_can_create, claiming_directory, occupied
+from quorate.admin.metadata_logs.salvage import UNKNOWN_CLUSTER, read_myid, salvage
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.admin.recovery.takeover import check_member_takeover
 from quorate.admin.text.wording import plural
@@ -32,14 +32,14 @@ from quorate.ensemble.storage.conversion import bootstrap_ensemble, import_tree,
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, source_of_recovery, take_over
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import NodeId
+from quorate.metadata.ownership import copy_access
 from quorate.metadata.records import SnapshotHeaderRecord
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.errors import AlreadyFormatted
-from quorate.raft.log.files import RealFiles, failing_storage
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
 from quorate.raft.log.layout import META_PROPERTIES
-from quorate.raft.log.ownership import copy_access
 from quorate.zookeeper.lineage import successor_id
 from quorate.zookeeper.state import ServerState
 

@@ -13,10 +13,17 @@ from pathlib import Path
 
 import attrs
 
-from quorate.admin.directories.new_directory import creating_directory, occupied, sealed
+from quorate.admin.metadata_logs.new_directory import creating_directory, occupied, sealed
+from quorate.metadata.files import (
+    Files,
+    RealFiles,
+    failing_storage,
+    replace_file,
+)
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.ownership import copy_access
 from quorate.metadata.records import (
     QuorumRecoveryRecord,
     VotersRecord,
@@ -25,19 +32,12 @@ from quorate.metadata.records import (
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import first_snapshot
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import (
-    Files,
-    RealFiles,
-    failing_storage,
-    replace_file,
-)
 from quorate.raft.log.identity import MetaProperties
 from quorate.raft.log.layout import (
     BOOTSTRAP,
     segment_base,
     snapshot_id_of,
 )
-from quorate.raft.log.ownership import copy_access
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.snapshot_files import FileSnapshotWriter
 

@@ -8,10 +8,10 @@ from typing import Any, Final
 import trio
 
 from quorate.admin.client.quorum_view import IDENTITY_REQUEST, call_nodes
-from quorate.admin.directories.salvage import (
+from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.salvage import (
     UNKNOWN_CLUSTER,
 )
-from quorate.admin.errors import Refused
 from quorate.admin.recovery.recover import Choice
 from quorate.admin.recovery.sources import Source, most_up_to_date
 from quorate.ensemble.settings import NO_ENDPOINT

@@ -34,7 +34,7 @@ from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import RecoveryStateRecord
 from quorate.network.addresses import Address, parse_server
-from quorate.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.raft.core.safeguards.recovery_ids import EPOCHS_SKIPPED
 
 _MAX_RISKS: Final = 20
 _MAX_HOST_LENGTH: Final = 255

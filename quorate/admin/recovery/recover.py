@@ -12,21 +12,21 @@ from typing import Any
 
 import attrs
 
-from quorate.admin.directories.backup import Backup
-from quorate.admin.directories.diff import (
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs.backup import Backup
+from quorate.admin.metadata_logs.diff import (
     Divergence,
     TopicChanges,
     compare_logs,
     topic_changes,
 )
-from quorate.admin.directories.kraft_import import check_levels
-from quorate.admin.directories.member_log import salvaged_tree
-from quorate.admin.directories.salvage import (
+from quorate.admin.metadata_logs.kraft_import import check_levels
+from quorate.admin.metadata_logs.member_log import salvaged_tree
+from quorate.admin.metadata_logs.salvage import (
     UNKNOWN_NODE,
     Salvage,
 )
-from quorate.admin.directories.verify import verify_directory
-from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs.verify import verify_directory
 from quorate.admin.recovery.attempts import RESTORE, abandoned_at, is_later
 from quorate.admin.recovery.sources import Source, most_up_to_date
 from quorate.ensemble.storage.new_ensemble import first_zxid
@@ -40,7 +40,7 @@ from quorate.metadata.image.writer import digest
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.network.addresses import Address
-from quorate.raft.core.recovery_ids import first_epoch
+from quorate.raft.core.safeguards.recovery_ids import first_epoch
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.errors import StorageRefused
 from quorate.server.voter_kinds import registered_as_kafka

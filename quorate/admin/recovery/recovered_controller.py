@@ -11,11 +11,11 @@ from collections.abc import Iterator
 
 import attrs
 
-from quorate.admin.directories.identity import controller_endpoint
-from quorate.admin.directories.kraft_log import is_quorate_directory
-from quorate.admin.directories.new_directory import check_is_empty, is_unfinished
-from quorate.admin.directories.salvage import UNKNOWN_NODE, salvage
 from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs.identity import controller_endpoint
+from quorate.admin.metadata_logs.kraft_log import is_quorate_directory
+from quorate.admin.metadata_logs.new_directory import check_is_empty, is_unfinished
+from quorate.admin.metadata_logs.salvage import UNKNOWN_NODE, salvage
 from quorate.admin.recovery.attempts import RECOVER, RESTORE
 from quorate.admin.recovery.initial_metadata import InitialMetadata
 from quorate.admin.recovery.new_quorum import (
@@ -30,13 +30,13 @@ from quorate.admin.recovery.recover import Choice
 from quorate.admin.recovery.sources import Source
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, random_uuid, uuid_to_text
+from quorate.metadata.ownership import copy_access
 from quorate.metadata.records import QuorumRecoveryRecord, Voter, VotersRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.raft.log.errors import AlreadyFormatted
-from quorate.raft.log.files import RealFiles, failing_storage
 from quorate.raft.log.identity import DirectoryLock, MetaProperties
-from quorate.raft.log.ownership import copy_access
 
 
 @attrs.frozen(kw_only=True)

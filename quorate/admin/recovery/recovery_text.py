@@ -5,7 +5,7 @@ topics would be lost, and the quorum that was created.
 from collections.abc import Iterable
 from typing import Any, Final
 
-from quorate.admin.directories.diff import log_range_text
+from quorate.admin.metadata_logs.diff import log_range_text
 from quorate.admin.recovery.attempts import is_later
 from quorate.admin.recovery.initial_metadata import InitialMetadata
 from quorate.admin.recovery.member_backup import TreeSummary

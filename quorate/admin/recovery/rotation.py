@@ -13,9 +13,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.directories.backup_file import BackupHeader, check_is_new, read_backup_header
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.raft.log.files import RealFiles, replace_file
+from quorate.admin.metadata_logs.backup_file import BackupHeader, check_is_new, read_backup_header
+from quorate.metadata.files import RealFiles, replace_file
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 _TIME: Final = r"\d{8}T\d{6}\.\d{3}Z"

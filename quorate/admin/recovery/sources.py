@@ -11,19 +11,20 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.directories import kraft_log, set_aside
-from quorate.admin.directories.backup import Backup, replay_backup
-from quorate.admin.directories.backup_file import read_backup_file
-from quorate.admin.directories.diff import (
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs import kraft_log, set_aside
+from quorate.admin.metadata_logs.backup import Backup, replay_backup
+from quorate.admin.metadata_logs.backup_file import read_backup_file
+from quorate.admin.metadata_logs.diff import (
     log_range_text,
 )
-from quorate.admin.directories.identity import check_cluster_id
-from quorate.admin.directories.new_directory import is_unfinished
-from quorate.admin.directories.offline_log import (
+from quorate.admin.metadata_logs.identity import check_cluster_id
+from quorate.admin.metadata_logs.new_directory import is_unfinished
+from quorate.admin.metadata_logs.offline_log import (
     read_consistently,
     running_on,
 )
-from quorate.admin.directories.salvage import (
+from quorate.admin.metadata_logs.salvage import (
     UNKNOWN_CLUSTER,
     UNKNOWN_NODE,
     Salvage,
@@ -32,10 +33,10 @@ from quorate.admin.directories.salvage import (
     read_myid,
     salvage,
 )
-from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery.attempts import source_end, unserved_attempt
 from quorate.ensemble.storage.new_ensemble import source_of_recovery
 from quorate.library.reporting import Warn, ignore
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, OffsetAndEpoch, ReplicaKey, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
@@ -43,7 +44,6 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.voters import VoterSet
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties, read_meta
 from quorate.raft.log.layout import BOOTSTRAP, META_PROPERTIES, QUORUM_STATE
 from quorate.raft.log.recovery import RecoveryReport

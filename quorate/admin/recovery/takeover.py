@@ -6,7 +6,7 @@ test of a backup, stops nobody and only gets a warning.
 
 The `--initial-controllers` of one restore may be restored and started one after the other. But a voter that has
 already taken part must not repeat that restore: it would keep its directory id, and vote without the records that it
-has acknowledged. If the other voters are stopped, `raft.core.participants` detects that when they start.
+has acknowledged. If the other voters are stopped, `raft.core.safeguards.participants` detects that when they start.
 """
 
 import contextlib
@@ -18,8 +18,8 @@ import trio
 
 from quorate.admin.client.quorum_view import describe_quorum, voters_known
 from quorate.admin.client.session import open_session
-from quorate.admin.directories.live_image import committed_image
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.live_image import committed_image
 from quorate.admin.recovery.new_quorum import Restoration
 from quorate.admin.recovery.old_voters import voters_of
 from quorate.admin.recovery.recover import static_voter_addresses

@@ -21,7 +21,7 @@ from quorate.ensemble.storage.apache_replay import Replay
 from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.old_journal import FENCE
 from quorate.ensemble.storage.source import Source, SourceRefused
-from quorate.raft.log.files import Files, failing_storage, read_whole
+from quorate.metadata.files import Files, failing_storage, read_whole
 from quorate.zookeeper.acls import acl_bytes
 from quorate.zookeeper.paths import QUOTA, name_of, parent_of
 from quorate.zookeeper.state import ServerState

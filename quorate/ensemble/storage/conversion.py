@@ -33,13 +33,7 @@ from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data
 from quorate.ensemble.storage.log_trace import check_trace
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
-from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
-from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
-from quorate.raft.core.election_state import ElectionState
-from quorate.raft.log.directory import FormatPlan, Quorum, first_voters
-from quorate.raft.log.errors import AlreadyFormatted, HalfSetAside
-from quorate.raft.log.files import (
+from quorate.metadata.files import (
     Files,
     RealFiles,
     failing_storage,
@@ -47,6 +41,12 @@ from quorate.raft.log.files import (
     replace_file,
     write_fully,
 )
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log.directory import FormatPlan, Quorum, first_voters
+from quorate.raft.log.errors import AlreadyFormatted, HalfSetAside
 from quorate.raft.log.identity import (
     ENSEMBLE_FORMAT,
     DirectoryLock,

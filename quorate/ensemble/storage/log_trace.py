@@ -11,10 +11,10 @@ from typing import Final
 
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.storage.source import SourceRefused
+from quorate.metadata.files import Files, read_whole, replace_file
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.directory import describe_directory
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import Files, read_whole, replace_file
 from quorate.raft.log.identity import ENSEMBLE_FORMAT
 
 TRACE: Final = "quorate-log-directory"

@@ -20,11 +20,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ensemble.storage.conversion import MAX_ZXID, RECOVERING, bootstrap_ensemble
+from quorate.metadata.files import Files, copy_file, failing_storage, read_fully
 from quorate.metadata.ids import Endpoint, NodeId
-from quorate.raft.core.recovery_ids import first_epoch
+from quorate.metadata.ownership import copy_access
+from quorate.raft.core.safeguards.recovery_ids import first_epoch
 from quorate.raft.log.directory import describe_directory
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import Files, copy_file, failing_storage, read_fully
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties
 from quorate.raft.log.layout import (
     BOOTSTRAP,
@@ -35,7 +36,6 @@ from quorate.raft.log.layout import (
     segment_base,
     snapshot_id_of,
 )
-from quorate.raft.log.ownership import copy_access
 from quorate.zookeeper.paths import parent_of
 from quorate.zookeeper.sequence import NUMBER
 from quorate.zookeeper.state import ServerState

@@ -16,7 +16,7 @@ from typing import Any, Final
 from quorate.ensemble.storage.old_format import Damaged, Scan, read_snapshot, scan_journal
 from quorate.ensemble.storage.source import Source, SourceRefused
 from quorate.metadata.errors import InvariantViolated
-from quorate.raft.log.files import Files, read_whole
+from quorate.metadata.files import Files, read_whole
 from quorate.zookeeper.state import ServerState
 from quorate.zookeeper.transactions import Transaction
 

@@ -11,7 +11,7 @@ import attrs
 class LogIdentity:
     """The ids that identify a metadata log. A Kafka leader reports only the cluster id.
 
-    `raft.core.recovery_ids` and `history_ids` explain the others.
+    `raft.core.safeguards.recovery_ids` and `history_ids` explain the others.
     """
 
     cluster_id: str

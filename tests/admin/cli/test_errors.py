@@ -19,7 +19,7 @@ from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
 from quorate.admin.ports import LOOPBACK
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 from quorate.raft.log.identity import DirectoryLock
 from tests.admin.command import check_golden
 from tests.rigs.commands import quorate

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from quorate.admin.clusters.kafka_process import KafkaProcess
-from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
+from quorate.admin.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 
 
 @pytest.fixture

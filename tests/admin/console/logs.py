@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from quorate.admin.console.history import History
-from quorate.admin.directories.image import ImageBuilder
+from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
 from quorate.metadata.image.configs import BROKER, TOPIC

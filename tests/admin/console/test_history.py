@@ -12,8 +12,8 @@ from quorate.admin.console import history_views, state_views
 from quorate.admin.console.history import History
 from quorate.admin.console.query import Query
 from quorate.admin.console.state import Health, State, advance
-from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.explained import ExplainedError

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from quorate.admin.directories.kafka_storage import format_kafka_broker
-from quorate.admin.directories.kraft_log import PARTITION, is_quorate_directory, read_identity
+from quorate.admin.metadata_logs.kafka_storage import format_kafka_broker
+from quorate.admin.metadata_logs.kraft_log import PARTITION, is_quorate_directory, read_identity
 from quorate.metadata.ids import uuid_to_text
 from quorate.raft.log.errors import StorageRefused
 

@@ -7,12 +7,12 @@ import struct
 
 import attrs
 
-from quorate.admin.directories.backup import write_backup
-from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_directory
-from quorate.admin.directories.new_directory import sealed
-from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.entry import main
 from quorate.admin.kafka_disks.log_dirs import METADATA_LOG
+from quorate.admin.metadata_logs.backup import write_backup
+from quorate.admin.metadata_logs.kraft_directory import KraftPlan, make_kraft_directory
+from quorate.admin.metadata_logs.new_directory import sealed
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.controller.engine.events import SnapshotLoaded, Turn
 from quorate.controller.handlers.recovery import CLOCK_START_MS
 from quorate.controller.recovery_guard import RecoveryGuard

@@ -5,9 +5,9 @@ import os
 
 import pytest
 
-from quorate.admin.directories.new_directory import is_unfinished
 from quorate.admin.entry import main
-from quorate.raft.log.files import RealFiles
+from quorate.admin.metadata_logs.new_directory import is_unfinished
+from quorate.metadata.files import RealFiles
 
 
 def is_interrupted(args, rename_number):

@@ -5,13 +5,13 @@ import shutil
 
 import pytest
 
-from quorate.admin.directories.member_log import read_state
-from quorate.admin.directories.set_aside import set_aside
 from quorate.admin.entry import main
+from quorate.admin.metadata_logs.member_log import read_state
+from quorate.admin.metadata_logs.set_aside import set_aside
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.storage.conversion import import_tree, prepare_directory
 from quorate.ensemble.storage.source import SourceRefused
-from quorate.raft.log.files import RealFile, RealFiles
+from quorate.metadata.files import RealFile, RealFiles
 from quorate.raft.log.layout import META_PROPERTIES, STAGED_META, occupants
 from tests.ensemble.storage.artefacts import picture
 from tests.ensemble.storage.conversion_rig import source

@@ -9,23 +9,24 @@ import shutil
 import attrs
 import pytest
 
-from quorate.admin.directories.backup import read_backup, write_backup
-from quorate.admin.directories.diff import compare
-from quorate.admin.directories.export import exported
-from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.directories.verify import verify_directory
 from quorate.admin.entry import main
 from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs.backup import read_backup, write_backup
+from quorate.admin.metadata_logs.diff import compare
+from quorate.admin.metadata_logs.export import exported
+from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.admin.metadata_logs.verify import verify_directory
 from quorate.admin.recovery import old_voters, recover, recovered_controller, restore, sources
 from quorate.admin.recovery.attempts import OFFSETS_SKIPPED
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.admin.recovery.plan import plan_initial_metadata
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import BeginTransactionRecord, NoOpRecord
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure, FailureKind
-from quorate.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.raft.core.safeguards.recovery_ids import EPOCHS_SKIPPED
 from quorate.raft.log.directory import (
     FormatPlan,
     Quorum,
@@ -35,7 +36,6 @@ from quorate.raft.log.directory import (
     open_directory,
 )
 from quorate.raft.log.errors import AlreadyFormatted
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import DirectoryLock
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.raft.log.layout import BOOTSTRAP

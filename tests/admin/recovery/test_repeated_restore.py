@@ -6,8 +6,8 @@ import shutil
 import attrs
 import pytest
 
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import uuid_to_text
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.layout import DISCARDED, FLUSHED, unpack_flushed_offset, unpack_high_watermark
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.testing import cluster as local_cluster

@@ -8,11 +8,11 @@ import shutil
 import pytest
 
 from quorate.admin.commands import snapshot
-from quorate.admin.directories import backup
 from quorate.admin.entry import main
+from quorate.admin.metadata_logs import backup
 from quorate.admin.recovery.rotation import Rotation
+from quorate.metadata.files import RealFiles
 from quorate.metadata.records import NoOpRecord
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import DirectoryLock
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.disks import BATCHES, WALL_MS, Disk

@@ -7,19 +7,19 @@ import uuid
 import pytest
 
 from quorate.admin.cli.node_files import load_controller
-from quorate.admin.directories.kraft_log import read_election
-from quorate.admin.directories.set_aside import (
+from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.kraft_log import read_election
+from quorate.admin.metadata_logs.set_aside import (
     current_or_set_aside_log,
     set_aside,
     set_aside_folders,
     set_aside_for_kafka_broker,
 )
-from quorate.admin.errors import Refused
 from quorate.admin.recovery.joining import join
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import quorum_name
-from quorate.raft.core.recovery_ids import Generation
+from quorate.raft.core.safeguards.recovery_ids import Generation
 from quorate.raft.log.errors import HalfSetAside
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import DirectoryLock, read_meta
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.offline_migration.hosts import CLUSTER, FIRST

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from quorate.admin.clusters import zookeeper_cluster
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.admin.ports import HeldPorts
 from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.server.config.files import read

@@ -9,10 +9,10 @@ import trio
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
+from quorate.metadata.files import RealFiles
 from quorate.network.addresses import Address
 from quorate.network.background import background_tasks
 from quorate.network.cluster_client import open_client
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.server.config.settings import RawSettings
 from quorate.server.node_certificates import NodeCertificates

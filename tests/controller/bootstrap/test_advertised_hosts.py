@@ -5,7 +5,7 @@ import socket
 import pytest
 import structlog.testing
 
-from quorate.admin.directories.identity import controller_endpoint
+from quorate.admin.metadata_logs.identity import controller_endpoint
 from quorate.controller.advertised_hosts import (
     advertised_endpoints,
     warn_of_loopback_voter,

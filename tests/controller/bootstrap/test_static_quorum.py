@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, format_records
@@ -11,7 +12,6 @@ from quorate.network.addresses import Address
 from quorate.raft.bootstrap.reports import State
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, replica
 from tests.controller.bootstrap.controllers import controllers

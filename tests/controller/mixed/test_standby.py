@@ -3,7 +3,7 @@
 import pytest
 import structlog.testing
 
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.controller.mixed import peer_settings
 from quorate.metadata.image.writer import digest
 from quorate.metadata.protocol import brokers

@@ -9,7 +9,7 @@ import trio
 
 from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.client.session import Session
-from quorate.admin.directories.image import ImageBuilder
+from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.ports import LOOPBACK
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot

@@ -16,7 +16,7 @@ from quorate.admin.recovery import disks_comparison, outdated
 from quorate.controller.handlers import absence, former_isr, recovery
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records import PartitionRecord
-from quorate.raft.core import recovery_ids
+from quorate.raft.core.safeguards import recovery_ids
 
 
 @attrs.frozen(kw_only=True)

@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from quorate.admin.clusters.cluster_files import NodeFiles
+from quorate.metadata.files import RealFiles
 from quorate.metadata.records.batch import RecordBatch
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.layout import segment_base
 from quorate.raft.log.scan import Stop, scan
 

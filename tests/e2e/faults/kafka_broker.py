@@ -13,7 +13,7 @@ from typing import Any, Final
 import trio
 
 from quorate.admin.clusters.proxy import Party
-from quorate.admin.directories.image import ImageBuilder
+from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, OffsetAndEpoch, random_uuid

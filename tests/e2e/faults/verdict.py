@@ -11,9 +11,9 @@ from collections.abc import Iterator, Sequence
 import attrs
 
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
-from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.image import ImageBuilder
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.lab.sim.history import KINDS_WITH_VALUE, Ending
 from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.image.writer import digest

@@ -10,8 +10,8 @@ import random
 import pytest
 import trio
 
-from quorate.admin.directories.kraft_directory import PARTITION
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.kraft_directory import PARTITION
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
 from quorate.lab.sim.history import Ending, History, Kind
 from quorate.lab.sim.sessions import ending_of, request_of

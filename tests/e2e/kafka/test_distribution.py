@@ -8,7 +8,7 @@ import trio
 
 from quorate.admin.clusters.kafka_distribution import from_home, java
 from quorate.admin.clusters.kafka_process import KafkaProcess
-from quorate.admin.directories.kafka_broker_files import KafkaBrokerFiles
+from quorate.admin.metadata_logs.kafka_broker_files import KafkaBrokerFiles
 from tests.e2e.conftest import needs
 from tests.e2e.java.artifacts import VERSIONS, class_path
 

@@ -4,8 +4,8 @@ import sys
 from typing import Any, Final
 from unittest import mock
 
-from quorate.admin.directories import diff
 from quorate.admin.entry import main
+from quorate.admin.metadata_logs import diff
 from quorate.controller import server
 from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.handlers.context import Context

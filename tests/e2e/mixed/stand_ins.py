@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.image import ImageBuilder
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage

@@ -10,8 +10,8 @@ from crc32c import crc32c
 from quorate.ensemble.records import Entry, write_entry, write_node
 from quorate.ensemble.snapshot import load_state
 from quorate.ensemble.storage.old_format import MAGIC
+from quorate.metadata.files import Files, RealFiles
 from quorate.metadata.steps import finish
-from quorate.raft.log.files import Files, RealFiles
 from quorate.raft.log.layout import snapshot_id_of
 from quorate.raft.log.snapshot_files import read_batches
 from quorate.zookeeper.acls import OPEN, Acl

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.storage.source import Source
+from quorate.metadata.files import Files, Mode
 from quorate.metadata.ids import NodeId
 from quorate.raft.log.directory import open_directory
-from quorate.raft.log.files import Files, Mode
 from quorate.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.raft.log.segments import LogConfig
 from quorate.zookeeper.acls import OPEN, READ_ONLY

@@ -11,7 +11,7 @@ from quorate.ensemble.storage.apache_directory import read_apache_directory
 from quorate.ensemble.storage.apache_format import read_snapshot
 from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.source import Source, SourceRefused
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 from quorate.zookeeper.acls import OPEN, READ_ONLY, Acl
 from quorate.zookeeper.znodes import CONTAINER
 from tests.ensemble.storage import artefacts

@@ -16,10 +16,10 @@ from quorate.ensemble.settings import MemberSettings, Server
 from quorate.ensemble.storage.conversion import PRE_CONVERSION_DIR, import_tree, prepare_directory
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
 from quorate.ensemble.storage.source import SourceRefused
+from quorate.metadata.files import Files, RealFiles, read_whole, replace_file
 from quorate.metadata.ids import NodeId
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import AlreadyFormatted, DirectoryLocked, IdentityLost
-from quorate.raft.log.files import Files, RealFiles, read_whole, replace_file
 from quorate.raft.log.identity import DirectoryLock
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.zookeeper.acls import OPEN

@@ -12,8 +12,8 @@ from quorate.ensemble.main import running_member
 from quorate.ensemble.storage.conversion import import_tree
 from quorate.ensemble.storage.log_trace import TRACE, traced_directory, update_trace_file
 from quorate.ensemble.storage.source import SourceRefused
+from quorate.metadata.files import RealFiles
 from quorate.network.addresses import Address
-from quorate.raft.log.files import RealFiles
 from quorate.zookeeper.client.session import connected
 from quorate.zookeeper.interface import ConnectSettings
 from tests.ensemble.storage.conversion_rig import CONFIG, source

@@ -9,7 +9,7 @@ from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import RECOVERING, import_tree, prepare_directory
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, take_over
 from quorate.ensemble.storage.source import SourceRefused
-from quorate.raft.log.files import read_whole
+from quorate.metadata.files import read_whole
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, read_meta
 from quorate.zookeeper.state import ServerState
 from quorate.zookeeper.tree import Node

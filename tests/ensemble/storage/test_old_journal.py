@@ -7,7 +7,7 @@ import pytest
 
 from quorate.ensemble.storage.old_journal import FENCE, read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 from quorate.zookeeper.acls import OPEN
 from quorate.zookeeper.state import ServerState
 from quorate.zookeeper.transactions import Created, Deleted, Transaction

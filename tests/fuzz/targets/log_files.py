@@ -12,11 +12,12 @@ from typing import Final
 
 from crc32c import crc32c
 
-from quorate.admin.directories.backup import read_backup
-from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.backup import read_backup
+from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.admin.metadata_logs.verify import verify_directory
 from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records import SnapshotFooterRecord
@@ -25,7 +26,6 @@ from quorate.metadata.records.codec import MalformedRecord, encode_payload
 from quorate.raft.log import layout
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.segments import LogConfig
@@ -197,7 +197,7 @@ TARGET: Final = Target(
         "raft/core/voters.py",
         "metadata/records/batch.py",
         *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions")),
-        *(f"admin/directories/{name}.py" for name in ("backup", "verify", "offline_log", "quorate_log")),
+        *(f"admin/metadata_logs/{name}.py" for name in ("backup", "verify", "offline_log", "quorate_log")),
     ),
     _mutate,
 )

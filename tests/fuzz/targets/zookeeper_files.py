@@ -13,7 +13,7 @@ from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.conversion import import_tree
 from quorate.ensemble.storage.old_journal import read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
-from quorate.raft.log.files import replace_file
+from quorate.metadata.files import replace_file
 from quorate.zookeeper.acls import OPEN, READ_ONLY
 from quorate.zookeeper.jute import Writer
 from tests.ensemble.storage import artefacts, building

@@ -22,7 +22,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.cbor_rows import FORMS
-from quorate.raft.core.recovery_ids import unelected_epoch
+from quorate.raft.core.safeguards.recovery_ids import unelected_epoch
 
 HERE = Provenance(offset=10, epoch=2, append_time_ms=1_700_000_000_000)
 A, B = uuid.UUID(int=0xA000), uuid.UUID(int=0xB000)

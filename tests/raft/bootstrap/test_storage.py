@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.admin.directories.new_directory import creating_directory
-from quorate.admin.directories.set_aside import set_aside
+from quorate.admin.metadata_logs.new_directory import creating_directory
+from quorate.admin.metadata_logs.set_aside import set_aside
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import quorum_name, random_uuid
 from quorate.metadata.records.features import format_records
 from quorate.raft.bootstrap.machine import Format
@@ -19,7 +20,6 @@ from quorate.raft.core.voters import VoterHistory
 from quorate.raft.log import layout
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.raft.log.errors import HalfFormatted, StorageRefused
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import MetaProperties
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from tests.raft.log.faulty_files import FaultyFiles, ProcessEnds

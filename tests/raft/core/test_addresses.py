@@ -7,7 +7,6 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
-from quorate.raft.core import addresses
 from quorate.raft.core.effects import Peer, SendRequest
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.events import PeerFailure, ResponseReceived
@@ -27,6 +26,7 @@ from quorate.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
+from quorate.raft.core.safeguards import addresses
 from tests.paper.rig import KEYS, CoreRig, endpoint
 from tests.raft.core.steps import fail, leading, next_fetch
 

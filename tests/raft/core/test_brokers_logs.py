@@ -4,7 +4,7 @@ import pytest
 
 from quorate.raft.core.epochs import EpochHistory
 from quorate.raft.core.log_interface import EpochStart
-from quorate.raft.core.reverted_log import has_kept_its_voters, lacks_record
+from quorate.raft.core.safeguards.reverted_log import has_kept_its_voters, lacks_record
 from quorate.raft.core.state import LogState
 from quorate.raft.core.voters import VoterHistory
 from tests.raft.log.building import point, voters

@@ -17,7 +17,6 @@ from quorate.raft.core.events import (
     SpaceChanged,
     TimePassed,
 )
-from quorate.raft.core.handover import is_draining
 from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -26,6 +25,7 @@ from quorate.raft.core.messages import (
     UpdateVoterRequest,
     VoteResponse,
 )
+from quorate.raft.core.safeguards.handover import is_draining
 from quorate.raft.messages_codec import (
     request_from_wire,
     request_to_wire,

@@ -6,6 +6,7 @@ import attrs
 import pytest
 
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.raft.core.effects import RejectClusterId
 from quorate.raft.core.election_state import ElectionState
@@ -17,8 +18,7 @@ from quorate.raft.core.messages import (
     LeaderAndEpoch,
     UpdateVoterRequest,
 )
-from quorate.raft.core.remedies import FOR_MEMBERS
-from quorate.raft.log.files import RealFiles
+from quorate.raft.core.safeguards.remedies import FOR_MEMBERS
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.messages_codec import (
     request_from_wire,

@@ -6,6 +6,7 @@ import attrs
 import pytest
 
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch, ReplicaKey, random_uuid
 from quorate.metadata.records import VersionRange, Voter
 from quorate.metadata.records.batch import RecordBatch
@@ -21,7 +22,6 @@ from quorate.raft.core.messages import (
     RemoveVoterResponse,
 )
 from quorate.raft.core.voters import VoterSet
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 

@@ -12,7 +12,6 @@ from quorate.raft.core.events import (
     SpaceChanged,
     TimePassed,
 )
-from quorate.raft.core.handover import is_draining
 from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -20,6 +19,7 @@ from quorate.raft.core.messages import (
     FetchRequest,
     FetchResponse,
 )
+from quorate.raft.core.safeguards.handover import is_draining
 from tests.paper.rig import KEYS, CoreRig
 
 

@@ -5,8 +5,8 @@ import pytest
 from quorate.metadata.ids import Offset
 from quorate.raft.core.effects import SendResponse
 from quorate.raft.core.events import CommitAwaited, PeerFailure, ResignRequested, TimePassed
+from quorate.raft.core.flow_control.pacing import PROMPT_FOR_MS, STEP_MS, Pace
 from quorate.raft.core.messages import FetchRequest
-from quorate.raft.core.pacing import PROMPT_FOR_MS, STEP_MS, Pace
 from quorate.raft.core.roles import Leader
 from tests.paper.rig import KEYS, CoreRig
 from tests.raft.core.steps import fail, leading, next_fetch

@@ -3,6 +3,7 @@
 import attrs
 import pytest
 
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -23,7 +24,6 @@ from quorate.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.messages_codec import (
     request_from_wire,

@@ -19,8 +19,8 @@ from quorate.raft.core.messages import (
     LeaderAndEpoch,
     Request,
 )
-from quorate.raft.core.recovery_ids import first_epoch
 from quorate.raft.core.replication import is_unelected
+from quorate.raft.core.safeguards.recovery_ids import first_epoch
 from quorate.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from tests.metadata.records.building import recovery, recovery_batches
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint

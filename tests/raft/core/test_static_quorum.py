@@ -9,7 +9,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import LOG_START, ReplicaKey
 from quorate.metadata.records import KRaftVersionRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.raft.core import addresses, fetching, static_quorum
+from quorate.raft.core import fetching
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.events import ResponseReceived, SnapshotInstalled, TimePassed
 from quorate.raft.core.log_interface import LogSummary
@@ -24,6 +24,7 @@ from quorate.raft.core.messages import (
     UpdateVoterResponse,
     VoteResponse,
 )
+from quorate.raft.core.safeguards import addresses, static_quorum
 from quorate.raft.core.voters import VoterSet, voter_entry
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 

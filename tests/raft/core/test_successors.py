@@ -6,7 +6,7 @@ import pytest
 
 from quorate.metadata.ids import quorum_name
 from quorate.raft.core.election_state import NOT_BEGUN
-from quorate.raft.core.recovery_ids import Generation, is_successor
+from quorate.raft.core.safeguards.recovery_ids import Generation, is_successor
 
 FIRST, SECOND = (quorum_name("c", uuid.UUID(int=number)) for number in (100, 200))
 

@@ -8,6 +8,7 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.events import ResponseArriving, ResponseReceived, SnapshotCreated, TimePassed
+from quorate.raft.core.flow_control.transfers import MIN_TRANSFER_BYTES
 from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -19,7 +20,6 @@ from quorate.raft.core.messages import (
     LeaderAndEpoch,
     VoteResponse,
 )
-from quorate.raft.core.transfers import MIN_TRANSFER_BYTES
 from quorate.raft.messages_codec import response_from_wire, response_to_wire
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 

@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.records.batch import HEADER_BYTES, RecordBatch
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.layout import (
     FLUSHED,
     PREFIX_BYTES,

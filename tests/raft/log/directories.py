@@ -167,7 +167,7 @@ def _locked(directory: Path) -> str:
     formatted(directory)
     program = (
         "import sys; from pathlib import Path\n"
-        "from quorate.raft.log.files import RealFiles\n"
+        "from quorate.metadata.files import RealFiles\n"
         "from quorate.raft.log.identity import DirectoryLock\n"
         "lock = DirectoryLock.take(RealFiles(), Path(sys.argv[1]))\n"
         "print('held', flush=True); sys.stdin.read()\n"

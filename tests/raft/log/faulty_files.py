@@ -15,7 +15,7 @@ import random
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from quorate.raft.log.files import Mode
+from quorate.metadata.files import Mode
 
 SECTOR = 512
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from quorate.raft.log.files import Mode, read_whole
+from quorate.metadata.files import Mode, read_whole
 from quorate.raft.log.layout import FLUSHED, unpack_flushed_offset
 from tests.raft.log.faulty_files import FaultyFile, FaultyFiles
 

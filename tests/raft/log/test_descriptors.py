@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Offset
 from quorate.raft.log.file_checks import FileLost
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.layout import segment_name
 from quorate.raft.log.segments import LogConfig, SegmentedLog
 from tests.raft.log.building import everything, point, row, write_snapshot
@@ -154,7 +154,7 @@ def test_every_use_of_a_closed_segment_reports_that_its_file_has_changed(tmp_pat
 
 def test_removing_many_large_files_holds_few_descriptors(tmp_path, monkeypatch):
     resume = threading.Event()
-    monkeypatch.setattr("quorate.raft.log.files._free_in_steps", lambda *_: resume.wait())
+    monkeypatch.setattr("quorate.metadata.files._free_in_steps", lambda *_: resume.wait())
     counts = []
     for _ in range(2):  # the second round shows that the threads were given back
         resume.clear()

@@ -10,7 +10,8 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.directories.new_directory import creating_directory
+from quorate.admin.metadata_logs.new_directory import creating_directory
+from quorate.metadata.files import File, Mode, RealFiles
 from quorate.metadata.ids import LOG_START, Endpoint, Epoch, NodeId, Offset, ReplicaKey
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.voters import VoterHistory
@@ -31,7 +32,6 @@ from quorate.raft.log.errors import (
     QuorumStateRefused,
     StorageRefused,
 )
-from quorate.raft.log.files import File, Mode, RealFiles
 from quorate.raft.log.identity import DirectoryLock
 from quorate.raft.log.layout import (
     BOOTSTRAP,

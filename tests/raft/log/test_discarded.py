@@ -9,13 +9,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from quorate.metadata.files import RealFile, RealFiles
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.effects import Effects
 from quorate.raft.effects_executor import effect_steps
 from quorate.raft.log import discarded
 from quorate.raft.log.discarded import MAX_AGE_MS, MAX_COPIES, DiscardedRecords
-from quorate.raft.log.files import RealFile, RealFiles
 from quorate.raft.log.layout import DISCARDED, META_PROPERTIES
 from quorate.raft.log.scan import ScannedBatch, scan
 from quorate.raft.log.segments import LogConfig, SegmentedLog

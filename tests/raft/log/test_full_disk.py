@@ -8,6 +8,7 @@ from pathlib import Path
 import attrs
 import pytest
 
+from quorate.metadata.files import File, Mode, RealFiles, storage_failed
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, ReplicaKey, random_uuid
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.log_interface import StorageFailed
@@ -19,7 +20,6 @@ from quorate.raft.log.directory import (
     open_directory,
 )
 from quorate.raft.log.errors import AlreadyFormatted, NotFormatted
-from quorate.raft.log.files import File, Mode, RealFiles, storage_failed
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.raft.log.layout import LOCK, RESERVE
 from quorate.raft.log.segments import LogConfig, SegmentedLog

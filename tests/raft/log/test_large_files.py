@@ -11,6 +11,7 @@ from random import Random
 import attrs
 import pytest
 
+from quorate.metadata.files import RealFile, RealFiles
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import CorruptBatch
@@ -21,7 +22,6 @@ from quorate.raft.core.state import QuorumConfig
 from quorate.raft.disk.free_space import FreeSpace
 from quorate.raft.log import snapshot_files
 from quorate.raft.log.errors import SnapshotRefused
-from quorate.raft.log.files import RealFile, RealFiles
 from quorate.raft.log.layout import snapshot_name
 from quorate.raft.log.recovery import survey
 from quorate.raft.log.segments import SegmentedLog
@@ -83,7 +83,7 @@ LARGE = 33 * 2**20
 
 @pytest.fixture
 def large(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr("quorate.raft.log.files._FREE_PAUSE_S", 0)
+    monkeypatch.setattr("quorate.metadata.files._FREE_PAUSE_S", 0)
     with closing(RealFiles().open(tmp_path / "large", "new")) as file:
         file.ftruncate(LARGE)
     return tmp_path / "large"

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from crc32c import crc32c
 
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.errors import (
@@ -20,7 +21,6 @@ from quorate.raft.log.errors import (
     StorageRefused,
     UnknownRecord,
 )
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.layout import (
     FLUSHED,
     PREFIX_BYTES,

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Offset
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.segments import LogConfig, SegmentedLog
 from quorate.raft.retention import RetentionLimits, oldest_kept
 from tests.raft.log.building import batch, everything, point, row, snapshot_batches, write_snapshot

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 from quorate.raft.log.layout import FLUSHED, MARK_BYTES, pack_flushed_offset, unpack_high_watermark
 from quorate.raft.log.segments import LogConfig, SegmentedLog
 from tests.raft.log.building import batch, row

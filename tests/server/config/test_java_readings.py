@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.admin.container.variables import property_text
-from quorate.admin.directories.zookeeper_trees import encoder_secrets
+from quorate.admin.metadata_logs.zookeeper_trees import encoder_secrets
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.network.security.jaas import PLAIN

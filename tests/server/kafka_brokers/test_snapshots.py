@@ -20,7 +20,7 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.kafka_format import decode_batches
-from quorate.raft.core.holds import MAX_HELD_SNAPSHOTS
+from quorate.raft.core.flow_control.holds import MAX_HELD_SNAPSHOTS
 from quorate.raft.disk.free_space import FreeSpace
 from quorate.server.kafka_brokers.snapshots import KafkaSnapshots
 from tests.raft.log.building import point

@@ -28,11 +28,11 @@ from quorate.admin.commands.migrate.offline_options import (
     is_jceks,
     old_release,
 )
-from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.kafka_disks.effective import UNREAD_CONFIG_SOURCES
+from quorate.admin.metadata_logs.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.offline_migration import server_properties
 from quorate.admin.offline_migration.broker_rules import check_settings
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of

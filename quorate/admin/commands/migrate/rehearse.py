@@ -12,8 +12,8 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.cli.tree_command import tree_command
 from quorate.admin.clusters.migrate_rehearsal import Rehearsal, rehearse_migration
 from quorate.admin.commands.migrate.claim import ReplaceOption, parse_claim
-from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import Unhealthy
+from quorate.admin.metadata_logs.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.controller.migration.readiness import kafka_znodes

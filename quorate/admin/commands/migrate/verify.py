@@ -19,18 +19,18 @@ from quorate.admin.cli.options import DirectoryOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.tree_command import TREE_OPTIONS, load_tree_from_options
 from quorate.admin.commands.migrate.plan import LenientOption
-from quorate.admin.directories.log_source import ClusterSource
-from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import Unhealthy
+from quorate.admin.metadata_logs.log_source import ClusterSource
+from quorate.admin.metadata_logs.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.controller.migration.checks import Facts, Outcome
 from quorate.controller.migration.difference import Difference
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions
 from quorate.controller.migration.verify import verify as compare
+from quorate.metadata.files import RealFiles
 from quorate.metadata.findings import Category
 from quorate.metadata.image.image import MetadataImage
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError

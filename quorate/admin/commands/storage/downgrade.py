@@ -11,8 +11,9 @@ import typer
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer
-from quorate.admin.directories.backup_file import is_backup
-from quorate.admin.directories.earlier_releases import (
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs.backup_file import is_backup
+from quorate.admin.metadata_logs.earlier_releases import (
     FIRST_RELEASE,
     RELEASES,
     Obstacle,
@@ -20,23 +21,22 @@ from quorate.admin.directories.earlier_releases import (
     obstacles,
     release_needed_by_recovery,
 )
-from quorate.admin.directories.offline_log import (
+from quorate.admin.metadata_logs.offline_log import (
     LogFiles,
     describe_any_directory,
     described,
     refuse_kafka_directory,
 )
-from quorate.admin.directories.unwrapping import WrappedBatches, find_wrapped, unwrap_log
-from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs.unwrapping import WrappedBatches, find_wrapped, unwrap_log
 from quorate.admin.text.wording import plural
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.files import Files, RealFiles, failing_storage
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.voters import VoterSet
 from quorate.raft.log.directory import DirectoryInfo
-from quorate.raft.log.files import Files, RealFiles, failing_storage
 from quorate.raft.log.identity import DirectoryLock
 from quorate.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
 from quorate.server.config.node import NodeConfig

@@ -16,9 +16,9 @@ from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer, warn
 from quorate.admin.commands.storage.kafka_broker import show_formatted_broker
 from quorate.admin.container.earlier_data import check_controller_volumes
-from quorate.admin.directories.identity import check_cluster_id, controller_endpoint
-from quorate.admin.directories.kafka_storage import format_kafka_broker
 from quorate.admin.errors import WrongUsage, option_value
+from quorate.admin.metadata_logs.identity import check_cluster_id, controller_endpoint
+from quorate.admin.metadata_logs.kafka_storage import format_kafka_broker
 from quorate.admin.text import parsing
 from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.controller.config import ControllerConfig

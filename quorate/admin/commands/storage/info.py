@@ -9,8 +9,8 @@ import typer
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer
-from quorate.admin.directories.backup_file import is_backup
-from quorate.admin.directories.offline_log import describe_any_directory, is_kafka_log
+from quorate.admin.metadata_logs.backup_file import is_backup
+from quorate.admin.metadata_logs.offline_log import describe_any_directory, is_kafka_log
 from quorate.admin.text.wording import plural
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.ids import uuid_to_text

@@ -1,7 +1,7 @@
 """Prints the result of `quorate storage format --kafka-broker`, which formats a Kafka broker's log directories."""
 
 from quorate.admin.cli.output import Printer
-from quorate.admin.directories.kafka_storage import FormattedBroker
+from quorate.admin.metadata_logs.kafka_storage import FormattedBroker
 from quorate.admin.text.wording import plural
 
 

@@ -17,17 +17,17 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_controller, load_either
 from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer
-from quorate.admin.directories.set_aside import set_aside, set_aside_folders, set_aside_for_kafka_broker
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.kafka_disks.log_dirs import read_settings
+from quorate.admin.metadata_logs.set_aside import set_aside, set_aside_folders, set_aside_for_kafka_broker
 from quorate.admin.recovery.joining import find_recovered_quorum, join
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.configs.java_values import split_list
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.directory import describe_directory
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, FORMAT, is_kafka_directory, read_meta
 from quorate.raft.log.layout import SETTING_ASIDE, SUCCESSOR
 from quorate.raft.log.successors import forget_successors

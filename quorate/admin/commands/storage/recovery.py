@@ -32,12 +32,12 @@ from quorate.admin.commands.storage.disk_options import (
     read_running,
     refuse_for_ensemble,
 )
-from quorate.admin.directories.backup import Backup, replay_backup
-from quorate.admin.directories.backup_file import BackupFile, read_backup_file
-from quorate.admin.directories.identity import check_cluster_id, controller_endpoint
 from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks.checked_files import has_file_header
 from quorate.admin.kafka_disks.inventory import read_inventory
+from quorate.admin.metadata_logs.backup import Backup, replay_backup
+from quorate.admin.metadata_logs.backup_file import BackupFile, read_backup_file
+from quorate.admin.metadata_logs.identity import check_cluster_id, controller_endpoint
 from quorate.admin.recovery import old_voters, plan, recover, recovered_controller, restore, sources
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.initial_metadata import InitialMetadata, NoInventoryPolicy

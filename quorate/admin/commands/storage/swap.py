@@ -13,9 +13,10 @@ from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import AcceptOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.client.session import Session
-from quorate.admin.directories.kraft_log import PARTITION
-from quorate.admin.directories.swap_steps import Swap
-from quorate.admin.directories.voter_swap import (
+from quorate.admin.errors import TimedOut, option_value
+from quorate.admin.metadata_logs.kraft_log import PARTITION
+from quorate.admin.metadata_logs.swap_steps import Swap
+from quorate.admin.metadata_logs.voter_swap import (
     StoppedVoter,
     Swapped,
     check_config,
@@ -23,7 +24,6 @@ from quorate.admin.directories.voter_swap import (
     replaced_kafka_level,
     swap_voter,
 )
-from quorate.admin.errors import TimedOut, option_value
 from quorate.admin.mixed_quorum.file_check import Verdict, check_take_over, load_file, refuse_take_over
 from quorate.admin.mixed_quorum.hand_back_check import check_is_voter, check_log, get_admission
 from quorate.admin.mixed_quorum.kafka_files import read_kafka_file

@@ -17,7 +17,7 @@ from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data, read_apache_directory
 from quorate.ensemble.storage.conversion import import_tree
-from quorate.raft.log.files import RealFiles
+from quorate.metadata.files import RealFiles
 
 
 @offline_command

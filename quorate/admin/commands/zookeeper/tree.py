@@ -28,13 +28,13 @@ from quorate.admin.commands.zookeeper.losses import (
     masked_acls,
     summarize_paths,
 )
-from quorate.admin.directories.member_log import read_state
-from quorate.admin.directories.zookeeper_trees import read_dump_file
 from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.metadata_logs.member_log import read_state
+from quorate.admin.metadata_logs.zookeeper_trees import read_dump_file
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural, printable
 from quorate.ensemble.storage.log_trace import traced_directory
-from quorate.raft.log.files import RealFiles, replace_file
+from quorate.metadata.files import RealFiles, replace_file
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.zookeeper.client.session import KazooZooKeeper, connected
 from quorate.zookeeper.interface import ConnectSettings

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.ensemble.main import running_server
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import (

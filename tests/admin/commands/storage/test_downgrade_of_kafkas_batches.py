@@ -8,18 +8,18 @@ import subprocess
 import pytest
 import trio
 
-from quorate.admin.directories.kraft_import import read_source
-from quorate.admin.directories.offline_log import LogFiles, described, node_directories
-from quorate.admin.directories.verify import verify_directory
+from quorate.admin.metadata_logs.kraft_import import read_source
+from quorate.admin.metadata_logs.offline_log import LogFiles, described, node_directories
+from quorate.admin.metadata_logs.verify import verify_directory
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.snapshot_format import SnapshotComposer
-from tests.admin.directories.kraft_imports import imported
 from tests.admin.disks import WALL_MS, Disk, topic
+from tests.admin.metadata_logs.kraft_imports import imported
 from tests.admin.standby_directories import append_unknown, copy_to
 from tests.compatibility.releases import check_out, command_of
 from tests.controller.recorded_kafka import RecordedKafka

@@ -6,15 +6,15 @@ import uuid
 
 import pytest
 
-from quorate.admin.directories.kafka_broker_files import write_meta
+from quorate.admin.metadata_logs.kafka_broker_files import write_meta
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_512
 from quorate.network.security.sasl_mechanisms import scram_credential
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.raft.log.segments import LogConfig
 from quorate.server.config.files import read_properties

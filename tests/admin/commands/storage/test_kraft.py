@@ -11,10 +11,10 @@ import shutil
 import attrs
 import pytest
 
-from quorate.admin.directories import kraft_export, kraft_import
-from quorate.admin.directories.kraft_directory import KraftDirectoryRefused, read_kraft_directory
-from quorate.admin.directories.offline_log import LogFiles, Piece
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs import kraft_export, kraft_import
+from quorate.admin.metadata_logs.kraft_directory import KraftDirectoryRefused, read_kraft_directory
+from quorate.admin.metadata_logs.offline_log import LogFiles, Piece
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import (
@@ -30,7 +30,7 @@ from quorate.raft.log.directory import open_directory
 from quorate.raft.log.errors import AlreadyFormatted
 from quorate.raft.log.segments import LogConfig
 from tests.admin.commands.documented_json import check_documented
-from tests.admin.directories.kraft_imports import IDS, VOTERS, finalized, imported
+from tests.admin.metadata_logs.kraft_imports import IDS, VOTERS, finalized, imported
 from tests.metadata.records.kafka_logs import ARTEFACTS, CASES, load
 
 

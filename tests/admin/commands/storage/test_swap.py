@@ -12,13 +12,14 @@ from contextlib import closing
 import attrs
 import pytest
 
-from quorate.admin.directories import kraft_import, kraft_log
-from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.directories.swap_steps import Swap
-from quorate.admin.directories.voter_swap import swap_voter
+from quorate.admin.metadata_logs import kraft_import, kraft_log
+from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.admin.metadata_logs.swap_steps import Swap
+from quorate.admin.metadata_logs.voter_swap import swap_voter
 from quorate.admin.recovery.recover import choose
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.admin.recovery.sources import read_sources
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.records import (
     BeginTransactionRecord,
@@ -33,12 +34,11 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.records.features import LIGHTWEIGHT, kafka_levels
-from quorate.raft.log.files import RealFiles
 from quorate.raft.log.identity import DirectoryLock
 from quorate.raft.log.retired import TAKE_OVER
 from tests.admin.commands.documented_json import check_documented
-from tests.admin.directories.crash_states import read_tree
-from tests.admin.directories.swap_rig import DYNAMIC, STATIC, Host, append_in_kafka, contents
+from tests.admin.metadata_logs.crash_states import read_tree
+from tests.admin.metadata_logs.swap_rig import DYNAMIC, STATIC, Host, append_in_kafka, contents
 from tests.rigs.commands import call_main
 
 ID = uuid.UUID(int=7_000)

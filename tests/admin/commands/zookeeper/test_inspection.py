@@ -12,9 +12,9 @@ import trio
 from kazoo.exceptions import NoAuthError
 from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
-from quorate.admin.directories.backup_file import backup_content
-from quorate.admin.directories.member_log import salvaged_tree
-from quorate.admin.directories.salvage import salvage
+from quorate.admin.metadata_logs.backup_file import backup_content
+from quorate.admin.metadata_logs.member_log import salvaged_tree
+from quorate.admin.metadata_logs.salvage import salvage
 from quorate.ensemble.snapshot import SnapshotEncoder
 from quorate.raft.log.snapshot_format import SnapshotComposer
 from quorate.zookeeper.acls import digest_identity

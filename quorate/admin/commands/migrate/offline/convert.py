@@ -32,10 +32,10 @@ from quorate.admin.commands.migrate.offline_options import (
     is_jceks,
     old_release,
 )
-from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.kafka_disks.inventory import Inventory, read_inventory
+from quorate.admin.metadata_logs.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.offline_migration import controller_config
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.conversion import ConversionRequest

@@ -19,10 +19,10 @@ from quorate.admin.commands.migrate.offline_options import (
     DryRunOption,
     ManifestOption,
 )
-from quorate.admin.directories.zookeeper_trees import encoder_secrets
 from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.effective import Configs
+from quorate.admin.metadata_logs.zookeeper_trees import encoder_secrets
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper, secrets_of
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest, read_manifest
 from quorate.admin.offline_migration.preparation import (

@@ -17,12 +17,12 @@ from quorate.admin.commands.migrate.offline.newer_quorum import (
     require_newest,
     running_controllers,
 )
-from quorate.admin.directories.backup import read_backup
-from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.kafka_disks.inventory import read_inventory
+from quorate.admin.metadata_logs.backup import read_backup
+from quorate.admin.metadata_logs.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.claims import Claim, claim_in
 from quorate.admin.offline_migration.formats import Manifest, read_manifest

@@ -1,0 +1,104 @@
+"""Provides the shared steps with which a recovery, restore or import creates a metadata directory: it locks the
+directory, clears an interrupted attempt, encodes an image as a snapshot, and writes meta.properties last.
+"""
+
+import contextlib
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from quorate.ensemble.storage.old_journal import FENCE
+from quorate.metadata.files import (
+    Files,
+    failing_storage,
+)
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.writer import snapshot_records
+from quorate.metadata.records import (
+    KRaftVersionRecord,
+    VotersRecord,
+)
+from quorate.metadata.records.batch import RecordBatch
+from quorate.raft.log.errors import AlreadyFormatted
+from quorate.raft.log.identity import DirectoryLock, MetaProperties, staging_meta
+from quorate.raft.log.layout import (
+    STAGED_META,
+    occupants,
+)
+from quorate.raft.log.snapshot_format import SnapshotComposer
+
+MYID: Final = "myid"
+_LEFTOVER: Final = re.compile(
+    rf"({MYID}|{re.escape(FENCE)}|bootstrap\.checkpoint|quorum-state|\d{{20}}-\d{{10}}\.checkpoint)"
+    r"(\.tmp|\.own\.part)?"
+)
+"""The files of a new quorum or ensemble. A directory on which a node has run has segments too."""
+
+
+def sealed(
+    snapshot_id: OffsetAndEpoch, image: MetadataImage, voters: VotersRecord | None
+) -> Iterator[RecordBatch]:
+    """The batches of a snapshot of an image."""
+    wall_ms = image.provenance.append_time_ms
+    composer = SnapshotComposer(snapshot_id, wall_ms=wall_ms)
+    yield composer.header(
+        last_contained_log_timestamp=wall_ms,
+        kraft_version=None if voters is None else KRaftVersionRecord(k_raft_version=1),
+        voters=voters,
+    )
+    yield from composer.data(snapshot_records(image))
+    yield composer.footer()
+
+
+@contextlib.contextmanager
+def creating_directory(files: Files, target: Path, meta: MetaProperties) -> Iterator[None]:
+    """Creates a metadata directory, and replaces the files of an interrupted attempt.
+
+    meta.properties is put in place last, after the block has written the other files.
+    """
+    with claiming_directory(files, target), staging_meta(files, target, meta):
+        yield
+
+
+@contextlib.contextmanager
+def claiming_directory(files: Files, target: Path) -> Iterator[None]:
+    """Locks a missing, empty or unfinished directory, and removes what an interrupted attempt has left."""
+    with failing_storage("Creating the directory", target):
+        files.make_directory(target)
+        check_can_create(files, target)
+        with DirectoryLock.held(files, target):
+            check_can_create(files, target)  # another command may have finished before the lock was taken
+            for name in occupants(files.names(target)):
+                if name != MYID:  # the operator may have written it
+                    files.remove(target / name)
+            yield
+
+
+def is_unfinished(files: Files, directory: Path) -> bool:
+    """Tells whether a directory has nothing but the partial output of an interrupted recovery or restore."""
+    try:
+        names = files.names(directory)
+    except OSError:
+        return False
+    return STAGED_META in names and all(_LEFTOVER.fullmatch(name) for name in occupants(names))
+
+
+def check_is_empty(files: Files, target: Path) -> None:
+    if names := occupants(files.names(target)):
+        raise occupied(target, f"it holds {names[0]}")
+
+
+def check_can_create(files: Files, target: Path) -> None:
+    if not is_unfinished(files, target):
+        check_is_empty(files, target)
+
+
+def occupied(target: Path, why: str) -> AlreadyFormatted:
+    return AlreadyFormatted(
+        "The directory is not empty",
+        where=target,
+        why=f"{why}; existing files are never overwritten",
+        remedy="name another directory, or move this one away",
+    )
