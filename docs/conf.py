@@ -23,8 +23,8 @@ include_patterns = [
     "tests/README.md",
     *(f"{name}.md" for name in ("ARCHITECTURE", "CHANGELOG", "CONTRIBUTING", "GLOSSARY", "README")),
 ]
-# Sphinx walks every folder that is not excluded, and tools/quorate is a looping link.
-exclude_patterns = [".*", "build", "data", "tools"]
+# Sphinx walks every folder that is not excluded.
+exclude_patterns = [".*", "build", "data", "quorate", "tools"]
 
 myst_heading_anchors = 6
 smartquotes = False  # they would turn --option into a dash

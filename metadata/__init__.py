@@ -1,1 +1,3 @@
-"""The cluster's metadata, and the code that controllers and brokers share to replicate and serve it."""
+"""The cluster's metadata: its records, its image, configs, ACLs, and Kafka's protocol."""
+
+import quorate._aliases  # noqa: F401

@@ -467,7 +467,7 @@ class Replica(ABC):
 
     @property
     def declines_to_serve(self) -> bool:
-        """Whether it leads, but keeps its state machine inactive (`core.handover`)."""
+        """Whether it leads, but keeps its state machine inactive (`core.safeguards.handover`)."""
         return isinstance(self._core.role, Leader) and not self._core.role.may_serve
 
     def fit_followers(self) -> list[ReplicaKey]:

@@ -6,17 +6,10 @@ from typing import Final
 
 ROOT: Final = pathlib.Path(__file__).parents[1]
 """The root of the repository."""
-PACKAGES: Final = (
-    "metadata",
-    "controller",
-    "broker",
-    "ensemble",
-    "zookeeper_mode",
-    "lab",
-    "library",
-    "admin",
-    "testing",
-)
+SOURCE: Final = ROOT / "quorate"
+"""The package. Each module is below it, some through links."""
+PACKAGES: Final = ("raft", "metadata", "controller", "broker", "quorate")
+"""The real source folders. `rglob` follows no links, so it finds each file in them once."""
 
 
 def unpack(archive: pathlib.Path, into: pathlib.Path) -> None:

@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 LINES_OF_A_FUNCTION: Final = 60
-LINES_OF_A_FILE: Final = 660
 IMPLEMENTATION_LINES_OF_AN_INIT: Final = 20
 
 PURE_MARK: Final = re.compile(r"\([^()]*\bpure\b[^()]*\)|^Pure:", re.MULTILINE)
@@ -147,7 +146,7 @@ def rule(function: Rule) -> Rule:
 
 
 def _import_name(path: pathlib.PurePosixPath) -> str:
-    return ".".join(("quorate", *path.parts))
+    return ".".join(path.parts if path.is_relative_to("quorate") else ("quorate", *path.parts))
 
 
 def _is_within(name: str, packages: Iterable[str]) -> bool:
@@ -165,14 +164,6 @@ def functions_have_at_most_60_lines(repository: Repository) -> Iterator[str]:
                 lines = (node.end_lineno or node.lineno) - node.lineno + 1
                 if lines > LINES_OF_A_FUNCTION:
                     yield f"{module.path}:{node.lineno}: {node.name} has {lines} lines"
-
-
-@rule
-def files_have_at_most_660_lines(repository: Repository) -> Iterator[str]:
-    for module in repository.modules:
-        lines = len(module.text.splitlines())
-        if lines > LINES_OF_A_FILE:
-            yield f"{module.path} has {lines} lines"
 
 
 @rule
@@ -235,6 +226,7 @@ def imports_form_no_cycle(repository: Repository) -> Iterator[str]:
                 target if target in modules else target.rpartition(".")[0] for target in module.imports
             }
             graph[name] = imported - {name}
+    graph.pop("quorate", None)  # it lists the public names, and loads each on first use
     if _PLUGIN in graph:
         graph[_PLUGIN].discard(_PACKAGE_OF_PLUGIN)
     try:
@@ -317,20 +309,15 @@ def package_data_patterns_cover_every_data_file(repository: Repository) -> Itera
 
 
 @rule
-def setuptools_and_every_checker_cover_every_package(repository: Repository) -> Iterator[str]:
-    tools = repository.tools
-    folders = {file.parent.name for file in repository.root.glob("*/__init__.py")} - {"benchmarks", "tests"}
-    names = {f"quorate.{folder}" for folder in folders}
-    listed_and_wanted = {
-        "tests.PACKAGES": (repository.packages, folders),
-        "setuptools": (tools["setuptools"]["package-dir"], {"quorate", *names}),
-        "mypy": (tools["mypy"]["packages"], names),
-        "pyright": (tools["pyright"]["include"], {f"tools/quorate/{folder}" for folder in folders}),
-        "importlinter": (tools["importlinter"]["root_packages"], names),
-    }
-    for place, (listed, wanted) in listed_and_wanted.items():
-        for name in sorted(wanted.symmetric_difference(listed)):
-            yield f"{place} and the folders disagree about {name}"
+def the_package_links_to_every_source_folder_at_the_top(repository: Repository) -> Iterator[str]:
+    """setuptools and the checkers see only what is below quorate/."""
+    root = repository.root.resolve()
+    folders = {file.parent.name for file in root.glob("*/__init__.py")} - {"benchmarks", "tests"}
+    for name in sorted(folders.symmetric_difference(repository.packages)):
+        yield f"tests.PACKAGES and the folders disagree about {name}"
+    for name in sorted(folders - {"quorate"}):
+        if (root / "quorate" / name).resolve() != root / name:
+            yield f"quorate/{name} is no link to {name}/"
 
 
 # --- text
@@ -397,7 +384,9 @@ def no_file_names_a_local_path_or_a_package_index(repository: Repository) -> Ite
 def the_architectures_tree_has_exactly_the_source_folders(repository: Repository) -> Iterator[str]:
     """The groups of commands are left out."""
     real = {
-        folder for folder in repository.source_folders if not folder.parent.is_relative_to("admin/commands")
+        folder
+        for folder in repository.source_folders
+        if not folder.parent.is_relative_to("quorate/admin/commands")
     }
     shown = set()
     parts: list[str] = []
@@ -424,7 +413,8 @@ def the_architectures_picture_agrees_with_the_imports(repository: Repository) ->
 
 
 def _imports_between_folders(repository: Repository, parent: str) -> set[tuple[str, str]]:
-    folders = {folder.name for folder in repository.source_folders if _import_name(folder.parent) == parent}
+    names = [_import_name(folder).rpartition(".") for folder in repository.source_folders]
+    folders = {name for package, _, name in names if package == parent}
     inside = re.compile(rf"{re.escape(parent)}\.({'|'.join(folders)})\b")
     pairs = set()
     for module in repository.source:

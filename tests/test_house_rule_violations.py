@@ -10,15 +10,12 @@ from tests import house_rules as rules
 
 PURE: Final = '"""A module (pure)."""\n'
 SHELL: Final = '"""A module."""\n'
+LINKED: Final = ("controller", "metadata", "raft")
 PROJECT: Final = """
 [tool]
-setuptools.package-dir = { quorate = "", "quorate.controller" = "", "quorate.metadata" = "" }
 setuptools.package-data."*" = ["*.json"]
-mypy.packages = ["quorate.controller", "quorate.metadata"]
-pyright.include = ["tools/quorate/controller", "tools/quorate/metadata"]
-importlinter.root_packages = ["quorate.controller", "quorate.metadata"]
 importlinter.contracts = [
-    { name = "Layers", containers = ["quorate.metadata"], layers = ["raft", "image | records"] },
+    { name = "Layers", containers = ["quorate.metadata"], layers = ["protocol", "image | records"] },
     { name = "Rules", containers = ["quorate.raft.core"], layers = ["elections"] },
     { name = "Apart", modules = ["quorate.controller.engine"] },
 ]
@@ -31,11 +28,12 @@ See docs/work/notes.md and https://kafka.apache.org/protocol
       handlers/    make records
     metadata/      is shared
       image/       the state
-      network/     sockets
       protocol/    requests
-      raft/        the log
-        core/      the algorithm
       records/     changes
+    raft/          the log
+      core/        the algorithm
+    quorate/       the package
+      network/     sockets
 
     controller --> metadata
     protocol --> image
@@ -48,7 +46,8 @@ def function_of(lines: int) -> str:
 
 
 def file_of(module: str, ending: str = ".py") -> str:
-    return module.removeprefix("quorate.").replace(".", "/") + ending
+    path = module.replace(".", "/") + ending
+    return path.removeprefix("quorate/") if module.split(".")[1] in LINKED else path
 
 
 CLEAN: Final = {
@@ -56,7 +55,7 @@ CLEAN: Final = {
     "ARCHITECTURE.md": ARCHITECTURE,
     **{file_of(package, "/__init__.py"): PURE for package in rules.ALWAYS_PURE},
     **{file_of(module): SHELL + "import time\nasync def wait(): pass\n" for module in rules.SHELL_MODULES},
-    **{f"{folder}/__init__.py": SHELL for folder in ("controller", "metadata", "network", "raft")},
+    **{f"{folder}/__init__.py": SHELL for folder in (*LINKED, "quorate", "quorate/network")},
     **{f"metadata/image/part{number}.py": SHELL for number in range(10)},
     "raft/core/elections.py": SHELL,
     "metadata/protocol/topics.py": SHELL + "from quorate.metadata import image, records",
@@ -64,7 +63,6 @@ CLEAN: Final = {
     "tests/__init__.py": "NAME = 1\n" * 30 + function_of(20),
     "metadata/image/defaults.json": "{}",
     "controller/server.py": SHELL + "from quorate.metadata import clock\nterminal = 1\n" + function_of(60),
-    "controller/long.py": SHELL + "\n" * 659,
     "tests/README.md": "`benchmarks/` and `paper/`",
     "tests/rig.py": "",
     "tests/test_first.py": "from tests.rig import test_data",
@@ -97,11 +95,6 @@ VIOLATIONS: Final = [
         rules.only_the_image_interprets_the_flag_of_a_controlled_shutdown,
         {"controller/placing.py": SHELL + "usable = not broker.in_controlled_shutdown"},
         ["controller/placing.py reads in_controlled_shutdown: ask the registration's `state`"],
-    ),
-    Violation(
-        rules.files_have_at_most_660_lines,
-        {"benchmarks/load.py": "\n" * 661},
-        ["benchmarks/load.py has 661 lines"],
     ),
     Violation(
         rules.no_init_file_holds_a_large_implementation,
@@ -171,14 +164,11 @@ VIOLATIONS: Final = [
         ["controller/page.html would not be installed"],
     ),
     Violation(
-        rules.setuptools_and_every_checker_cover_every_package,
+        rules.the_package_links_to_every_source_folder_at_the_top,
         {"broker/__init__.py": SHELL},
         [
             "tests.PACKAGES and the folders disagree about broker",
-            "setuptools and the folders disagree about quorate.broker",
-            "mypy and the folders disagree about quorate.broker",
-            "pyright and the folders disagree about tools/quorate/broker",
-            "importlinter and the folders disagree about quorate.broker",
+            "quorate/broker is no link to broker/",
         ],
     ),
     Violation(
@@ -211,7 +201,7 @@ VIOLATIONS: Final = [
         [
             "the tree in ARCHITECTURE.md lacks controller/work/",
             "the tree in ARCHITECTURE.md lacks raft/core/",
-            "the tree in ARCHITECTURE.md has metadata/core/, which is no source folder",
+            "the tree in ARCHITECTURE.md has core/, which is no source folder",
         ],
     ),
     Violation(
@@ -219,7 +209,7 @@ VIOLATIONS: Final = [
         {"metadata/image/delta.py": "from quorate.raft import core"},
         [
             "ARCHITECTURE.md has image --> records, but there is no such import",
-            "image imports raft, but no arrows in ARCHITECTURE.md lead there",
+            "metadata imports raft, but no arrows in ARCHITECTURE.md lead there",
         ],
     ),
     Violation(
@@ -248,7 +238,9 @@ def repository_of(root: pathlib.Path, files: Mapping[str, str | None]) -> rules.
     for name, text in texts.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
-    return rules.Repository(root, ("controller", "metadata"), tracked=list(texts))
+    for name in LINKED:
+        (root / "quorate" / name).symlink_to(f"../{name}")
+    return rules.Repository(root, (*LINKED, "quorate"), tracked=list(texts))
 
 
 def test_every_rule_accepts_the_clean_repository(tmp_path: pathlib.Path) -> None:

@@ -1,40 +1,36 @@
 """Checks that a distribution or an installation has every module and data file of the source, and nothing else.
 
-    python -P tools/check_package.py DIST…    wheels and sdists
-    python -P tools/check_package.py          this Python's installation, editable or not; imports every module
-
-Without `-P`, the link tools/quorate would be on the import path.
+python -P tools/check_package.py DIST…    wheels and sdists
+python -P tools/check_package.py          this Python's installation, editable or not; imports every module
 """
 
 import importlib
 import importlib.resources
 import importlib.util
+import os
 import sys
 import tarfile
-import tomllib
 import zipfile
 from collections.abc import Iterable
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-FOLDERS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]["package-dir"]
 SDIST_FILES = {"LICENSE", "MANIFEST.in", "NOTICE", "PKG-INFO", "README.md", "pyproject.toml", "setup.cfg"}
 
 
-def files_below(folder: Path) -> list[str]:
-    files = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
-    # docs.d is a link, which rglob does not follow.
-    pages = (path.relative_to(folder) for path in folder.glob("docs.d/*.md"))
-    return [path.as_posix() for path in {*files, *pages} if "__pycache__" not in path.parts]
+def package_files(package: Path) -> list[str]:
+    """Returns the paths of a package's files from its parent. Of the manual, only the pages count."""
+    walk = os.walk(package, followlinks=True)
+    paths = [Path(folder, name).relative_to(package.parent) for folder, _, names in walk for name in names]
+    return [
+        path.as_posix()
+        for path in paths
+        if "__pycache__" not in path.parts and (path.suffix == ".md" or "docs.d" not in path.parts)
+    ]
 
 
-def source_files() -> dict[str, str]:
-    """The path of each file in an installation, and its path in the repository."""
-    return {
-        f"{package.replace('.', '/')}/{name}": f"{folder}/{name}"
-        for package, folder in FOLDERS.items()
-        for name in files_below(ROOT / folder)
-    }
+def source_files() -> list[str]:
+    return package_files(ROOT / "quorate")
 
 
 def differences(expected: Iterable[str], actual: Iterable[str]) -> list[str]:
@@ -51,20 +47,14 @@ def check_wheel(path: Path) -> list[str]:
 def check_sdist(path: Path) -> list[str]:
     with tarfile.open(path) as sdist:
         names = [member.name.partition("/")[2] for member in sdist if not member.isdir()]
-    expected = {*source_files().values(), *SDIST_FILES}
+    expected = {*source_files(), *SDIST_FILES}
     return differences(expected, (name for name in names if ".egg-info/" not in name))
 
 
 def check_installation() -> list[str]:
-    installed = [
-        f"{package.replace('.', '/')}/{name}"
-        for package in FOLDERS
-        if importlib.util.find_spec(package)
-        for name in files_below(Path(str(importlib.resources.files(package))))
-    ]
+    installed = package_files(Path(str(importlib.resources.files("quorate"))))
     # An editable installation must not expose the repository's folders under other names.
-    folders = [path.parent.name for path in ROOT.glob("*/__init__.py")]
-    for name in {*folders, *(f"quorate.{folder}" for folder in folders)} - FOLDERS.keys():
+    for name in {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"quorate"}:
         spec = importlib.util.find_spec(name)
         if spec and spec.origin and Path(spec.origin).resolve().parent.parent == ROOT:
             installed.append(name)

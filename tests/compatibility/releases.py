@@ -7,7 +7,7 @@ import sys
 import tarfile
 from typing import Final
 
-from tests import ROOT
+from tests import PACKAGES, ROOT
 
 COMMITS: Final = {
     "0.1.0-first": "0491d6f",
@@ -21,7 +21,7 @@ COMMITS: Final = {
 """Oldest first. Two releases had the number 0.1.0."""
 RELEASES: Final = tuple(COMMITS)
 
-_PACKAGES: Final = {
+_FOLDERS_BEFORE_0_7: Final = {
     "admin",
     "broker",
     "controller",
@@ -57,7 +57,10 @@ def extract(tree: str, directory: pathlib.Path, *paths: str) -> None:
 def check_out(release: str, directory: pathlib.Path) -> pathlib.Path:
     """Takes a release's number or a commit, and returns the directory, for PYTHONPATH."""
     commit = COMMITS.get(release, release)
-    packages = _PACKAGES.intersection(_git("ls-tree", "--name-only", commit).decode().split())
+    if _git("ls-tree", commit, "raft"):
+        extract(commit, directory, *PACKAGES, "docs")
+        return directory
+    packages = _FOLDERS_BEFORE_0_7.intersection(_git("ls-tree", "--name-only", commit).decode().split())
     extract(commit, directory / "quorate", *sorted(packages))
     if _git("ls-tree", commit, "tools/package"):
         # Python 3.14 refuses to extract the link to the manual, which points outside the directory.

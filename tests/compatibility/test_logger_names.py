@@ -1,4 +1,4 @@
-"""Operators set log levels by the names of loggers. Some are named after their module, so a move would rename them."""
+"""Operators set log levels by the names of loggers. Some are the former paths of their modules."""
 
 import functools
 import io
@@ -87,7 +87,7 @@ def test_a_released_name_still_sets_the_level_of_its_logger(written, monkeypatch
 
 
 def test_every_logger_is_listed_before_its_first_line():
-    unused = runpy.run_path(str(ROOT / "server/log_levels.py"))["LOG_LEVELS"]
+    unused = runpy.run_path(str(ROOT / "quorate/server/log_levels.py"))["LOG_LEVELS"]
 
     assert unused.all().keys() == {"root", *declared_names()}, "update LOGGERS in log_levels.py"
 

@@ -21,7 +21,7 @@ from quorate.metadata.image.changes import difference
 from quorate.metadata.image.writer import digest
 from quorate.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.zookeeper.kafka_znodes.writer import writes
-from tests import ROOT
+from tests import SOURCE
 from tests.completeness.sample_log import RECORDS, Step, batches_of, steps
 
 
@@ -162,7 +162,7 @@ def test_a_reader_notices_every_change_from_which_it_is_not_exempt(reader):
         f"{part} after a {record.__name__}" for record, part in missed if not exempt & {record, part}
     ]
 
-    assert (ROOT / reader.file).exists()
+    assert (SOURCE / reader.file).exists()
     assert not forgotten, (
         f"{reader.file} ignores the change of {forgotten}. Handle it there, or give READERS in "
         f"tests/completeness/test_image_parts.py the reason for an exemption. {reader.hint}"

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.ensemble import invariants
 from quorate.metadata.errors import InvariantViolated
-from tests import ROOT
+from tests import SOURCE
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs.zookeeper_requests import create
 
@@ -98,7 +98,7 @@ def test_only_its_owner_assigns_to_a_part_of_a_connection():
     assert written_parts("lease.ends_ms = 0\nconnection.outbox.size_bytes += 1") == {"lease", "outbox"}
     writers = {
         (part, path.name)
-        for path in (ROOT / "ensemble").rglob("*.py")
+        for path in (SOURCE / "ensemble").rglob("*.py")
         for part in written_parts(path.read_text(encoding="utf-8"))
     }
 

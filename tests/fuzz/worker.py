@@ -19,7 +19,7 @@ import atheris
 import cbor2
 from atheris.instrument_bytecode import patch_code
 
-from tests import ROOT
+from tests import SOURCE
 from tests.fuzz import findings
 from tests.fuzz.campaign import Campaign
 from tests.fuzz.target import Target, load
@@ -45,7 +45,7 @@ _EXTREMES: Final = (
 
 def instrument(target: Target) -> None:
     """Instruments the functions that exist now. An import hook would miss the generated ones."""
-    sources = tuple(str(ROOT / source) for source in target.sources)
+    sources = tuple(str(SOURCE / source) for source in target.sources)
     patched = functools.cache(lambda _, code: patch_code(code, trace_dataflow=True))
     for function in gc.get_objects():
         if type(function) is types.FunctionType:

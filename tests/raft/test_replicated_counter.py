@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import trio.testing
 
-PROGRAM = pathlib.Path(__file__).parents[3] / "examples" / "replicated_counter.py"
+PROGRAM = pathlib.Path(__file__).parents[2] / "examples" / "replicated_counter.py"
 
 
 def story(crashed):

@@ -169,9 +169,12 @@ def lines_of_code(source: str) -> int:
 
 @functools.cache
 def _size(package: str, without: str = "") -> str:
+    top = resources.files(package)
+    folders = [top, *(entry for entry in top.iterdir() if entry.is_dir())]
     files = [
         file
-        for file in resources.files(package).iterdir()
+        for folder in folders
+        for file in folder.iterdir()
         if file.name.endswith(".py") and file.name != without
     ]
     return f"{sum(lines_of_code(file.read_text(encoding='utf-8')) for file in files):,}"

@@ -56,7 +56,7 @@ def test_an_error_that_cites_a_page_says_how_to_read_it(capsys):
 
 
 def test_every_page_and_section_that_the_source_cites_is_installed():
-    sources = ((ROOT / path).read_text() for path in source_files().values() if path.endswith(".py"))
+    sources = ((ROOT / path).read_text() for path in source_files() if path.endswith(".py"))
     cited = {citation for source in sources if "docs/" in source for citation in manual.citations(source)}
     installed = set()
     for path in manual.pages().values():

@@ -10,7 +10,8 @@ from tests.e2e.junit.worker import shim_command
 
 PARTS: Final = ("gate", "sample", "kills", "whole")
 CODE: Final = (
-    "admin/**/*.py",
+    *(f"quorate/{folder}/**/*.py" for folder in ("admin", "network", "server", "zookeeper")),
+    "raft/**/*.py",
     "controller/**/*.py",
     "metadata/**/*.py",
     "tests/e2e/junit/*.java",

@@ -10,8 +10,8 @@ from tests.e2e.junit import verdicts
 from tests.e2e.junit.worker import CannotRunError, shim_command
 
 CODE: Final = (
-    "admin/**/*.py",
-    "ensemble/**/*.py",
+    *(f"quorate/{folder}/**/*.py" for folder in ("admin", "ensemble", "network", "server", "zookeeper")),
+    "raft/**/*.py",
     "metadata/**/*.py",
     "tests/e2e/junit/*.java",
     "tests/e2e/zookeeper_suite/shim/**/*.java",

@@ -9,7 +9,7 @@ import pytest
 from quorate.raft.core import state
 
 FOLDER = Path(state.__file__).parent
-RULE_MODULES = [path for path in sorted(FOLDER.glob("*.py")) if "state import CoreState" in path.read_text()]
+RULE_MODULES = [path for path in sorted(FOLDER.rglob("*.py")) if "state import CoreState" in path.read_text()]
 MUTATORS = {"add", "append", "clear", "discard", "intersection_update", "pop", "setdefault", "update"}
 MUTATORS |= {"on_arriving", "on_commit", "on_complete", "wake_by"}
 PART_OF = {
@@ -55,7 +55,7 @@ def test_rule_module_lists_exactly_the_fields_that_it_writes(path):
 
 
 def test_every_module_with_rules_is_checked():
-    with_rules = [path for path in FOLDER.glob("*.py") if "core: CoreState" in path.read_text()]
+    with_rules = [path for path in FOLDER.rglob("*.py") if "core: CoreState" in path.read_text()]
 
     assert len(with_rules) >= 14
     assert set(with_rules) <= set(RULE_MODULES)

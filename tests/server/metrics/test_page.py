@@ -150,7 +150,7 @@ def test_metric_names_follow_the_conventions_of_prometheus(role) -> None:  # typ
 
 
 def test_alerts_name_metrics_that_exist() -> None:
-    rules = (pathlib.Path(__file__).parents[4] / "configs/deploy/prometheus/alerts.yml").read_text()
+    rules = (pathlib.Path(__file__).parents[3] / "configs/deploy/prometheus/alerts.yml").read_text()
     names = {family.name for role in ("controller", "broker") for family in families(role)}  # type: ignore[arg-type]
 
     names |= {family.name for family in declared_in(member_metrics)}

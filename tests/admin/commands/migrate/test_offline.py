@@ -33,7 +33,7 @@ from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secre
 from quorate.zookeeper.tree_dump import Dump, dump_lines
 from quorate.zookeeper.tree_loading import load_tree
 from quorate.zookeeper.znodes import Create, SetData
-from tests import ROOT
+from tests import SOURCE
 from tests.admin.command import check_golden, dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES, check_documented
 from tests.admin.offline_migration.hosts import FIRST, Host, batch
@@ -358,8 +358,8 @@ def test_convert_withholds_controllers_files_that_lack_a_secret(run, convert, tm
 
 def test_every_command_that_a_remedy_names_exists(run):
     sources = [
-        *(ROOT / "admin" / "offline_migration").rglob("*.py"),
-        *(ROOT / "admin/commands/migrate/offline").glob("*.py"),
+        *(SOURCE / "admin" / "offline_migration").rglob("*.py"),
+        *(SOURCE / "admin/commands/migrate/offline").glob("*.py"),
     ]
     pattern = r"\bquorate ((?:migrate offline|[a-z]+) [a-z][a-z-]+)"
     named = {command for path in sources for command in re.findall(pattern, path.read_text())}
