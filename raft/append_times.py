@@ -1,6 +1,6 @@
 """Looks up and caches the append time of the log batch that ends at an offset (pure).
 
-`core.safeguards.reverted_log` compares these times between replicas. They reveal different records at the same offset and
+`safeguards.reverted_log` compares these times between replicas. They reveal different records at the same offset and
 epoch, which can occur after disks were restored from old copies.
 """
 

@@ -28,7 +28,7 @@ class ReplicaLimits:
     records_at_once: int = 64
     """The state machine gets this many records in one call, or one larger batch that it has prepared in steps."""
     far_behind_records: int = 50_000
-    """The backlog at which a replica is far behind: its replay takes longer than an election (`core.safeguards.handover`)."""
+    """The backlog at which a replica is far behind: its replay outlasts an election (`safeguards.handover`)."""
     suspended_inbox: int = 1_000
     """A suspended replica drops the requests beyond this many: their senders have timed out long ago."""
     observer_outlives_replay: bool = False

@@ -1,13 +1,13 @@
 """Connections to the other replicas: sends the core's requests, and puts the results into its inbox (shell).
 
 One link per address and expected replica, connected on demand. A peer reports its identity when the connection opens;
-another replica gets no requests (`core.safeguards.addresses`). A link never retries: the core decides whether and when to do so,
-and needs to know immediately that a connection was refused (REFUSED) or broke (RESET).
+another replica gets no requests (`safeguards.addresses`). A link never retries: the core decides whether and when to
+do so, and needs to know immediately that a connection was refused (REFUSED) or broke (RESET).
 
 The encoding of a fetch depends on the connection: a Kafka controller gets it in its own `Dialect`.
 
-The response to a fetch is awaited while its bytes arrive (`core.flow_control.transfers`). If the core has given up on it, the
-connection is closed: the rest would take the link, and later requests would wait for it.
+The response to a fetch is awaited while its bytes arrive (`flow_control.transfers`). If the core has given up on it,
+the connection is closed: the rest would take the link, and later requests would wait for it.
 """
 
 from collections.abc import Callable

@@ -467,8 +467,8 @@ class Replica(ABC):
 
     @property
     def declines_to_serve(self) -> bool:
-        """Whether it leads, but keeps its state machine inactive (`core.safeguards.handover`)."""
-        return isinstance(self._core.role, Leader) and not self._core.role.may_serve
+        """Whether it leads, but keeps its state machine inactive (`safeguards.handover`)."""
+        return isinstance(self._core.role, Leader) and not self._core.role.handover.may_serve
 
     def fit_followers(self) -> list[ReplicaKey]:
         """Returns the voters that fetch from this leader, and would serve in its place."""

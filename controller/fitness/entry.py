@@ -1,9 +1,9 @@
 """Decides which addresses a voter may publish in its entry in the voter set (pure).
 
 An untested address never replaces a working one. A Quorate leader tests the address of the first listener
-(`raft/core/safeguards/addresses.py`). A Kafka leader tests nothing, and no leader tests additional listeners. In those cases
-the voter can only connect to itself, which does not prove that other hosts can. So it keeps the logged address
-while that works.
+(`raft/core/safeguards/addresses.py`). A Kafka leader tests nothing, and no leader tests additional listeners. In
+those cases the voter can only connect to itself, which does not prove that other hosts can. So it keeps the logged
+address while that works.
 
 A Kafka broker exits if its leader's entry lacks the listener that it uses. So a listener is removed from the entry
 only when no other voter has it.

@@ -117,7 +117,7 @@ def _poll_unattached(core: CoreState, role: Unattached, deadline: int | None, no
 
 def _poll_follower(core: CoreState, role: Follower, now_ms: int) -> None:
     overdue = role.fetch_deadline_ms <= now_ms
-    suspected = role.suspect_at_ms is not None and role.suspect_at_ms <= now_ms
+    suspected = role.suspicion.suspect_at_ms is not None and role.suspicion.suspect_at_ms <= now_ms
     if not (overdue or suspected) or not core.may_start_election:
         return  # an observer that cannot reach its leader fetches from the bootstrap servers instead
     _ask_for_pre_votes(core, Why.FETCH_TIMEOUT if overdue else Why.SUSPICION, now_ms)
@@ -248,9 +248,9 @@ def _maybe_become_leader(core: CoreState, role: Candidate, now_ms: int) -> None:
         if core.voters.ids == (core.id,)
         else now_ms + core.election_timeout_factor * config.fetch_timeout_ms * 3 // 2,
         endpoint=addresses.own_endpoint(core),
-        began_ms=core.wall_ms(now_ms),
-        may_serve=core.fitness is Fitness.FIT and not core.handover.preferred_voters,
     )
+    leader.comparison.began_ms = core.wall_ms(now_ms)
+    leader.handover.may_serve = core.fitness is Fitness.FIT and not core.handover.preferred_voters
     election = ElectionState(core.election.epoch, core.id, core.election.voted)
     core.become(Why.VOTES_WON, leader, election, now_ms)
     core.elections_lost = 0
@@ -387,8 +387,10 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
 def _cancel_fetch_timeout_extension(core: CoreState, now_ms: int) -> None:
     """Stops a partly received response from extending the fetch timeout, since another voter has lost the leader."""
     role = core.role
-    if isinstance(role, Follower) and role.arriving_ms is not None:
-        role.fetch_deadline_ms = min(role.fetch_deadline_ms, role.heard_ms + core.config.fetch_timeout_ms)
+    if isinstance(role, Follower) and role.transfer.arriving_ms is not None:
+        role.fetch_deadline_ms = min(
+            role.fetch_deadline_ms, role.transfer.heard_ms + core.config.fetch_timeout_ms
+        )
 
 
 def _after_rejection(core: CoreState, request: VoteRequest, now_ms: int) -> None:
@@ -531,9 +533,10 @@ def on_begin_quorum_epoch(
         addresses.on_leader_announced(core, endpoint)
         role = core.role
         if isinstance(role, Follower):
-            role.heard_ms = now_ms
+            role.transfer.heard_ms = now_ms
             receiving = (
-                role.arriving_ms is not None and now_ms - role.arriving_ms < core.config.fetch_timeout_ms
+                role.transfer.arriving_ms is not None
+                and now_ms - role.transfer.arriving_ms < core.config.fetch_timeout_ms
             )
         if request.new_endpoint is not None:
             new_endpoint_works = addresses.try_new_endpoint(core, leader, request.new_endpoint, now_ms)

@@ -94,8 +94,8 @@ def _fetch(core: CoreState, now_ms: int) -> None:
         max_bytes=core.request_size.of(core.config.fetch_max_bytes),
         high_watermark=Offset(-1) if core.high_watermark is None else core.high_watermark,
         history_id=core.election.history_id,
-        accepted_by=role.accepted_by if isinstance(role, Follower) else None,
-        objects=isinstance(role, Follower) and role.objects,
+        accepted_by=role.comparison.accepted_by if isinstance(role, Follower) else None,
+        objects=isinstance(role, Follower) and role.comparison.objects,
         read_round=role.read_round if isinstance(role, Follower) else 0,
         is_static_voter=bool(core.config.static_voters),
     )
@@ -117,7 +117,7 @@ def _max_wait_ms(core: CoreState, now_ms: int) -> int:
 def _fetch_peer(core: CoreState, now_ms: int) -> Peer | None:
     """Returns the peer to fetch from: the leader, or any server for an observer without a reachable leader."""
     role = core.role
-    if isinstance(role, Follower) and (core.is_voter or not role.reconnecting):
+    if isinstance(role, Follower) and (core.is_voter or not role.suspicion.reconnecting):
         return addresses.leader_of(core, role)
     return addresses.any_server(core)
 
@@ -135,9 +135,9 @@ def on_response_arriving(core: CoreState, event: ResponseArriving, now_ms: int) 
     )
     core.request_size.on_arriving(event.bytes_per_s, min(config.request_timeout_ms, config.fetch_timeout_ms))
     if isinstance(role, Follower) and not role.leader_resigned:
-        heard_ms = now_ms if role.arriving_ms is None else role.heard_ms
+        heard_ms = now_ms if role.transfer.arriving_ms is None else role.transfer.heard_ms
         core.on_leader_response(role, now_ms)
-        role.heard_ms, role.arriving_ms = heard_ms, now_ms
+        role.transfer.heard_ms, role.transfer.arriving_ms = heard_ms, now_ms
 
 
 def on_fetch_response(
@@ -190,8 +190,8 @@ def on_fetch_response(
     elif response.snapshot_id is not None:
         snapshots.begin(core, role, response.snapshot_id)
     else:
-        if role.accepted_by is None:
-            role.accepted_by = response.began_ms or UNKNOWN_TIME
+        if role.comparison.accepted_by is None:
+            role.comparison.accepted_by = response.began_ms or UNKNOWN_TIME
         if core.request_size.limit is not None:
             core.request_size.on_complete(sum(len(batch.data) for batch in response.batches))
         replication.append(core, response.batches)
@@ -206,9 +206,11 @@ def _on_fetch_error(core: CoreState, peer: Peer, response: FetchResponse, now_ms
     denied = response.error is ErrorCode.not_leader_or_follower and response.leader.leader_id is None
     if isinstance(role, Follower) and peer.id == role.leader_id and denied:
         _on_leader_denies(core, role, now_ms)
-        role.reconnecting = role.reconnecting or not core.is_voter  # an observer tries another server next
+        role.suspicion.reconnecting = (
+            role.suspicion.reconnecting or not core.is_voter
+        )  # an observer tries another server next
     elif isinstance(role, Follower) and response.leader.leader_id == role.leader_id:
-        role.reconnecting = False  # another replica reports it as leader: it may respond again
+        role.suspicion.reconnecting = False  # another replica reports it as leader: it may respond again
         addresses.on_advertised(core, core.leader_key(role), response.leader.endpoint)
 
 
@@ -235,10 +237,10 @@ def on_fetch_failure(core: CoreState, peer: Peer, failure: PeerFailure, now_ms: 
     core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
     role = core.role
     if isinstance(role, Follower) and peer.id == role.leader_id:
-        role.accepted_by = None  # another process may answer the next Fetch
+        role.comparison.accepted_by = None  # another process may answer the next Fetch
         _on_leader_connection_lost(core, role, failure, now_ms)
         if not core.is_voter:
-            role.reconnecting = True  # an observer tries another server next
+            role.suspicion.reconnecting = True  # an observer tries another server next
     elif not isinstance(role, Follower):
         core.fetch_at_ms = now_ms + _RETRY_WITHOUT_LEADER_MS
     if failure is PeerFailure.TIMED_OUT and not core.is_voter:
@@ -323,8 +325,8 @@ def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
 
 def _on_leader_connection_lost(core: CoreState, role: Follower, failure: PeerFailure, now_ms: int) -> None:
     """Reconnects after the first reset. Suspects the leader after a second reset or a refused connection."""
-    if failure is PeerFailure.RESET and not role.reconnecting:
-        role.reconnecting = True
+    if failure is PeerFailure.RESET and not role.suspicion.reconnecting:
+        role.suspicion.reconnecting = True
         core.fetch_at_ms = now_ms
         return
     if failure is PeerFailure.REFUSED:
@@ -341,10 +343,14 @@ def _on_leader_denies(core: CoreState, role: Follower, now_ms: int) -> None:
 
 def _suspect(core: CoreState, role: Follower, why: str, now_ms: int) -> None:
     """Schedules an early pre-vote, because the leader seems to be down."""
-    if not core.may_start_election or now_ms < role.no_suspicion_before_ms or role.suspect_at_ms is not None:
+    if (
+        not core.may_start_election
+        or now_ms < role.suspicion.no_suspicion_before_ms
+        or role.suspicion.suspect_at_ms is not None
+    ):
         return
-    role.no_suspicion_before_ms = now_ms + core.config.suspicion_interval_ms
-    role.suspect_at_ms = now_ms + _suspicion_delay_ms(core, role)
+    role.suspicion.no_suspicion_before_ms = now_ms + core.config.suspicion_interval_ms
+    role.suspicion.suspect_at_ms = now_ms + _suspicion_delay_ms(core, role)
     if role.has_fetched:  # a dying process may have accepted the connection; the next attempt is refused
         core.fetch_at_ms = now_ms
     core.note(f"suspects leader {role.leader_id}: {why}")

@@ -55,9 +55,9 @@ def _write(core: CoreState, *, was_voter: bool) -> None:
 def poll(core: CoreState, now_ms: int) -> None:
     """Asks the leader to add this replica as a voter, or first to remove its former directory, when that is due."""
     role = _joining_follower(core)
-    if role is None or role.update_at_ms > now_ms:
+    if role is None or role.membership.update_at_ms > now_ms:
         return
-    role.update_at_ms = now_ms + JOIN_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
+    role.membership.update_at_ms = now_ms + JOIN_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
     if core.election.was_voter:
         _note_once(
             core, "was removed from the voters and stays an observer; `add-controller` lets it vote again"
@@ -89,7 +89,7 @@ def poll(core: CoreState, now_ms: int) -> None:
 def deadline(core: CoreState) -> int | None:
     """The time of the next request to join."""
     role = _joining_follower(core)
-    return None if role is None else role.update_at_ms
+    return None if role is None else role.membership.update_at_ms
 
 
 def on_response(
@@ -101,11 +101,13 @@ def on_response(
     if isinstance(request, RemoveVoterRequest):
         request_text = f"to remove voter {request.voter}, its former disk"
         if isinstance(role, Follower) and response.error is ErrorCode.none:
-            role.update_at_ms = now_ms + core.config.retry_backoff_ms
+            role.membership.update_at_ms = now_ms + core.config.retry_backoff_ms
     if response.error is ErrorCode.request_timed_out and isinstance(role, Follower):
-        wait_ms = max(2 * role.join_backoff_ms, _BUSY_BACKOFFS * core.config.retry_backoff_ms)
-        role.join_backoff_ms = min(wait_ms, JOIN_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms)
-        role.update_at_ms = now_ms + role.join_backoff_ms
+        wait_ms = max(2 * role.membership.join_backoff_ms, _BUSY_BACKOFFS * core.config.retry_backoff_ms)
+        role.membership.join_backoff_ms = min(
+            wait_ms, JOIN_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
+        )
+        role.membership.update_at_ms = now_ms + role.membership.join_backoff_ms
     if response.error is ErrorCode.none:
         _note_once(core, f"asked {request_text}: done")
     else:

@@ -37,7 +37,8 @@ from quorate.raft.core.messages import (
     VersionsRequest,
     VersionsResponse,
 )
-from quorate.raft.core.roles import AddressTrial, DuplicateVoter, Follower, Leader, VoterChange
+from quorate.raft.core.role_parts import AddressTrial, DuplicateVoter, VoterChange
+from quorate.raft.core.roles import Follower, Leader
 from quorate.raft.core.safeguards import addresses
 from quorate.raft.core.state import CoreState
 from quorate.raft.core.voters import VoterSet, voter_entry
@@ -67,7 +68,7 @@ def on_add_voter(core: CoreState, token: Token, request: AddVoterRequest, now_ms
     deadline_ms = now_ms + _timeout_ms(core, request.timeout_ms)
     core.note(f"is asked to add voter {request.voter}: requests its versions")
     correlation = core.send(Peer(request.voter.id, endpoint, request.voter), VersionsRequest(), now_ms)
-    role.change = VoterChange(token, request, deadline_ms, correlation=correlation)
+    role.membership.change = VoterChange(token, request, deadline_ms, correlation=correlation)
 
 
 def on_versions(core: CoreState, correlation: Correlation, response: Response, now_ms: int) -> None:
@@ -76,13 +77,13 @@ def on_versions(core: CoreState, correlation: Correlation, response: Response, n
     The new replica is appended if it supports the quorum's kraft.version and has caught up.
     """
     role = core.role
-    if isinstance(role, Leader) and correlation in role.trials:
-        trial = role.trials.pop(correlation)
+    if isinstance(role, Leader) and correlation in role.membership.trials:
+        trial = role.membership.trials.pop(correlation)
         if isinstance(response, VersionsResponse):
             trial.responses[correlation] = response
         _on_address_probed(core, role, trial, correlation, now_ms)
         return
-    change = role.change if isinstance(role, Leader) else None
+    change = role.membership.change if isinstance(role, Leader) else None
     if not isinstance(role, Leader) or change is None or change.correlation != correlation:
         return  # the change has timed out, and its client has the response
     if not isinstance(change.request, AddVoterRequest):
@@ -109,13 +110,13 @@ def on_versions_failure(
     core: CoreState, correlation: Correlation, peer: Peer, failure: PeerFailure, now_ms: int
 ) -> None:
     role = core.role
-    if isinstance(role, Leader) and correlation in role.trials:
-        trial = role.trials.pop(correlation)
+    if isinstance(role, Leader) and correlation in role.membership.trials:
+        trial = role.membership.trials.pop(correlation)
         if correlation == trial.at_new:
             trial.failure = failure
         _on_address_probed(core, role, trial, correlation, now_ms)
         return
-    change = role.change if isinstance(role, Leader) else None
+    change = role.membership.change if isinstance(role, Leader) else None
     if not isinstance(role, Leader) or change is None or change.correlation != correlation:
         return
     core.end_voter_change(
@@ -134,10 +135,10 @@ def on_remove_voter(core: CoreState, token: Token, request: RemoveVoterRequest, 
         code, why = rejection or (ErrorCode.not_leader_or_follower, "This controller is not the leader.")
         core.respond(token, RemoveVoterResponse(leader=core.leader_and_epoch, error=code, message=why))
         return
-    role.change = VoterChange(token, request, now_ms + _timeout_ms(core, request.timeout_ms))
+    role.membership.change = VoterChange(token, request, now_ms + _timeout_ms(core, request.timeout_ms))
     remaining = [entry for node_id, entry in core.voters.voters.items() if node_id != request.voter.id]
     core.note(f"removes voter {request.voter}")
-    role.change.offset = _append(core, VoterSet.of(remaining), now_ms)
+    role.membership.change.offset = _append(core, VoterSet.of(remaining), now_ms)
     _after_append(core, role, now_ms)
 
 
@@ -165,7 +166,7 @@ def on_update_voter(core: CoreState, token: Token, request: UpdateVoterRequest, 
         if address is not None:
             peer = Peer(request.voter.id, address, request.voter, must_identify=not request.is_from_kafka)
             correlation = core.send(peer, VersionsRequest(), now_ms)
-            role.trials[correlation] = trial
+            role.membership.trials[correlation] = trial
             trial.open.add(correlation)
             trial.at_new = trial.at_new or correlation
 
@@ -183,7 +184,7 @@ def _on_address_probed(
         return
     incarnations = {response.incarnation_id for response in trial.responses.values()} - {None}
     if len(incarnations) < 2:
-        role.duplicates.pop(trial.request.voter, None)
+        role.membership.duplicates.pop(trial.request.voter, None)
         _end_trial(core, trial, now_ms)
         return
     voter, listener = trial.request.voter, core.config.listener
@@ -193,7 +194,7 @@ def _on_address_probed(
         f"Neither counts while both run. Stop one of them, and {core.config.remedies.copied_directory}"
     )
     core.warn_once(text)
-    role.duplicates[voter] = DuplicateVoter(
+    role.membership.duplicates[voter] = DuplicateVoter(
         text, now_ms + _DUPLICATE_EXPIRY_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
     )
     core.respond(
@@ -227,7 +228,7 @@ def on_begin_response(core: CoreState, response: Response, now_ms: int) -> None:
     if not isinstance(role, Leader) or not isinstance(response, BeginQuorumEpochResponse):
         return
     if response.new_endpoint_works:
-        role.new_endpoint_works = True
+        role.membership.new_endpoint_works = True
 
 
 # ---- the checks --------------------------------------------------------------------------------------
@@ -241,7 +242,7 @@ def _cannot_change_now(core: CoreState, own: VoterChange | None = None) -> Rejec
             ErrorCode.not_leader_or_follower,
             f"Controller {core.id} is not the leader: {core.leader_and_epoch}.",
         )
-    if role.change is not None and role.change is not own:
+    if role.membership.change is not None and role.membership.change is not own:
         return ErrorCode.request_timed_out, "Another change of the voters is in progress. Try again."
     if not role.high_watermark_known:
         why = "This leader has not committed a record of its epoch yet. Try again."
@@ -375,24 +376,26 @@ def poll(core: CoreState, now_ms: int) -> None:
     """Ends changes that time out, and updates this voter's own entry."""
     role = core.role
     if isinstance(role, Leader):
-        role.duplicates = {
-            voter: duplicates for voter, duplicates in role.duplicates.items() if duplicates.until_ms > now_ms
+        role.membership.duplicates = {
+            voter: duplicates
+            for voter, duplicates in role.membership.duplicates.items()
+            if duplicates.until_ms > now_ms
         }
-        if role.change is not None and role.change.deadline_ms <= now_ms:
-            appended = role.change.offset is not None
+        if role.membership.change is not None and role.membership.change.deadline_ms <= now_ms:
+            appended = role.membership.change.offset is not None
             outcome = "is in the log and may still be committed" if appended else "was not started"
             why = f"The change {outcome}: there was no {'majority' if appended else 'response'} in time."
             core.end_voter_change(role, ErrorCode.request_timed_out, why)
         if core.entry_is_old and _cannot_change_now(core) is None:
             entry = core.own_entry()
             if (
-                not role.new_endpoint_works
+                not role.membership.new_endpoint_works
                 and len(core.voters) > 1
                 and addresses.new_endpoint(core) is not None
             ):
                 entry = attrs.evolve(entry, endpoints=core.voters.voters[core.id].endpoints)
             _replace_entry(core, entry, now_ms)
-    elif isinstance(role, Follower) and role.update_at_ms <= now_ms and _needs_update(core, role):
+    elif isinstance(role, Follower) and role.membership.update_at_ms <= now_ms and _needs_update(core, role):
         _ask_for_update(core, role, now_ms)
 
 
@@ -400,24 +403,30 @@ def deadline(core: CoreState) -> int | None:
     """When `poll` has work, if nothing else happens."""
     role = core.role
     if isinstance(role, Leader):
-        expiry_times = [duplicates.until_ms for duplicates in role.duplicates.values()]
-        return min([*expiry_times, *([] if role.change is None else [role.change.deadline_ms])], default=None)
+        expiry_times = [duplicates.until_ms for duplicates in role.membership.duplicates.values()]
+        return min(
+            [
+                *expiry_times,
+                *([] if role.membership.change is None else [role.membership.change.deadline_ms]),
+            ],
+            default=None,
+        )
     if isinstance(role, Follower) and _needs_update(core, role):
-        return role.update_at_ms
+        return role.membership.update_at_ms
     return None
 
 
 def _needs_update(core: CoreState, role: Follower) -> bool:
     """Whether the leader lacks this voter's entry. A Kafka leader upgrades kraft.version only if it has them all."""
     if core.log.voters.is_static:
-        is_due = core.is_voter and role.has_fetched and not role.has_updated_entry
+        is_due = core.is_voter and role.has_fetched and not role.membership.has_updated_entry
         return is_due and bool(core.own_entry().endpoints)
     return core.entry_is_old
 
 
 def _ask_for_update(core: CoreState, role: Follower, now_ms: int) -> None:
-    role.update_at_ms = now_ms + _UPDATE_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
-    if not role.has_fetched or (role.has_updated_entry and _differs_only_in_order(core)):
+    role.membership.update_at_ms = now_ms + _UPDATE_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
+    if not role.has_fetched or (role.membership.has_updated_entry and _differs_only_in_order(core)):
         return
     request = UpdateVoterRequest(
         epoch=core.election.epoch,
@@ -435,9 +444,9 @@ def on_update_response(core: CoreState, response: Response, now_ms: int) -> None
         return
     # UNSUPPORTED_VERSION comes from a leader that cannot upgrade a static quorum.
     if response.error in (ErrorCode.none, ErrorCode.unsupported_version):
-        role.has_updated_entry = True
+        role.membership.has_updated_entry = True
     elif response.error is ErrorCode.request_timed_out and core.log.voters.is_static:
-        role.update_at_ms = now_ms + _NEW_LEADER_RETRY_MS
+        role.membership.update_at_ms = now_ms + _NEW_LEADER_RETRY_MS
 
 
 def _differs_only_in_order(core: CoreState) -> bool:

@@ -27,7 +27,8 @@ from quorate.raft.core.messages import (
     FetchResponse,
     Response,
 )
-from quorate.raft.core.roles import HeldResponse, Leader, PendingRead, ReadRound
+from quorate.raft.core.role_parts import HeldResponse, PendingRead, ReadRound
+from quorate.raft.core.roles import Leader
 from quorate.raft.core.safeguards import addresses
 from quorate.raft.core.state import CoreState
 
@@ -39,8 +40,8 @@ def on_requested(core: CoreState, read_id: ReadId, now_ms: int) -> None:
         core.effects.reads.append(ReadResult(read_id, None))
         return
     index = max(core.high_watermark or 0, role.epoch_start + 1)
-    role.waiting_reads.append(PendingRead(read_id, Offset(index)))
-    if role.read_round is None:
+    role.reads.waiting.append(PendingRead(read_id, Offset(index)))
+    if role.reads.round is None:
         _begin_round(core, role, now_ms)
 
 
@@ -48,22 +49,22 @@ def respond_if_leading(
     core: CoreState, role: Leader, token: Token, response: FetchResponse, now_ms: int
 ) -> None:
     """Sends the response once a round has confirmed the leadership; a deposed leader sends an error instead."""
-    role.waiting_reads.append(HeldResponse(token, response))
-    if role.read_round is None:
+    role.reads.waiting.append(HeldResponse(token, response))
+    if role.reads.round is None:
         _begin_round(core, role, now_ms)
 
 
 def _begin_round(core: CoreState, role: Leader, now_ms: int) -> None:
-    reads, role.waiting_reads = role.waiting_reads, []
-    role.rounds_begun += 1
-    role.read_round = ReadRound(reads, role.rounds_begun)
-    _request_confirmations(core, role, role.read_round, now_ms)
+    reads, role.reads.waiting = role.reads.waiting, []
+    role.reads.rounds_begun += 1
+    role.reads.round = ReadRound(reads, role.reads.rounds_begun)
+    _request_confirmations(core, role, role.reads.round, now_ms)
 
 
 def _request_confirmations(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> None:
     for peer in addresses.other_voters(core):
         current.pending[elections.announce_to(core, role, peer, now_ms)] = peer.id
-    if role.undialable:
+    if role.reads.undialable:
         replication.complete_prompt(core, now_ms)
     _complete_or_retry(core, role, current, now_ms)
 
@@ -75,8 +76,8 @@ def on_response(
     role = core.role
     if not isinstance(role, Leader):
         return
-    role.undialable.discard(peer_id)
-    current = role.read_round
+    role.reads.undialable.discard(peer_id)
+    current = role.reads.round
     if current is None or current.pending.pop(correlation, None) is None:
         return
     leader = response.leader
@@ -91,8 +92,8 @@ def on_failure(core: CoreState, peer_id: NodeId, correlation: Correlation, now_m
     role = core.role
     if not isinstance(role, Leader):
         return
-    role.undialable.add(peer_id)
-    current = role.read_round
+    role.reads.undialable.add(peer_id)
+    current = role.reads.round
     if current is None:
         return
     replication.complete_prompt(core, now_ms)
@@ -107,12 +108,12 @@ def on_fetch(core: CoreState, request: FetchRequest, now_ms: int) -> None:
     B elects C, which commits x. A begins round 2 for a later read, takes that Fetch for B's consent, and misses x.
     """
     role = core.role
-    if not isinstance(role, Leader) or (current := role.read_round) is None:
+    if not isinstance(role, Leader) or (current := role.reads.round) is None:
         return
     if request.read_round != current.number or request.epoch != core.election.epoch:
         return
     voter = request.replica
-    if voter.id != core.id and core.voters.contains(voter) and voter not in role.duplicates:
+    if voter.id != core.id and core.voters.contains(voter) and voter not in role.membership.duplicates:
         current.agreed.add(voter.id)
         _complete_or_retry(core, role, current, now_ms)
 
@@ -127,15 +128,15 @@ def _complete_or_retry(core: CoreState, role: Leader, current: ReadRound, now_ms
                 core.respond(read.token, read.response)
             else:
                 core.effects.reads.append(ReadResult(read.id, read.index))
-        role.read_round = None
-        if role.waiting_reads:
+        role.reads.round = None
+        if role.reads.waiting:
             _begin_round(core, role, now_ms)
     elif not current.pending and current.retry_at_ms is None:
         current.retry_at_ms = now_ms + core.config.retry_backoff_ms
 
 
 def poll(core: CoreState, role: Leader, now_ms: int) -> None:
-    current = role.read_round
+    current = role.reads.round
     if current is not None and (current.retry_at_ms or now_ms + 1) <= now_ms:
         # The round keeps its number, because a Fetch may take longer than the backoff to repeat it.
         current.retry_at_ms = None

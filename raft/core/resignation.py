@@ -27,7 +27,7 @@ class Rank(NamedTuple):
 def rank_of(core: CoreState, role: Leader, voter_id: NodeId) -> Rank:
     """Returns another voter's rank, from its last report and this leader's preference."""
     not_preferred = voter_id not in core.handover.preferred_voters
-    if (report := role.reports.get(voter_id)) is None:
+    if (report := role.handover.reports.get(voter_id)) is None:
         return Rank(not_preferred=not_preferred)
     return Rank(report.unfit, report.recently_stalled, report.replaying, report.short_of_space, not_preferred)
 

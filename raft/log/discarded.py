@@ -2,8 +2,8 @@
 
 Raft only truncates records that were never committed, and only replaces a log with a snapshot that contains it. That
 no longer holds if another voter's directory was reverted, or created again with its old id. This node may then have
-the last copy of an acknowledged record. It stops if it can tell (`core.safeguards.reverted_log`). It cannot tell if it has not
-heard of the commit, or if the leader has deleted that part of its log. So it always saves what it removes.
+the last copy of an acknowledged record. It stops if it can tell (`safeguards.reverted_log`). It cannot tell if it has
+not heard of the commit, or if the leader has deleted that part of its log. So it always saves what it removes.
 
 Each copy is a folder `.discarded/<log end offset>-<epoch>` that the offline tools can read. The node never reads it.
 """

@@ -9,7 +9,8 @@ from typing import Final
 import attrs
 
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.raft.core.roles import Leader, Progress
+from quorate.raft.core.role_parts import Progress
+from quorate.raft.core.roles import Leader
 from quorate.raft.core.state import CoreState
 from quorate.raft.core.transitions import RoleName, Why
 

@@ -11,7 +11,8 @@ from typing import Final
 import attrs
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, ReplicaKey
-from quorate.raft.core.roles import Follower, Leader, Progress
+from quorate.raft.core.role_parts import Progress
+from quorate.raft.core.roles import Follower, Leader
 from quorate.raft.core.safeguards import duplicates
 from quorate.raft.core.state import CoreState
 
@@ -91,7 +92,7 @@ def quorum_status(core: CoreState, now_ms: int, wall_ms: int) -> QuorumStatus:
         voters=tuple(voters),
         observers=tuple(observers),
         remarks=(
-            *(pair.text for pair in role.duplicates.values()),
+            *(pair.text for pair in role.membership.duplicates.values()),
             *duplicates.copies(core, now_ms),
             *_full_disk(core),
         ),

@@ -313,14 +313,14 @@ def test_one_reset_connection_raises_no_suspicion() -> None:
     one, _ = rig.sent(FetchRequest)[0]
     rig.step(RequestFailed(one.correlation, PeerFailure.RESET))
     assert rig.sent(FetchRequest)
-    assert rig.core.role.suspect_at_ms is None  # type: ignore[union-attr]
+    assert rig.core.role.suspicion.suspect_at_ms is None  # type: ignore[union-attr]
 
 
 def test_a_refused_connection_raises_suspicion_within_150_ms() -> None:
     rig = following()
     one, _ = rig.sent(FetchRequest)[0]
     rig.step(RequestFailed(one.correlation, PeerFailure.REFUSED))
-    deadline = rig.core.role.suspect_at_ms  # type: ignore[union-attr]
+    deadline = rig.core.role.suspicion.suspect_at_ms  # type: ignore[union-attr]
     assert 10 <= deadline - rig.now_ms <= 150
 
 

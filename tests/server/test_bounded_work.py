@@ -4,7 +4,7 @@ import uuid
 
 from quorate.metadata.ids import NodeId, Offset, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
-from quorate.raft.core.roles import Progress
+from quorate.raft.core.role_parts import Progress
 from quorate.raft.status.metrics import MAX_OBSERVER_SERIES, replica_metrics
 from quorate.raft.status.quorum import quorum_status
 from quorate.raft.status.readiness import readiness_checks

@@ -33,15 +33,8 @@ from quorate.raft.core.messages import (
     Response,
     VoteRequest,
 )
-from quorate.raft.core.roles import (
-    Candidate,
-    Follower,
-    Leader,
-    Progress,
-    Prospective,
-    Resigned,
-    Unattached,
-)
+from quorate.raft.core.role_parts import Progress
+from quorate.raft.core.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
 from quorate.raft.core.safeguards import reverted_log
 from quorate.raft.core.state import Outstanding
 from quorate.raft.core.transitions import Why

@@ -11,7 +11,8 @@ from quorate.raft.core import elections, membership, replication
 from quorate.raft.core.core import RaftCore
 from quorate.raft.core.events import Token
 from quorate.raft.core.messages import RemoveVoterRequest
-from quorate.raft.core.roles import Leader, VoterChange
+from quorate.raft.core.role_parts import VoterChange
+from quorate.raft.core.roles import Leader
 from quorate.raft.core.voters import VoterHistory, VoterSet
 from tests.sim.planted_bugs import planted
 from tests.sim.planted_in_stories import first_commit_not_waited_for

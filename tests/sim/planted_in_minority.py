@@ -44,7 +44,7 @@ def announcement_counts_as_fetch():
         if isinstance(core.role, Follower):
             core.role.has_fetched = True
             core.role.fetch_deadline_ms = now_ms + core.config.fetch_timeout_ms
-            core.role.suspect_at_ms = None
+            core.role.suspicion.suspect_at_ms = None
 
     real_on_response = replication.on_begin_response
 

@@ -37,7 +37,8 @@ from quorate.raft.core import read_index, replication
 from quorate.raft.core.core import RaftCore
 from quorate.raft.core.effects import ReadResult
 from quorate.raft.core.events import ReadId
-from quorate.raft.core.roles import Leader, Progress
+from quorate.raft.core.role_parts import Progress
+from quorate.raft.core.roles import Leader
 from quorate.raft.log.memory import MemoryLog
 from quorate.raft.log.snapshot_format import SnapshotChecker
 from quorate.raft.replica import Replica
@@ -265,7 +266,7 @@ def delayed_fetch_confirms_a_read() -> Iterator[None]:
 
     def seen(core: RaftCore, role: Leader, progress: Progress, now_ms: int) -> None:
         real(core, role, progress, now_ms)
-        current = role.read_round
+        current = role.reads.round
         if current is not None and core.voters.contains(progress.key):
             current.agreed.add(progress.key.id)
             read_index._complete_or_retry(core, role, current, now_ms)

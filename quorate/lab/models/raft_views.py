@@ -155,7 +155,7 @@ class RaftViews:
             case Prospective() if self._trace.uses_paper_roles:
                 return None
             case Follower() as follower:
-                deadline = follower.suspect_at_ms or follower.fetch_deadline_ms
+                deadline = follower.suspicion.suspect_at_ms or follower.fetch_deadline_ms
             case other:
                 deadline = other.election_deadline_ms
         if deadline is None:

@@ -18,7 +18,8 @@ from quorate.raft.core import resignation
 from quorate.raft.core.events import Fitness, FitnessChanged, SpaceChanged
 from quorate.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.raft.core.resignation import Rank, rank_of
-from quorate.raft.core.roles import Follower, Leader, Progress
+from quorate.raft.core.role_parts import Progress
+from quorate.raft.core.roles import Follower, Leader
 from quorate.raft.core.state import CoreState, HandoverBackoff
 
 BACKOFF_MS: Final = (0, 10_000, 60_000, 300_000)
@@ -42,7 +43,7 @@ def on_fitness_changed(core: CoreState, event: FitnessChanged, now_ms: int) -> N
     if event.fitness is not core.fitness:
         core.fitness, core.handover.head_start_from_ms = event.fitness, now_ms
     core.handover.preferred_voters = event.preferred_voters
-    if isinstance(core.role, Leader) and core.role.may_serve and not _is_willing(core):
+    if isinstance(core.role, Leader) and core.role.handover.may_serve and not _is_willing(core):
         resignation.resign(core, now_ms, _BETTER_VOTER)
     _apply_rule(core, now_ms)
 
@@ -60,7 +61,7 @@ def on_disk_stalled(core: CoreState, now_ms: int) -> None:
 
 def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> None:
     if isinstance(core.role, Leader) and isinstance(response, BeginQuorumEpochResponse):
-        core.role.reports[voter_id] = response
+        core.role.handover.reports[voter_id] = response
 
 
 def on_resign_requested(core: CoreState, reason: str, now_ms: int) -> None:
@@ -99,20 +100,20 @@ def _apply_rule(core: CoreState, now_ms: int) -> None:
     if isinstance(role, Leader):
         core.handover.head_start_from_ms = now_ms
         _hand_over(core, role, now_ms)
-        if core.role is role and not role.may_serve:
+        if core.role is role and not role.handover.may_serve:
             _poll_inactive(core, role, now_ms)
     elif isinstance(role, Follower):
-        core.handover.head_start_from_ms = max(core.handover.head_start_from_ms, role.heard_ms)
+        core.handover.head_start_from_ms = max(core.handover.head_start_from_ms, role.transfer.heard_ms)
     until_ms = core.handover.head_start_from_ms + _head_start_ms(core)
     core.handover.no_candidacy_until_ms = until_ms if until_ms > now_ms else None
 
 
 def _hand_over(core: CoreState, role: Leader, now_ms: int) -> None:
     """Resigns for the best successor that waits at the end of the log, or drains for those that are close to it."""
-    if role.drains_for and now_ms >= role.drains_until_ms:
-        for voter_id in role.drains_for:
+    if role.handover.drains_for and now_ms >= role.handover.drains_until_ms:
+        for voter_id in role.handover.drains_for:
             back_off(core, voter_id, now_ms + core.config.fetch_timeout_ms)  # the waiting writes come first
-        role.drains_for = ()
+        role.handover.drains_for = ()
     successors = [voter for voter in fit_followers(core, now_ms) if _is_successor(core, role, voter, now_ms)]
     ready = [voter.key.id for voter in successors if voter.parked and voter.end_offset == core.log.end.offset]
     if ready:
@@ -120,9 +121,9 @@ def _hand_over(core: CoreState, role: Leader, now_ms: int) -> None:
         back_off(core, successor, now_ms)
         reason = _REPLAYING if core.replaying else _FULL_DISK if core.short_of_space else _BETTER_VOTER
         resignation.resign(core, now_ms, reason, successor)
-    elif successors and role.may_serve and not role.drains_for:
-        role.drains_for = tuple(voter.key.id for voter in successors)
-        role.drains_until_ms = now_ms + core.config.fetch_timeout_ms // 2
+    elif successors and role.handover.may_serve and not role.handover.drains_for:
+        role.handover.drains_for = tuple(voter.key.id for voter in successors)
+        role.handover.drains_until_ms = now_ms + core.config.fetch_timeout_ms // 2
 
 
 def _is_successor(core: CoreState, role: Leader, voter: Progress, now_ms: int) -> bool:
@@ -131,7 +132,7 @@ def _is_successor(core: CoreState, role: Leader, voter: Progress, now_ms: int) -
         return False
     if core.fitness is Fitness.UNFIT:
         return True
-    if core.disk_low or core.flush_overdue or voter.key.id in role.undialable:
+    if core.disk_low or core.flush_overdue or voter.key.id in role.reads.undialable:
         return False
     since_ms = now_ms - core.config.fetch_timeout_ms
     keeps_up = (voter.last_caught_up_ms or since_ms) > since_ms
@@ -172,7 +173,7 @@ def _resign_for_majority(core: CoreState, role: Leader, now_ms: int) -> None:
 
 def _poll_inactive(core: CoreState, role: Leader, now_ms: int) -> None:
     """Lets a new leader serve, unless a preferred voter is about to take over."""
-    led_ms = core.wall_ms(now_ms) - role.began_ms
+    led_ms = core.wall_ms(now_ms) - role.comparison.began_ms
     fetching = {voter.key.id for voter in fit_followers(core, now_ms)}
     if _is_willing(core):
         awaited = {
@@ -181,7 +182,7 @@ def _poll_inactive(core: CoreState, role: Leader, now_ms: int) -> None:
             if rank_of(core, role, voter_id)._replace(replaying=False) < _own_rank(core)
         }
         timeouts = _INACTIVE_FETCH_TIMEOUTS if awaited & fetching else 1
-        role.may_serve = not awaited or led_ms >= timeouts * core.config.fetch_timeout_ms
+        role.handover.may_serve = not awaited or led_ms >= timeouts * core.config.fetch_timeout_ms
     elif core.fitness is Fitness.UNFIT and not fetching and led_ms >= _head_start_ms(core):
         resignation.resign(core, now_ms, _BETTER_VOTER)  # a fit voter may be able to reach another leader
 
@@ -213,7 +214,7 @@ def replay_delay_ms(core: CoreState) -> int:
 
 def is_draining(core: CoreState, now_ms: int) -> bool:
     """Whether this leader is pausing writes so that a successor can fetch the whole log."""
-    return isinstance(core.role, Leader) and now_ms < core.role.drains_until_ms
+    return isinstance(core.role, Leader) and now_ms < core.role.handover.drains_until_ms
 
 
 def fit_followers(core: CoreState, now_ms: int) -> list[Progress]:
@@ -222,7 +223,11 @@ def fit_followers(core: CoreState, now_ms: int) -> list[Progress]:
     if not isinstance(role, Leader):
         return []
     fetching = _fetching_since(core, role, now_ms - core.config.fetch_timeout_ms)
-    return [voter for voter in fetching if (report := role.reports.get(voter.key.id)) and not report.unfit]
+    return [
+        voter
+        for voter in fetching
+        if (report := role.handover.reports.get(voter.key.id)) and not report.unfit
+    ]
 
 
 def _fetching_since(core: CoreState, role: Leader, since_ms: int) -> list[Progress]:

@@ -77,7 +77,9 @@ def needs_confirmed_leader(core: CoreState, request: FetchRequest) -> bool:
 
 def confirmation(core: CoreState, role: Leader) -> FetchResponse:
     """Returns the response to that Fetch: the history id, without records or a high watermark."""
-    return attrs.evolve(core.fetch_error(ErrorCode.none), began_ms=role.began_ms, is_participant=True)
+    return attrs.evolve(
+        core.fetch_error(ErrorCode.none), began_ms=role.comparison.began_ms, is_participant=True
+    )
 
 
 def confirmed_leader(core: CoreState) -> LeaderAndEpoch:
@@ -108,7 +110,7 @@ def poll_lost_log(core: CoreState) -> None:
     # So an earlier leader's high watermark may be too low, and only a record of this epoch follows all its commits.
     is_accepted = not is_static or (
         isinstance(core.role, Follower)
-        and core.role.accepted_by is not None
+        and core.role.comparison.accepted_by is not None
         and core.log.epoch_before(core.log.flushed_end) == core.election.epoch
     )
     if is_accepted and 0 < core.leader_high_watermark <= min(core.high_watermark or 0, core.log.flushed_end):

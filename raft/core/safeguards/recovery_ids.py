@@ -106,7 +106,7 @@ def on_other_log(core: CoreState, peer: Peer, response: FetchResponse, now_ms: i
     core.fetch_at_ms = now_ms + _RETRY_BACKOFF_MS
     role, peer_recovery = core.role, response.recovery_id
     if isinstance(role, Follower) and not core.is_voter:
-        role.reconnecting = True  # the next Fetch goes to another server
+        role.suspicion.reconnecting = True  # the next Fetch goes to another server
     name = _describe_quorum(quorum_name(core.config.cluster_id, peer_recovery))
     if peer_recovery == core.config.recovery_id and response.history_id is not None:
         history_ids.on_other_history(core, peer, response.history_id)

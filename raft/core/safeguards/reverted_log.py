@@ -52,7 +52,7 @@ def reject_if_conflicting(
     Such a Fetch acknowledges nothing and gets no records.
     """
     role = core.role
-    if not isinstance(role, Leader) or request.accepted_by == role.began_ms:
+    if not isinstance(role, Leader) or request.accepted_by == role.comparison.began_ms:
         return False
     if request.epoch < core.election.epoch or not 0 <= request.last_fetched_epoch <= request.epoch:
         return False
@@ -100,7 +100,9 @@ def _rejection(core: CoreState, role: Leader) -> FetchResponse:
     majority.
     """
     committed = core.high_watermark if role.high_watermark_known else None
-    return attrs.evolve(core.fetch_error(_OTHER_RECORDS), high_watermark=committed, began_ms=role.began_ms)
+    return attrs.evolve(
+        core.fetch_error(_OTHER_RECORDS), high_watermark=committed, began_ms=role.comparison.began_ms
+    )
 
 
 def _reject(core: CoreState, role: Leader, request: FetchRequest) -> None:
@@ -111,9 +113,9 @@ def _reject(core: CoreState, role: Leader, request: FetchRequest) -> None:
     voters = core.voters
     if role.high_watermark_known or request.replica.id == core.id or not voters.contains(request.replica):
         return
-    role.other_logs.add(request.replica.id)
-    if len(voters) - len(role.other_logs) < voters.majority:
-        others = ", ".join(map(str, sorted(role.other_logs)))
+    role.comparison.other_logs.add(request.replica.id)
+    if len(voters) - len(role.comparison.other_logs) < voters.majority:
+        others = ", ".join(map(str, sorted(role.comparison.other_logs)))
         raise LogReverted(
             f"it leads epoch {core.election.epoch}, but no majority can follow it: these voters have other "
             f"records at the offsets of its log: {others}"
@@ -169,12 +171,14 @@ def handle_rejection(core: CoreState, peer: Peer, response: FetchResponse, now_m
     if not isinstance(role, Follower):
         return False
     if response.error is _OTHER_LEADERSHIP:
-        role.accepted_by = None
+        role.comparison.accepted_by = None
     if peer.id == role.leader_id and leader.epoch < core.election.epoch:
         core.warn_once(
             f"leader {peer.id} of epoch {core.election.epoch} is back in an older epoch. {REVERTED_DISKS_HINT}"
         )
-        role.reconnecting = role.reconnecting or not core.is_voter  # an observer tries another server next
+        role.suspicion.reconnecting = (
+            role.suspicion.reconnecting or not core.is_voter
+        )  # an observer tries another server next
     return False
 
 
@@ -193,7 +197,7 @@ def object_to(core: CoreState, role: Follower, response: FetchResponse, why: str
     """
     if response.began_ms is None:
         raise LogReverted(why)
-    role.objects, role.accepted_by = True, None
+    role.comparison.objects, role.comparison.accepted_by = True, None
     _stop_or_wait(core, response, why, now_ms)
 
 

@@ -54,7 +54,7 @@ def ms_until_it_serves(rig, *, lagging=()):
         rig.fetch(2)
         for voter_id in lagging:
             rig.fetch(voter_id, offset=5, last_epoch=3)
-        if rig.core.role.may_serve:
+        if rig.core.role.handover.may_serve:
             return waited_ms
         rig.step(TimePassed(), 500)
     return None
@@ -133,7 +133,7 @@ def test_it_serves_after_a_fetch_timeout_without_its_preferred_voter_and_hands_o
     assert ms_until_it_serves(rig) == 2_000
 
     rig.fetch(3, offset=5, last_epoch=3)
-    assert rig.core.role.may_serve
+    assert rig.core.role.handover.may_serve
     rig.fetch(3)
     assert rig.sent(EndQuorumEpochRequest)[0][1].preferred == (KEYS[3], KEYS[2])
 
@@ -166,7 +166,7 @@ def voter_with(reason):
 def pass_500_ms(rig):
     rig.step(TimePassed(), 500)
     for sent, _ in rig.sent(BeginQuorumEpochRequest):
-        rig.step(ResponseReceived(sent.correlation, rig.core.role.reports[sent.peer.id]))
+        rig.step(ResponseReceived(sent.correlation, rig.core.role.handover.reports[sent.peer.id]))
 
 
 def lead(rig, duration_ms, *, fetching=(3,)):
@@ -240,7 +240,7 @@ def test_a_working_leader_hands_over_only_when_its_successor_could_hand_back(rea
     rig.receive(rig.vote_request(2, epoch=10))
 
     due_ms = max(elect(rig).now_ms, began_ms + delay_ms)
-    assert rig.core.role.may_serve
+    assert rig.core.role.handover.may_serve
     assert due_ms <= lead(rig, 400_000) <= due_ms + 500
 
 
@@ -270,7 +270,7 @@ def test_no_backoff_delays_a_leader_that_cannot_serve(event):
 @every_reason
 def test_a_voter_that_has_recently_stalled_is_no_successor(reason):
     rig = elect(voter_with(reason), recently_stalled=True)
-    assert rig.core.role.may_serve
+    assert rig.core.role.handover.may_serve
 
     lead(rig, 5_000)
     assert rig.role == "leader"

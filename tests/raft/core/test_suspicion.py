@@ -15,7 +15,7 @@ def test_the_next_voter_by_id_suspects_a_lost_leader_first(leader: int, least_ms
         rig.core.config = attrs.evolve(rig.core.config, suspects_in_order=True)
         rig.core.rng.seed(seed)
         rig.step(RequestFailed(rig.sent(FetchRequest)[0][0].correlation, PeerFailure.REFUSED))
-        assert least_ms <= rig.core.role.suspect_at_ms - rig.now_ms <= most_ms  # type: ignore[union-attr]
+        assert least_ms <= rig.core.role.suspicion.suspect_at_ms - rig.now_ms <= most_ms  # type: ignore[union-attr]
 
 
 def test_a_follower_backs_off_after_the_third_broken_connection() -> None:

@@ -14,7 +14,8 @@ from quorate.raft.core.messages import (
     LeaderAndEpoch,
     UpdateVoterRequest,
 )
-from quorate.raft.core.roles import Follower, Leader, Progress
+from quorate.raft.core.role_parts import Progress
+from quorate.raft.core.roles import Follower, Leader
 from quorate.raft.status.quorum import quorum_status
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 

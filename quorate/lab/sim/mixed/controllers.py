@@ -141,7 +141,7 @@ class KafkaController(MixedController):
 
         As in Kafka, that holds even if the leader refuses connections.
         """
-        role.no_suspicion_before_ms = _NEVER_MS
+        role.suspicion.no_suspicion_before_ms = _NEVER_MS
         if role.has_fetched:
             self._role_that_fetched = role
         elif role is self._role_that_fetched and not role.leader_resigned:
