@@ -121,6 +121,14 @@ def worst(codes: Sequence[int]) -> int:
     return max((code if code >= 0 else 1 for code in codes), default=0)
 
 
+def shard(text: str) -> slice:
+    """Parses NUMBER/COUNT. Each step belongs to one of the shards 1 to COUNT."""
+    number, count = map(int, text.split("/"))
+    if not 1 <= number <= count:
+        raise ValueError(text)
+    return slice(number - 1, None, count)
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m tests.full", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -154,6 +162,9 @@ def _parser() -> argparse.ArgumentParser:
         "--no-zookeeper-suite", action="store_true", help="leave out Apache ZooKeeper's own tests"
     )
     parser.add_argument("--no-kubernetes", action="store_true", help="leave out the Kubernetes suite")
+    parser.add_argument(
+        "--shard", type=shard, default="1/1", metavar="NUMBER/COUNT", help="run only a part of the steps"
+    )
     parser.add_argument("pytest_options", nargs="*", help="options for pytest, after --")
     return parser
 
@@ -173,7 +184,7 @@ def main(words: Sequence[str] | None = None) -> int:
         () if arguments.no_kafka_suites else KAFKA_PARTS,
         with_zookeeper_suite=not arguments.no_zookeeper_suite,
         with_kubernetes=not arguments.no_kubernetes,
-    )
+    )[arguments.shard]
     codes = []
     for run in runs:
         _print(f"== {run.text()}")

@@ -1,5 +1,6 @@
 """`python -m tests.full`: its steps and its exit code."""
 
+import subprocess
 import sys
 
 import pytest
@@ -90,3 +91,23 @@ def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
 def test_a_step_that_a_signal_ended_counts_as_a_failure() -> None:
     assert full.worst([0, -9]) == 1
     assert full.worst([0, 0]) == 0
+
+
+def test_the_shards_together_run_each_step_once(monkeypatch) -> None:
+    commands = []
+
+    def run(command, **_):
+        commands.append(command)
+        return subprocess.CompletedProcess(command, 0)
+
+    monkeypatch.setattr(full.subprocess, "run", run)
+    for number in range(1, 13):
+        full.main(["--first-seed", "3", "--shard", f"{number}/12"])
+
+    assert sorted(commands) == sorted(step.words for step in full.matrix(3, full.SEEDS))
+
+
+@pytest.mark.parametrize("shard", ["0/3", "4/3", "3", "a/b"])
+def test_an_invalid_shard_is_a_usage_error(shard) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        full.main(["--shard", shard])

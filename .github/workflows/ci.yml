@@ -17,6 +17,10 @@ jobs:
   checks:
     runs-on: ubuntu-latest
     timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lint, types, docs, package, simulator, tests, slow]
     container:
       # .ci/run installs Debian's packages. Some tests create network namespaces, which needs the privileges.
       image: python:3.11-bookworm
@@ -27,5 +31,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: azure/setup-helm@v4
-      - run: .ci/run
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run ${{ matrix.stage }}

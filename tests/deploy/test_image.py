@@ -93,7 +93,7 @@ def directory_id(site: Containers, name: str) -> str:
 
 def test_actionlint_accepts_the_workflow() -> None:
     needs("actionlint")
-    subprocess.run(["actionlint", ROOT / ".github/workflows/ci.yml"], check=True)
+    subprocess.run(["actionlint", *ROOT.glob(".github/workflows/*.yml")], check=True)
 
 
 @in_own_namespace

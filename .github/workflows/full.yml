@@ -1,0 +1,35 @@
+# Runs `python -m tests.full` every week, in shards, because it takes longer than a job may.
+name: Full tests
+
+on:
+  schedule:
+    - cron: "17 2 * * 6"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
+    container:
+      # .ci/run installs Debian's packages. Some tests create network namespaces, which needs the privileges.
+      image: python:3.11-bookworm
+      options: --init --privileged --shm-size=2g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run full
+        env:
+          SHARD: ${{ matrix.shard }}/${{ strategy.job-total }}
