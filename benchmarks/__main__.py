@@ -129,7 +129,7 @@ BENCHMARKS: Final = {
 }
 
 
-def parse(words: Sequence[str]) -> argparse.Namespace:
+def parse(argv: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     subparsers = parser.add_subparsers(dest="name", required=True, metavar="NAME")
     for name, benchmark in BENCHMARKS.items():
@@ -139,7 +139,7 @@ def parse(words: Sequence[str]) -> argparse.Namespace:
             "--directory", type=pathlib.Path, help="the directory for the logs, on the disk to measure"
         )
         benchmark.add_options(subparser)
-    return parser.parse_args(words)
+    return parser.parse_args(argv)
 
 
 def main() -> None:

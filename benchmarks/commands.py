@@ -18,6 +18,6 @@ print(time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN).
 
 
 def measured(root: pathlib.Path, line: str) -> dict[str, float]:
-    words = [sys.executable, "-S", "-c", _LAUNCHER, *QUORATE, *line.split()]
-    seconds, peak = subprocess.run(words, cwd=root, stdout=subprocess.PIPE, check=True).stdout.split()
+    command = [sys.executable, "-S", "-c", _LAUNCHER, *QUORATE, *line.split()]
+    seconds, peak = subprocess.run(command, cwd=root, stdout=subprocess.PIPE, check=True).stdout.split()
     return {"seconds": float(seconds), "mb": int(peak) / _MAXRSS_PER_MB}

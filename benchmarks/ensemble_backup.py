@@ -73,6 +73,6 @@ async def _save_under_writes(root: pathlib.Path, members: Sequence[MemberFiles])
             writers.start_soon(write, client)
         line = f"snapshot save backup --bootstrap {LOOPBACK}:{members[0].quorum_port}"
         saved = await trio.to_thread.run_sync(measured, root, line)
-        found = {**saved, "disconnections": len(changes), "longest_write_ms": 1000 * longest_s}
+        figures = {**saved, "disconnections": len(changes), "longest_write_ms": 1000 * longest_s}
         writers.cancel_scope.cancel()
-    return {"snapshot save": found}
+    return {"snapshot save": figures}

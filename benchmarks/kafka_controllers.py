@@ -60,7 +60,7 @@ def kafka_controllers(
 ) -> list[ServerProcess]:
     """A formatted static quorum that does not run yet. `ports`: by node id. `flags` override those of the JVM."""
     jvm = java_command(java(), class_path, (*_CONTROLLER_FLAGS, *flags))
-    found = []
+    controllers = []
     for id, port in ports.items():
         files = controller_files(directory, id, port)
         data = files.data
@@ -70,8 +70,8 @@ def kafka_controllers(
         files.write(
             {**node_settings("controller", files), "log.dirs": str(data), **_voters(ports), **settings}
         )
-        found.append(ServerProcess(files, [*jvm, MAIN_CLASS, str(files.config)]))
-    return found
+        controllers.append(ServerProcess(files, [*jvm, MAIN_CLASS, str(files.config)]))
+    return controllers
 
 
 def write_first_voters(nodes: Sequence[ServerProcess]) -> None:

@@ -177,7 +177,7 @@ def _lay_out(cluster: _Cluster, broker: int, size: int) -> None:
     checked = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, -1, -1, -1, 1) + b"\x16\0\0\0\x01\x0avalue\0"
     batch = struct.pack(">qiibI", 0, len(checked) + 9, 0, 2, crc32c(checked)) + checked
     for topic, brokers in _partitions(size, len(cluster.brokers)):
-        for replica in (data / f"{topic}-{index}" for index, one in brokers.items() if one == broker):
+        for replica in (data / f"{topic}-{index}" for index, owner in brokers.items() if owner == broker):
             replica.mkdir()
             (replica / f"{0:020}.log").write_bytes(batch)
             (replica / "leader-epoch-checkpoint").write_bytes(b"0\n1\n0 0\n")
@@ -240,7 +240,7 @@ def _wait_for_brokers(cluster: _Cluster, *, fenced: bool) -> None:
     deadline = time.monotonic() + _WITHIN_S
     while time.monotonic() < deadline:
         listed = json.loads(subprocess.run(command, capture_output=True, check=False).stdout or "{}")
-        if [one["fenced"] for one in listed.get("brokers", ())] == [fenced] * len(cluster.brokers):
+        if [broker["fenced"] for broker in listed.get("brokers", ())] == [fenced] * len(cluster.brokers):
             return
         time.sleep(3)
     raise TimeoutError(f"the brokers are not all {'fenced' if fenced else 'unfenced'} after {_WITHIN_S} s")
@@ -248,6 +248,8 @@ def _wait_for_brokers(cluster: _Cluster, *, fenced: bool) -> None:
 
 def _measured_steps(cluster: _Cluster, lines: dict[str, list[str]]) -> dict[str, dict[str, float]]:
     return {
-        name: max((measured(cluster.root, line) for line in each), key=lambda found: found["seconds"])
-        for name, each in lines.items()
+        name: max(
+            (measured(cluster.root, line) for line in step_lines), key=lambda figures: figures["seconds"]
+        )
+        for name, step_lines in lines.items()
     }

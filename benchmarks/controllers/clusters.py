@@ -51,12 +51,12 @@ class Cluster:
     def topics(self, label: str, partitions: int) -> list[Topic]:
         """Topics with so many partitions in all. The seed is fixed, so that all sides get the same ones."""
         rng = random.Random(0)
-        found: list[Topic] = []
+        topics: list[Topic] = []
         while partitions:
-            number, size, configs = len(found), PARTITIONS_PER_TOPIC, ()
+            number, size, configs = len(topics), PARTITIONS_PER_TOPIC, ()
             if self.is_mixed:
                 size = rng.choice(_SMALL_SIZES if (number + 1) % _LARGE_EVERY else _LARGE_SIZES)
                 configs = () if number % _CONFIGS_EVERY else rng.choice(_CONFIGS)
-            found.append(Topic(topic_name(f"{label}-{number}"), min(size, partitions), configs))
-            partitions -= found[-1].partitions
-        return found
+            topics.append(Topic(topic_name(f"{label}-{number}"), min(size, partitions), configs))
+            partitions -= topics[-1].partitions
+        return topics

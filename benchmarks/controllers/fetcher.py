@@ -90,19 +90,19 @@ class Fetcher:
         request, asked = prepare(self._request()), self._controllers.leader
         frame = await self._channel.attempt(request, asked)
         response = None if frame is None else request.decode(frame)
-        found = response.responses[0].partitions[0] if response and response.responses else None
-        if found is None or found.error_code is not ErrorCode.none:
-            self._find_leader(asked, found.current_leader if found else raft.LeaderIdAndEpoch())
+        partition = response.responses[0].partitions[0] if response and response.responses else None
+        if partition is None or partition.error_code is not ErrorCode.none:
+            self._find_leader(asked, partition.current_leader if partition else raft.LeaderIdAndEpoch())
             return False
-        if found.snapshot_id.end_offset >= 0:
-            return await self._fetch_snapshot(found.snapshot_id)
-        if found.diverging_epoch.end_offset >= 0:
+        if partition.snapshot_id.end_offset >= 0:
+            return await self._fetch_snapshot(partition.snapshot_id)
+        if partition.diverging_epoch.end_offset >= 0:
             if not self._uncommitted:
-                raise LoadFailed(f"the leader has lost committed records: {found.diverging_epoch}")
+                raise LoadFailed(f"the leader has lost committed records: {partition.diverging_epoch}")
             self._uncommitted.clear()
             return True
-        self._uncommitted.extend(whole_batches(found.records or b""))
-        self._high_watermark = max(self._high_watermark, found.high_watermark)
+        self._uncommitted.extend(whole_batches(partition.records or b""))
+        self._high_watermark = max(self._high_watermark, partition.high_watermark)
         committed = []
         while self._uncommitted and self._uncommitted[0].end_offset <= self._high_watermark:
             committed.append(self._uncommitted.popleft())

@@ -183,7 +183,7 @@ class Run:
 
     async def _rotate_isrs(self, partitions: Sequence[Partition]) -> None:
         def sum_of_epochs() -> int:
-            return sum(one.partition_epoch for one in self._partitions)
+            return sum(partition.partition_epoch for partition in self._partitions)
 
         wanted = sum_of_epochs() + len(partitions)
         changes = requests.alter_isrs(partitions, lambda isr: (*isr[1:], isr[0]), self._broker_epochs())
@@ -255,9 +255,9 @@ class Run:
 
     async def _rejoin(self, id: int) -> Figures:
         self._down.remove(id)
-        own = [one for one in self._partitions if id in one.state.replicas]
+        own = [partition for partition in self._partitions if id in partition.state.replicas]
         expansions = requests.alter_isrs(own, lambda isr: (*isr, id), self._broker_epochs())
-        preferred = [one for one in own if one.state.replicas[0] == id]
+        preferred = [partition for partition in own if partition.state.replicas[0] == id]
         elections = requests.elect_preferred(preferred, self._partitions)
 
         async def work() -> None:
@@ -349,7 +349,9 @@ class Run:
     def _errors(self) -> list[str]:
         decoded = [request.decode(response) for request, response in self._responses]
         return [
-            code.name for code in ErrorCode if code.value and any(has_error(one, code) for one in decoded)
+            code.name
+            for code in ErrorCode
+            if code.value and any(has_error(response, code) for response in decoded)
         ]
 
     # --- phases that change no partition
@@ -405,11 +407,11 @@ class Run:
         of_all = requests.metadata(None)
         clock = Clock(self.quorum, self._writer)
         self._writer.resume()
-        everything = await self._admin.send(of_all)
+        response = await self._admin.send(of_all)
         figures = await clock.read()
-        if (listed := everything.count(b"benchmark-")) != len(self._topics):
+        if (listed := response.count(b"benchmark-")) != len(self._topics):
             raise LoadFailed(f"the Metadata response has {listed:,} of {len(self._topics):,} topics")
-        return figures | {"single_topics_s": single_topics_s, "response_bytes": len(everything)}
+        return figures | {"single_topics_s": single_topics_s, "response_bytes": len(response)}
 
     async def _seconds_to_read_singly(self, topics: Sequence[Topic]) -> float:
         prepared = [requests.metadata(topic) for topic in topics]

@@ -146,13 +146,13 @@ class Quorate:
         configured = [_write_config(quorum, id) for id in ids]
         async with trio.open_nursery() as nursery:
             for files in configured:
-                nursery.start_soon(self._format_one, files, options)
+                nursery.start_soon(self._format_node, files, options)
         return [
             ServerProcess(files, start_command("controller", files.config, self.command))
             for files in configured
         ]
 
-    async def _format_one(self, files: ServerFiles, options: Sequence[str]) -> None:
+    async def _format_node(self, files: ServerFiles, options: Sequence[str]) -> None:
         formatter = ServerProcess(files, [*self.command, "storage", "format", str(files.config), *options])
         try:
             await formatter.start()

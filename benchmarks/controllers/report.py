@@ -37,10 +37,10 @@ def medians(runs: Sequence[Row]) -> list[Row]:
         for phase, figures in run["phases"].items():
             rounds[run["cluster"], run["brokers"], phase, run["side"]].append(figures)
     rows = []
-    for (cluster, brokers, phase, side), found in rounds.items():
-        row = {"cluster": cluster, "brokers": brokers, "phase": phase, "side": side, "rounds": len(found)}
-        for key in found[0]:
-            row[key] = statistics.median(figures[key] for figures in found if key in figures)
+    for (cluster, brokers, phase, side), samples in rounds.items():
+        row = {"cluster": cluster, "brokers": brokers, "phase": phase, "side": side, "rounds": len(samples)}
+        for key in samples[0]:
+            row[key] = statistics.median(figures[key] for figures in samples if key in figures)
         rows.append(row)
     return rows
 
@@ -65,13 +65,13 @@ def tables(rows: Sequence[Row]) -> str:
     """
     sides = list(dict.fromkeys(row["side"] for row in rows))
     clusters = list(dict.fromkeys(_brokers(row) for row in rows))
-    found = {(_brokers(row), row["phase"], row["side"]): row for row in rows}
+    rows_by_key = {(_brokers(row), row["phase"], row["side"]): row for row in rows}
     times = []
     cpu_times = []
     costs = []
     for brokers in clusters:
         for phase, title in _TITLES.items():
-            cells = [found.get((brokers, phase, side), {}) for side in sides]
+            cells = [rows_by_key.get((brokers, phase, side), {}) for side in sides]
             if any(cells):
                 times.append([title, brokers, *with_ratios([cell.get("seconds") for cell in cells])])
                 cpu_times.append([title, brokers, *with_ratios([cell.get("cpu_s") for cell in cells])])

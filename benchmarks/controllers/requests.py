@@ -102,20 +102,20 @@ def alter_isrs(
     def altered(isr: tuple[int, ...]) -> tuple[brokers.BrokerState, ...]:
         return tuple(members[id] for id in new_isr(isr))
 
-    def change(one: Partition) -> brokers.AlterPartitionRequestPartitionData:
+    def change(partition: Partition) -> brokers.AlterPartitionRequestPartitionData:
         return brokers.AlterPartitionRequestPartitionData(
-            partition_index=one.number,
-            leader_epoch=one.leader_epoch,
-            new_isr_with_epochs=altered(one.state.isr),
-            partition_epoch=one.partition_epoch,
+            partition_index=partition.number,
+            leader_epoch=partition.leader_epoch,
+            new_isr_with_epochs=altered(partition.state.isr),
+            partition_epoch=partition.partition_epoch,
         )
 
     def request(leader: int, part: Sequence[Partition]) -> Prepared:
         data = tuple(
             brokers.AlterPartitionRequestTopicData(
-                topic_id=uuid.UUID(bytes=id), partitions=tuple(map(change, found))
+                topic_id=uuid.UUID(bytes=id), partitions=tuple(map(change, topic_partitions))
             )
-            for id, found in _by_topic(part).items()
+            for id, topic_partitions in _by_topic(part).items()
         )
         return prepare(
             brokers.AlterPartitionRequest(broker_id=leader, broker_epoch=epochs[leader], topics=data),
@@ -123,19 +123,21 @@ def alter_isrs(
         )
 
     led = defaultdict(list)
-    for one in partitions:
-        led[one.state.leader].append(one)
+    for partition in partitions:
+        led[partition.state.leader].append(partition)
     return {
-        leader: [request(leader, part) for part in _parts(found, _ISR_CHANGES_PER_REQUEST)]
-        for leader, found in led.items()
+        leader: [request(leader, part) for part in _parts(leader_partitions, _ISR_CHANGES_PER_REQUEST)]
+        for leader, leader_partitions in led.items()
     }
 
 
 def elect_preferred(partitions: Sequence[Partition], known: Partitions) -> list[Prepared]:
     def request(part: Sequence[Partition]) -> Prepared:
         wanted = tuple(
-            topics.TopicPartitions(topic=known.names[id], partitions=tuple(one.number for one in found))
-            for id, found in _by_topic(part).items()
+            topics.TopicPartitions(
+                topic=known.names[id], partitions=tuple(partition.number for partition in topic_partitions)
+            )
+            for id, topic_partitions in _by_topic(part).items()
         )
         return prepare(
             topics.ElectLeadersRequest(topic_partitions=wanted, timeout_ms=_TIMEOUT_MS), _has_no_error
@@ -145,10 +147,10 @@ def elect_preferred(partitions: Sequence[Partition], known: Partitions) -> list[
 
 
 def _by_topic(partitions: Sequence[Partition]) -> dict[bytes, list[Partition]]:
-    found = defaultdict(list)
-    for one in partitions:
-        found[one.topic_id].append(one)
-    return found
+    by_topic = defaultdict(list)
+    for partition in partitions:
+        by_topic[partition.topic_id].append(partition)
+    return by_topic
 
 
 def _parts(items: Sequence[_Item], size: int) -> Iterator[Sequence[_Item]]:

@@ -46,7 +46,7 @@ class Plan:
 
 async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
     """Every run, and the medians. Ctrl-C ends the benchmark with the figures so far."""
-    found = {"machine": machine.describe(directory), "partitions": plan.partitions}
+    setup = {"machine": machine.describe(directory), "partitions": plan.partitions}
     runs = []
     for name, cluster, number in _turns(plan):
         with tempfile.TemporaryDirectory(dir=directory) as own:
@@ -54,8 +54,8 @@ async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
         if runs[-1].get("error") == _INTERRUPTED:
             break
     # The tables have the ratios of the side that comes first.
-    by_side = [one for name in plan.sides for one in runs if one["side"] == name]
-    return found | {"runs": runs, "medians": report.medians(by_side)}
+    by_side = [row for name in plan.sides for row in runs if row["side"] == name]
+    return setup | {"runs": runs, "medians": report.medians(by_side)}
 
 
 def _turns(plan: Plan) -> Iterator[tuple[str, Cluster, int]]:
@@ -72,17 +72,17 @@ async def run_side(
     directory: pathlib.Path, plan: Plan, name: str, cluster: Cluster, number: int
 ) -> dict[str, Any]:
     """The figures of each phase. After a failure: those of the earlier phases, and the error."""
-    found: dict[str, Any] = {
+    row: dict[str, Any] = {
         "round": number,
         "cluster": cluster.kind,
         "brokers": cluster.brokers,
         "side": name,
         "phases": {},
     }
-    label = report.label(found)
+    label = report.label(row)
     side = plan.sides[name]
     began = time.perf_counter()
-    with _measuring(found):
+    with _measuring(row):
         async with started(side, cluster, directory, plan.settings) as clients:
             await clients.warm_up(plan.warm_up_partitions)
             await clients.add_brokers(up_to=cluster.brokers)
@@ -92,27 +92,27 @@ async def run_side(
             if name.endswith(GUARDED):
                 await clients.set_guardrails()
             for phase in possible(plan.phases_of(side), cluster):
-                if cluster.is_mixed and list(found["phases"]) == ["create"]:
+                if cluster.is_mixed and list(row["phases"]) == ["create"]:
                     await clients.mix_epochs()
-                found["phases"][phase] = await clients.measure(phase)
-                _print(f"{label}, {phase}: {report.line(found['phases'][phase])}")
+                row["phases"][phase] = await clients.measure(phase)
+                _print(f"{label}, {phase}: {report.line(row['phases'][phase])}")
             if name.endswith(GUARDED):
                 clients.check_mark()
     _print(f"{label}: ended after {time.perf_counter() - began:.0f} s")
-    return found
+    return row
 
 
 @contextlib.contextmanager
-def _measuring(found: report.Row) -> Iterator[None]:
+def _measuring(row: report.Row) -> Iterator[None]:
     """An error or Ctrl-C ends the block, and becomes the run's `error`."""
     gc.disable()  # a collection of the driver's partitions would stall its clients
     try:
         yield
     except* KeyboardInterrupt:
-        found["error"] = _INTERRUPTED
+        row["error"] = _INTERRUPTED
     except* Exception as errors:  # noqa: BLE001  the other sides still run
-        found["error"] = _first_message(errors)
-        _print(f"{report.label(found)} failed:\n{''.join(traceback.format_exception(errors))}")
+        row["error"] = _first_message(errors)
+        _print(f"{report.label(row)} failed:\n{''.join(traceback.format_exception(errors))}")
     finally:
         gc.enable()
 

@@ -34,6 +34,6 @@ def check_snapshot(records: bytes, topics: Sequence[Topic]) -> None:
 def check_sizes(what: str, sizes: Mapping[str, int], topics: Sequence[Topic]) -> None:
     """Raises LoadFailed unless `sizes` has the number of partitions of each topic."""
     for topic in topics:
-        found = sizes.get(topic.name, 0)
-        if found != topic.partitions:
-            raise LoadFailed(f"{what} has {found} of the {topic.partitions} partitions of {topic.name}")
+        size = sizes.get(topic.name, 0)
+        if size != topic.partitions:
+            raise LoadFailed(f"{what} has {size} of the {topic.partitions} partitions of {topic.name}")

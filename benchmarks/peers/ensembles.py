@@ -57,7 +57,7 @@ async def run(
     for number, (name, command) in enumerate(sides.items()):
         home = directory / f"side-{number}"
         systems[name] = ZooKeeper(home) if command is None else Ensemble(home, command)
-    clusters = [Cluster(name, one, clients=_CLIENTS, suspends=False) for name, one in systems.items()]
+    clusters = [Cluster(name, system, clients=_CLIENTS, suspends=False) for name, system in systems.items()]
     columns: list[Figures] = [{} for _ in clusters]
     try:
         for cluster, system in zip(clusters, systems.values(), strict=True):
@@ -119,7 +119,7 @@ async def _writes_and_memory(clusters: Sequence[Cluster], times: int, seconds: f
 def _writes(cluster: Cluster) -> Figures:
     return {
         f"writes/s, {count} client{'s' * (count > 1)}": statistics.median(
-            one[count].writes_per_s for one in cluster.rounds
+            by_clients[count].writes_per_s for by_clients in cluster.rounds
         )
         for count in _CLIENTS
     }
@@ -131,19 +131,19 @@ def _resident_mb(system: System) -> float:
 
 
 async def _failovers(cluster: Cluster, system: FromZooCfg, times: int, seconds: float) -> Figures:
-    found = []
+    failovers = []
     for number in range(times):
         leader = await cluster.find_leader()
         await cluster.load(max(_CLIENTS), seconds)
         others = [port for port in system.nodes if port != leader][:: -1 if number % 2 else 1]
-        found.append(await trio.to_thread.run_sync(_fail_over, system.nodes[leader].kill, others))
+        failovers.append(await trio.to_thread.run_sync(_fail_over, system.nodes[leader].kill, others))
         await system.nodes[leader].wait()
         await system.nodes[leader].start()
         await _await_members(system)
     return {
-        "killed leader to next write, median, ms": statistics.median(ms for ms, _ in found),
-        "killed leader to next write, longest, ms": max(ms for ms, _ in found),
-        f"of {times} kills, those that disconnected a follower's client": sum(lost for _, lost in found),
+        "killed leader to next write, median, ms": statistics.median(ms for ms, _ in failovers),
+        "killed leader to next write, longest, ms": max(ms for ms, _ in failovers),
+        f"of {times} kills, those that disconnected a follower's client": sum(lost for _, lost in failovers),
     }
 
 

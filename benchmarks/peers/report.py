@@ -26,8 +26,11 @@ def summarize(rounds: Mapping[str, Sequence[Mapping[int, Sample]]]) -> list[dict
         {
             "clients": clients,
             "system": system,
-            **{key: statistics.median(getattr(one[clients], key) for one in samples) for key in _MEDIANS},
-            "writes_per_s_by_round": [one[clients].writes_per_s for one in samples],
+            **{
+                key: statistics.median(getattr(by_clients[clients], key) for by_clients in samples)
+                for key in _MEDIANS
+            },
+            "writes_per_s_by_round": [by_clients[clients].writes_per_s for by_clients in samples],
         }
         for system, samples in rounds.items()
         for clients in samples[0]

@@ -71,16 +71,18 @@ async def run(
         "machine": described,
         "method": {"rounds": times, "seconds": seconds, "warm_up_limit_s": warm_up_s},
         **describe(clusters),
-        "rows": summarize({one.name: one.rounds for one in clusters}),
+        "rows": summarize({cluster.name: cluster.rounds for cluster in clusters}),
         "missing": missing,
     }
 
 
 def describe(clusters: Sequence["Cluster"]) -> dict[str, Any]:
     """Their versions, and how warm the JVMs were."""
-    jit = {one.name: statistics.median(one.jit_shares) for one in clusters if one.system.is_jvm}
+    jit = {
+        cluster.name: statistics.median(cluster.jit_shares) for cluster in clusters if cluster.system.is_jvm
+    }
     return {
-        "versions": {one.name: one.system.version for one in clusters},
+        "versions": {cluster.name: cluster.system.version for cluster in clusters},
         "jit_share_of_cpu": jit,
         "warnings": {
             name: "its JVMs still compile, so its figures are too low: raise --warm-up"

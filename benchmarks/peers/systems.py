@@ -203,8 +203,8 @@ class FromZooCfg(System):
         return False
 
     async def position(self, port: int) -> int | None:
-        found = re.search(r"Zxid: (\w+)\nMode: leader", await trio.to_thread.run_sync(self._status, port))
-        return int(found[1], 16) if found else None
+        match = re.search(r"Zxid: (\w+)\nMode: leader", await trio.to_thread.run_sync(self._status, port))
+        return int(match[1], 16) if match else None
 
     async def prepare(self, port: int) -> None:
         await trio.to_thread.run_sync(self._create, port)

@@ -32,7 +32,7 @@ def set_data(path: str) -> bytes:
 
 
 def multi(creates: Iterable[bytes]) -> bytes:
-    parts = (_IN_MULTI.pack(_CREATE, False, -1) + one[_INT.size :] for one in creates)
+    parts = (_IN_MULTI.pack(_CREATE, False, -1) + request[_INT.size :] for request in creates)
     return b"".join((_INT.pack(_MULTI), *parts, _IN_MULTI.pack(-1, True, -1)))
 
 

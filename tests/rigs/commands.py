@@ -26,7 +26,7 @@ class Ran:
     code: int
     out: str
     err: str
-    words: Sequence[object] = attrs.field(default=(), eq=False)
+    argv: Sequence[object] = attrs.field(default=(), eq=False)
 
     @property
     def output(self) -> str:
@@ -34,7 +34,7 @@ class Ran:
 
     @property
     def transcript(self) -> str:
-        return f"$ {' '.join(map(str, self.words))}\n{self.output}[exit code {self.code}]\n"
+        return f"$ {' '.join(map(str, self.argv))}\n{self.output}[exit code {self.code}]\n"
 
     def checked(self, code: int = 0) -> Self:
         """Fails unless the command has exited with this code."""

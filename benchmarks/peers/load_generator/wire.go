@@ -93,18 +93,18 @@ func (d *decoder) buffer() []byte { return d.take(int(d.int32())) }
 func (d *decoder) skipStat()      { d.take(statBytes) }
 
 func (d *decoder) expectPath(path string) {
-	if found := d.buffer(); string(found) != path {
-		fail("a response names %s in place of %s", found, path)
+	if actual := d.buffer(); string(actual) != path {
+		fail("a response names %s in place of %s", actual, path)
 	}
 }
 
 // expectMultiHeader fails for a multi that was rolled back, whose results all have the type -1.
 func (d *decoder) expectMultiHeader(op int32) {
-	found := d.int32()
+	actual := d.int32()
 	d.take(1)
 	code := d.int32()
-	if found != op {
-		fail("a multi has a result of type %d with the error %d in place of type %d", found, code, op)
+	if actual != op {
+		fail("a multi has a result of type %d with the error %d in place of type %d", actual, code, op)
 	}
 }
 
@@ -124,13 +124,13 @@ func (e *encoder) value(data value) *encoder {
 // expectValue reads the response to a getData. An expected stamp of 0 matches any write.
 func (d *decoder) expectValue(expected value) {
 	data := decoder{d.buffer()}
-	found := value{znode: data.int64(), stamp: data.int64()}
+	actual := value{znode: data.int64(), stamp: data.int64()}
 	data.take(len(padding))
 	d.skipStat()
 	if expected.stamp == 0 {
-		expected.stamp = found.stamp
+		expected.stamp = actual.stamp
 	}
-	if found != expected {
-		fail("a read returned the value %+v in place of %+v", found, expected)
+	if actual != expected {
+		fail("a read returned the value %+v in place of %+v", actual, expected)
 	}
 }

@@ -121,8 +121,8 @@ class Demoter:
         requested = self.brokers if self.mark else frozenset[int]()
         if not self.undo:
             return requested
-        found = (await read_marks(self.session.write, self.brokers)).leads_last
-        return found | (requested & self.file.read().brokers)
+        marked = (await read_marks(self.session.write, self.brokers)).leads_last
+        return marked | (requested & self.file.read().brokers)
 
     async def _plan(self, changed_marks: frozenset[int]) -> tuple[ClusterPartitions, DemotionPlan]:
         state = self.file.read()

@@ -87,17 +87,17 @@ def _rc2_cbc(key: bytes, iv: bytes, encrypted: bytes) -> bytes:
         raise ValueError("its last block is truncated")
     keys, plain = _rc2_keys(key), bytearray()
     for block in _RC2_BLOCK.iter_unpack(encrypted):
-        words = list(block)
+        state = list(block)
         for turn in range(15, -1, -1):
             for at in (3, 2, 1, 0):
                 bits = _RC2_ROTATIONS[at]
-                mixed = (words[at - 1] & words[at - 2]) + (~words[at - 1] & words[at - 3])
-                words[at] = (
-                    (words[at] >> bits | words[at] << 16 - bits) - keys[4 * turn + at] - mixed
+                mixed = (state[at - 1] & state[at - 2]) + (~state[at - 1] & state[at - 3])
+                state[at] = (
+                    (state[at] >> bits | state[at] << 16 - bits) - keys[4 * turn + at] - mixed
                 ) & 0xFFFF
             for at in (3, 2, 1, 0) if turn in (11, 5) else ():
-                words[at] = (words[at] - keys[words[at - 1] & 63]) & 0xFFFF
-        plain += _RC2_BLOCK.pack(*words)
+                state[at] = (state[at] - keys[state[at - 1] & 63]) & 0xFFFF
+        plain += _RC2_BLOCK.pack(*state)
     return bytes(byte ^ before for byte, before in zip(plain, iv + encrypted, strict=False))
 
 

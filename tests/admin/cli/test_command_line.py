@@ -195,7 +195,7 @@ def test_a_corrected_dry_run_succeeds_on_the_same_cluster_and_changes_nothing(li
 
     followed = follow(refused).checked()
 
-    assert {*target, "--dry-run"} <= set(followed.words)
+    assert {*target, "--dry-run"} <= set(followed.argv)
     assert "test.b" in followed.out
     assert call_main("topics", "describe", *target) == before
 
@@ -217,5 +217,5 @@ def test_a_next_step_reaches_the_cluster_that_a_variable_named_once(line, expect
         failed = call_main(*line.split(), *target[2:])
     followed = follow(failed)
     assert followed.code in (0, 10), followed.transcript
-    assert set(target) <= set(followed.words)
+    assert set(target) <= set(followed.argv)
     assert expected in followed.out
