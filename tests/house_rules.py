@@ -47,6 +47,10 @@ PAPER_WORDS: Final = {"term": "epoch", "terms": "epochs", "commit_index": "high 
 """The Raft paper's words, each with the word that KRaft has for it."""
 _PAPER_WORD: Final = re.compile(rf"(?:^|_)({'|'.join(PAPER_WORDS)})(?:_|$)")
 
+PLACEHOLDERS: Final = ("one", "found", "words")
+_JSON_FIELDS: Final = {("Lesson", "words"), ("Notice", "words"), ("Step", "words")}
+"""These classes keep a field with such a name, because it is a key of their released JSON."""
+
 _TREE_LINE: Final = re.compile(r"^    ( *)(\w+)/  +\S", re.MULTILINE)
 """A folder and what it holds, in an indented block. Each level adds two spaces."""
 _ARROW: Final = re.compile(r"^ *(\w+) --> (\w+)$", re.MULTILINE)
@@ -345,9 +349,9 @@ def names_use_krafts_words_and_not_the_raft_papers(repository: Repository) -> It
         if not module.path.is_relative_to("tests/paper"):
             for name in sorted({module.path.stem, *_identifiers(module.tree)}):
                 snake_case = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower()
-                found = _PAPER_WORD.search(snake_case)
-                if found:
-                    yield f"{module.path} has {name}: use {PAPER_WORDS[found[1]]}"
+                match = _PAPER_WORD.search(snake_case)
+                if match:
+                    yield f"{module.path} has {name}: use {PAPER_WORDS[match[1]]}"
 
 
 def _identifiers(tree: ast.Module) -> Iterator[str]:
@@ -361,6 +365,42 @@ def _identifiers(tree: ast.Module) -> Iterator[str]:
                 yield name
             case _:
                 pass
+
+
+@rule
+def no_name_is_a_placeholder(repository: Repository) -> Iterator[str]:
+    """Of the tests, only the rigs are checked."""
+    rigs_and_benchmarks = [
+        module for module in repository.modules if str(module.path).startswith(("tests/rigs/", "benchmarks/"))
+    ]
+    for module in (*repository.source, *rigs_and_benchmarks):
+        for line, scope, name in _bindings(module.tree):
+            if name in PLACEHOLDERS and (scope, name) not in _JSON_FIELDS:
+                yield f"{module.path}:{line}: rename {name} for what it holds"
+
+
+def _bindings(parent: ast.AST, scope: str = "") -> Iterator[tuple[int, str, str]]:
+    """Yields (line, enclosing class or function, name) for each name that the code binds."""
+    if isinstance(parent, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+        scope = parent.name
+    for node in ast.iter_child_nodes(parent):
+        match node:
+            case (
+                ast.Name(id=name, ctx=ast.Store())
+                | ast.Attribute(attr=name, ctx=ast.Store())
+                | ast.arg(arg=name)
+                | ast.FunctionDef(name=name)
+                | ast.AsyncFunctionDef(name=name)
+                | ast.alias(asname=str(name))
+                | ast.ExceptHandler(name=str(name))
+                | ast.MatchAs(name=str(name))
+                | ast.MatchStar(name=str(name))
+                | ast.MatchMapping(rest=str(name))
+            ):
+                yield node.lineno, scope, name
+            case _:
+                pass
+        yield from _bindings(node, scope)
 
 
 @rule

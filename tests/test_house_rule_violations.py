@@ -63,8 +63,9 @@ CLEAN: Final = {
     "tests/__init__.py": "NAME = 1\n" * 30 + function_of(20),
     "metadata/image/defaults.json": "{}",
     "controller/server.py": SHELL + "from quorate.metadata import clock\nterminal = 1\n" + function_of(60),
+    "controller/steps.py": SHELL + "class Step:\n    words: str\nnot_found = Step(words='one').words",
     "tests/README.md": "`benchmarks/` and `paper/`",
-    "tests/rig.py": "",
+    "tests/rig.py": "found = 1",
     "tests/test_first.py": "from tests.rig import test_data",
     "tests/paper/test_terms.py": "term = 1",
     "tests/benchmarks/test_load.py": "from benchmarks import load",
@@ -189,6 +190,18 @@ VIOLATIONS: Final = [
             "controller/terms.py has _current_term: use epoch",
             "controller/terms.py has terms: use epochs",
         ],
+    ),
+    *(
+        Violation(
+            rules.no_name_is_a_placeholder, {path: code}, [f"{path}:2: rename {name} for what it holds"]
+        )
+        for path, name, code in (
+            ("controller/steps.py", "words", "class Step:\n    def say(self, words): pass"),
+            ("controller/steps.py", "found", "def search(self):\n    self.found = []"),
+            ("tests/rigs/commands.py", "words", "class Ran:\n    words: str"),
+            ("benchmarks/load.py", "one", "def ids():\n    return [one.id for one in brokers]"),
+            ("benchmarks/load.py", "one", "match brokers:\n    case [one]: pass"),
+        )
     ),
     Violation(
         rules.no_file_names_a_local_path_or_a_package_index,

@@ -11,6 +11,7 @@ from tests.house_rules import RULES, Repository, Rule
 _SLOW: Final = (
     house_rules.functions_have_at_most_60_lines,
     house_rules.names_use_krafts_words_and_not_the_raft_papers,
+    house_rules.no_name_is_a_placeholder,
     house_rules.no_test_module_is_imported,
     house_rules.only_a_benchmarks_own_tests_import_it,
 )
