@@ -13,7 +13,9 @@ RULE_MODULES = [path for path in sorted(FOLDER.rglob("*.py")) if "state import C
 MUTATORS = {"add", "append", "clear", "discard", "intersection_update", "pop", "setdefault", "update"}
 MUTATORS |= {"on_arriving", "on_commit", "on_complete", "wake_by"}
 PART_OF = {
-    **dict.fromkeys(("role", "progress", "parked", "current", "trial", "change", "fetching"), "role"),
+    **dict.fromkeys(
+        ("role", "leader", "progress", "parked", "current", "trial", "change", "fetching"), "role"
+    ),
     "resend_at_ms": "role",
     "effects": "effects",
     "log": "log",
