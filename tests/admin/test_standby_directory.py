@@ -7,8 +7,8 @@ import uuid
 import pytest
 import trio
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.console.sources import StoredSource
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import BrokerEndpoint, FeatureLevelRecord, RegisterControllerRecord

@@ -6,10 +6,10 @@ import attrs
 import pytest
 import trio
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.clusters.cluster import NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.readiness import poll_readiness
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.image.cluster import ClusterImage

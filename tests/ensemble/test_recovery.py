@@ -9,8 +9,8 @@ import pytest
 import trio
 from kazoo.protocol import serialization as kazoo
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.metadata_logs.member_log import read_state
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.ensemble.settings import LISTENER

@@ -5,8 +5,8 @@ import uuid
 
 import attrs
 
+from quorate.admin.backups.backup import write_backup
 from quorate.admin.metadata_logs import kraft_import
-from quorate.admin.metadata_logs.backup import write_backup
 from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.kraft_export import export_dynamic, export_static
 from quorate.admin.metadata_logs.offline_log import LogFiles

@@ -17,10 +17,10 @@ from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import Session
 from quorate.admin.console.history import History
 from quorate.admin.console.query import Document
+from quorate.admin.console.stored_log import StoredLog
 from quorate.admin.error_translation import as_explained
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.offline_log import names_of, node_directories
-from quorate.admin.metadata_logs.stored_log import StoredLog
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.reporting import Warn, ignore

@@ -14,9 +14,9 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.backups.backup import backup_bytes, read_backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.checked_files import content_digest
-from quorate.admin.metadata_logs.backup import backup_bytes, read_backup
 from quorate.admin.offline_migration import controller_config, conversion, server_properties
 from quorate.admin.offline_migration.claims import Claim, claim_in
 from quorate.admin.offline_migration.formats import (

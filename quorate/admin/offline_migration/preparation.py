@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 import attrs
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.checked_files import content_digest
@@ -30,7 +31,6 @@ from quorate.admin.kafka_disks.source_release import (
     derived_listeners,
     moved_addresses,
 )
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.offline_migration import host_files, server_properties
 from quorate.admin.offline_migration.broker_rules import ambiguity_message
 from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, DirectoryPlan, Manifest

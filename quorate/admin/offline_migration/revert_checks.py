@@ -12,6 +12,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.backups.backup import Backup
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.coordinator_logs import Release, release_text
 from quorate.admin.kafka_disks.effective import Configs
@@ -26,7 +27,6 @@ from quorate.admin.kafka_disks.source_release import (
     moved_addresses,
     required_releases,
 )
-from quorate.admin.metadata_logs.backup import Backup
 from quorate.admin.offline_migration.broker_rules import broker_location
 from quorate.admin.offline_migration.claims import UNKNOWN, UNSTARTED, Claim, PendingRollback
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest

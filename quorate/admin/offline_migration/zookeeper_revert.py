@@ -15,13 +15,13 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.backups.backup import Backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.coordinator_logs import FIRST_TOLERANT_RELEASE, OFFSETS, Release, release_text
 from quorate.admin.kafka_disks.effective import effective_config
 from quorate.admin.kafka_disks.host_blockers import raise_if_any
 from quorate.admin.kafka_disks.source_release import parse_release
-from quorate.admin.metadata_logs.backup import Backup
 from quorate.admin.offline_migration.claims import (
     Claim,
     PendingRollback,

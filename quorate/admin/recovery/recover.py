@@ -12,8 +12,8 @@ from typing import Any
 
 import attrs
 
+from quorate.admin.backups.backup import Backup
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.metadata_logs.backup import Backup
 from quorate.admin.metadata_logs.diff import (
     Divergence,
     TopicChanges,

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.backups.backup import Backup
 from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.backup import Backup
 from quorate.admin.recovery.attempts import RESTORE
 from quorate.admin.recovery.initial_metadata import InitialMetadata
 from quorate.admin.recovery.new_quorum import Restoration, restore_directory, with_recovery

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.backups.backup import Backup, replay_backup
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.metadata_logs import kraft_log, set_aside
-from quorate.admin.metadata_logs.backup import Backup, replay_backup
 from quorate.admin.metadata_logs.backup_file import read_backup_file
 from quorate.admin.metadata_logs.diff import (
     log_range_text,

@@ -12,15 +12,15 @@ import attrs
 import pytest
 from crc32c import crc32c
 
+from quorate.admin.backups.backup import write_backup
+from quorate.admin.console.stored_log import StoredLog
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs import kraft_log
-from quorate.admin.metadata_logs.backup import write_backup
 from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.kraft_directory import KraftDirectoryRefused, read_kraft_directory
 from quorate.admin.metadata_logs.kraft_import import read_source
 from quorate.admin.metadata_logs.kraft_log import PARTITION
 from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.metadata_logs.stored_log import StoredLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import NoOpRecord

@@ -6,9 +6,9 @@ import stat
 
 import pytest
 
+from quorate.admin.backups.backup import write_backup
 from quorate.admin.commands.zookeeper.tree import _write as write_dump
 from quorate.admin.entry import main
-from quorate.admin.metadata_logs.backup import write_backup
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.zookeeper.tree_dump import Dump

@@ -6,9 +6,9 @@ import shutil
 
 import pytest
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.entry import main
 from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.metadata_logs.member_log import read_state, salvaged_tree
 from quorate.admin.metadata_logs.offline_log import LogFiles, describe_any_directory
 from quorate.admin.metadata_logs.salvage import salvage

@@ -7,8 +7,8 @@ import uuid
 import attrs
 import trio
 
+from quorate.admin.backups.backup import Backup, read_backup
 from quorate.admin.kafka_disks.inventory import Inventory, Replica
-from quorate.admin.metadata_logs.backup import Backup, read_backup
 from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest
 from quorate.admin.offline_migration.revert_checks import Disks

@@ -14,11 +14,11 @@ import uuid
 import attrs
 import trio
 
+from quorate.admin.backups.backup import Backup, read_backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import segments
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.inventory import Inventory
-from quorate.admin.metadata_logs.backup import Backup, read_backup
 from quorate.admin.offline_migration.claims import claim_in
 from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest

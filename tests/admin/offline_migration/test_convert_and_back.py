@@ -11,11 +11,11 @@ import attrs
 import pytest
 import trio
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.inventory import Replica
 from quorate.admin.metadata_logs import kraft_export
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, Target, read_manifest
 from quorate.admin.recovery.new_quorum import with_recovery
 from quorate.admin.recovery.plan import plan_initial_metadata

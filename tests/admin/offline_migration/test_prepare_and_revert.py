@@ -10,8 +10,8 @@ import sys
 import attrs
 import pytest
 
+from quorate.admin.backups.backup import write_backup
 from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.backup import write_backup
 from quorate.admin.offline_migration.formats import Controller, write_manifest
 from quorate.metadata import system
 from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret

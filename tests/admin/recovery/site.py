@@ -7,9 +7,9 @@ import struct
 
 import attrs
 
+from quorate.admin.backups.backup import write_backup
 from quorate.admin.entry import main
 from quorate.admin.kafka_disks.log_dirs import METADATA_LOG
-from quorate.admin.metadata_logs.backup import write_backup
 from quorate.admin.metadata_logs.kraft_directory import KraftPlan, make_kraft_directory
 from quorate.admin.metadata_logs.new_directory import sealed
 from quorate.admin.metadata_logs.offline_log import LogFiles

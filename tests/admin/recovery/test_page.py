@@ -9,7 +9,7 @@ import re
 import attrs
 import pytest
 
-from quorate.admin.metadata_logs.backup import write_backup
+from quorate.admin.backups.backup import write_backup
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.records import RegisterBrokerRecord, VotersRecord
 from tests import ROOT

@@ -9,9 +9,9 @@ import shutil
 import attrs
 import pytest
 
+from quorate.admin.backups.backup import read_backup, write_backup
 from quorate.admin.entry import main
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.metadata_logs.backup import read_backup, write_backup
 from quorate.admin.metadata_logs.diff import compare
 from quorate.admin.metadata_logs.export import exported
 from quorate.admin.metadata_logs.offline_log import LogFiles

@@ -12,8 +12,8 @@ from typing import Final
 
 from crc32c import crc32c
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.metadata_logs.verify import verify_directory
 from quorate.metadata.errors import InvariantViolated

@@ -8,7 +8,7 @@ import trio
 import trio.testing
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.admin.recovery import rotation
+from quorate.admin.backups import rotation
 from quorate.ensemble import metrics as member_metrics
 from quorate.metadata.image.image import MetadataImage
 from quorate.raft.disk.histogram import Histogram

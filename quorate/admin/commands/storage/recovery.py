@@ -10,6 +10,7 @@ from typing import Annotated, Any
 import attrs
 import typer
 
+from quorate.admin.backups.backup import Backup, replay_backup
 from quorate.admin.cli.command import credentials_from
 from quorate.admin.cli.initial_voter_options import (
     InitialControllersOption,
@@ -35,14 +36,13 @@ from quorate.admin.commands.storage.disk_options import (
 from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks.checked_files import has_file_header
 from quorate.admin.kafka_disks.inventory import read_inventory
-from quorate.admin.metadata_logs.backup import Backup, replay_backup
 from quorate.admin.metadata_logs.backup_file import BackupFile, read_backup_file
 from quorate.admin.metadata_logs.identity import check_cluster_id, controller_endpoint
 from quorate.admin.recovery import old_voters, plan, recover, recovered_controller, restore, sources
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.initial_metadata import InitialMetadata, NoInventoryPolicy
 from quorate.admin.recovery.live_plan import Running
-from quorate.admin.recovery.member_backup import (
+from quorate.admin.recovery.new_ensemble import (
     check_peers,
     recover_member,
     replay_tree_backup,

@@ -17,6 +17,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import attrs
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.checked_files import content_digest
@@ -25,7 +26,6 @@ from quorate.admin.kafka_disks.journal import REVERTED, Journal, journal_bytes
 from quorate.admin.kafka_disks.log_dirs import METADATA_LOG, Broker, LogDir, Progress
 from quorate.admin.kafka_disks.meta_properties import META
 from quorate.admin.kafka_disks.segments import Unreadable
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.offline_migration import host_files
 from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, Manifest
 from quorate.admin.offline_migration.preparation import raised_start_offsets

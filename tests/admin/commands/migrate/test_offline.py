@@ -10,11 +10,11 @@ import attrs
 import pytest
 import trio
 
+from quorate.admin.backups.backup import backup_bytes, read_backup
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.inventory import read_inventory, write_inventory
-from quorate.admin.metadata_logs.backup import backup_bytes, read_backup
 from quorate.admin.offline_migration.claims import Claim
 from quorate.admin.offline_migration.formats import (
     Acl,

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from quorate.admin.console.history import History
+from quorate.admin.console.stored_log import StoredLog
 from quorate.admin.metadata_logs.earlier_releases import RELEASES
 from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.metadata_logs.stored_log import StoredLog
 from quorate.metadata.image.writer import digest, packed_snapshot_records, snapshot_records
 from quorate.metadata.records import FeatureLevelRecord
 from quorate.raft.log.layout import snapshot_name

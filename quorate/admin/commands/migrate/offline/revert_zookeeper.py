@@ -10,6 +10,7 @@ from typing import Final
 import attrs
 import trio
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.cli.output import Printer, warn
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.commands.migrate.offline.newer_quorum import (
@@ -21,7 +22,6 @@ from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.kafka_disks.inventory import read_inventory
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.metadata_logs.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.claims import Claim, claim_in

@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 
+from quorate.admin.backups import backup
+from quorate.admin.backups.rotation import Rotation
 from quorate.admin.commands import snapshot
 from quorate.admin.entry import main
-from quorate.admin.metadata_logs import backup
-from quorate.admin.recovery.rotation import Rotation
 from quorate.metadata.files import RealFiles
 from quorate.metadata.records import NoOpRecord
 from quorate.raft.log.identity import DirectoryLock

@@ -6,8 +6,8 @@ from typing import Self
 
 import attrs
 
+from quorate.admin.backups.backup import read_backup
 from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.backup import read_backup
 from quorate.admin.metadata_logs.backup_file import is_backup
 from quorate.admin.metadata_logs.log_format import UnreadableTail
 from quorate.admin.metadata_logs.offline_log import LogFiles, described, is_snapshot
