@@ -22,6 +22,7 @@ from tests.admin.disks import Disk, topic
 from tests.rigs.commands import environment
 
 _OPERATIONS: Final = (
+    "quorate.admin.backups",
     "quorate.admin.client",
     "quorate.admin.clusters",
     "quorate.admin.console",

@@ -14,10 +14,13 @@ DELETED = {
 }
 """Internal modules that no longer exist."""
 FOLDERS = [*(f"metadata/{name}" for name in ("raft", "network", "server", "zookeeper")), "admin/directories"]
+FILES = [
+    *(f"admin/recovery/{name}.py" for name in ("backup_source", "member_backup", "rotation")),
+]
 
 
 def test_every_old_path_gives_the_module_of_the_new_path():
-    command = ["git", "ls-tree", "-r", "--name-only", COMMITS["0.6.0"], *FOLDERS]
+    command = ["git", "ls-tree", "-r", "--name-only", COMMITS["0.6.0"], *FOLDERS, *FILES]
     files = [
         name for name in subprocess.check_output(command, cwd=ROOT, text=True).split() if name.endswith(".py")
     ]

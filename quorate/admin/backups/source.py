@@ -16,13 +16,13 @@ import attrs
 import trio
 
 from quorate.admin.backups.backup import Backup, write_backup
+from quorate.admin.backups.tree_backup import TreeBackup, write_tree_backup
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.member_log import TreeBuilder, salvaged_tree
 from quorate.admin.metadata_logs.offline_log import read_consistently
 from quorate.admin.metadata_logs.salvage import Salvage, cluster_unknown, salvage
-from quorate.admin.recovery.new_ensemble import TreeBackup, write_tree_backup
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.cluster.log_leader import Leader, find_leader

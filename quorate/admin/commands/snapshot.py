@@ -10,6 +10,7 @@ import typer
 from quorate.admin.backups.backup import Backup, replay_backup
 from quorate.admin.backups.rotation import Rotation
 from quorate.admin.backups.source import ReadState, read_directory, read_from_leader
+from quorate.admin.backups.tree_backup import TreeBackup, replay_tree_backup
 from quorate.admin.cli.command import CLUSTER_OPTIONS, NoClusterGiven, command_session
 from quorate.admin.cli.impact import DryRunOption, show_dry_run
 from quorate.admin.cli.initial_voter_options import LostClusterIdOption
@@ -20,7 +21,6 @@ from quorate.admin.client.impact import Impact
 from quorate.admin.errors import WrongUsage
 from quorate.admin.metadata_logs.backup_file import check_is_new, read_backup_file
 from quorate.admin.metadata_logs.identity import check_cluster_id
-from quorate.admin.recovery.new_ensemble import TreeBackup, replay_tree_backup
 from quorate.admin.text.wording import plural
 from quorate.metadata.clock import wall_ms
 from quorate.network.cluster_client import NoResponse

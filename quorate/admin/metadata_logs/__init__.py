@@ -1,1 +1,1 @@
-"""Reads, compares, backs up and converts Quorate and Kafka metadata logs, from disk or from a leader."""
+"""Reads, compares and converts Quorate and Kafka metadata logs, from disk or from a leader."""

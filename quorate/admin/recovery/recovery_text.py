@@ -5,10 +5,10 @@ topics would be lost, and the quorum that was created.
 from collections.abc import Iterable
 from typing import Any, Final
 
+from quorate.admin.backups.tree_backup import TreeSummary
 from quorate.admin.metadata_logs.diff import log_range_text
 from quorate.admin.recovery.attempts import is_later
 from quorate.admin.recovery.initial_metadata import InitialMetadata
-from quorate.admin.recovery.new_ensemble import TreeSummary
 from quorate.admin.recovery.recover import Choice, Comparison
 from quorate.admin.recovery.recovered_controller import NewVoter, Recovered
 from quorate.admin.recovery.restore import LOST_SINCE

@@ -197,7 +197,8 @@ TARGET: Final = Target(
         "raft/core/voters.py",
         "metadata/records/batch.py",
         *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions")),
-        *(f"admin/metadata_logs/{name}.py" for name in ("backup", "verify", "offline_log", "quorate_log")),
+        "admin/backups/backup.py",
+        *(f"admin/metadata_logs/{name}.py" for name in ("verify", "offline_log", "quorate_log")),
     ),
     _mutate,
 )

@@ -11,6 +11,7 @@ import attrs
 import typer
 
 from quorate.admin.backups.backup import Backup, replay_backup
+from quorate.admin.backups.tree_backup import replay_tree_backup
 from quorate.admin.cli.command import credentials_from
 from quorate.admin.cli.initial_voter_options import (
     InitialControllersOption,
@@ -42,12 +43,7 @@ from quorate.admin.recovery import old_voters, plan, recover, recovered_controll
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.initial_metadata import InitialMetadata, NoInventoryPolicy
 from quorate.admin.recovery.live_plan import Running
-from quorate.admin.recovery.new_ensemble import (
-    check_peers,
-    recover_member,
-    replay_tree_backup,
-    restore_member,
-)
+from quorate.admin.recovery.new_ensemble import check_peers, recover_member, restore_member
 from quorate.admin.recovery.new_quorum import undo_interrupted_exchange
 from quorate.admin.recovery.next_steps import FirstController, next_steps, step_lines
 from quorate.admin.recovery.recovery_text import (
