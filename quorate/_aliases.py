@@ -1,6 +1,6 @@
 """Resolves the import paths of release 0.6.0 to the modules that have moved since, so that its programs keep working.
 
-`quorate.metadata` and `quorate.admin` import this module, because every old path begins with one of them.
+The packages `metadata`, `admin` and `controller` import this module, because every old path begins with one of them.
 """
 
 import importlib.util
@@ -20,6 +20,10 @@ MOVED = {
     "admin.recovery.backup_source": "admin.backups.source",
     "admin.recovery.member_backup": "admin.recovery.new_ensemble",
     "admin.recovery.rotation": "admin.backups.rotation",
+    "controller.migration.finalize_request": "controller.migration.driver",
+    "controller.migration.live_brokers": "controller.migration.driver",
+    "network.arrival": "network.connection",
+    "raft.single_partition": "raft.messages_codec",
     "raft.log.files": "metadata.files",
     "raft.log.ownership": "metadata.ownership",
     **{f"raft.core.{name}": f"raft.core.safeguards.{name}" for name in _SAFEGUARDS.split()},

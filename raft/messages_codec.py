@@ -7,7 +7,7 @@ its recovery id as topic id in Fetch responses: in Kafka, too, the topic id dist
 
 import uuid
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, assert_never
+from typing import Final, TypeVar, assert_never
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import (
@@ -25,8 +25,8 @@ from quorate.metadata.ids import (
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 from quorate.raft.core import messages as raft
-from quorate.raft.single_partition import check_index, check_name, only, only_response
 
+_Item = TypeVar("_Item")
 WireRequest = (
     wire.VoteRequest
     | wire.BeginQuorumEpochRequest
@@ -574,6 +574,35 @@ def _change_from_wire(
 
 
 # ---- pieces ------------------------------------------------------------------------------------------
+
+
+def only(items: Sequence[_Item]) -> _Item:
+    if len(items) != 1:
+        raise RequestRejected(
+            ErrorCode.invalid_request,
+            f"exactly one topic with one partition is served here, {len(items)} were asked for",
+        )
+    return items[0]
+
+
+def only_response(items: Sequence[_Item]) -> _Item:
+    if len(items) != 1:
+        raise RemoteProtocolError(
+            f"the request named one topic and partition, but the response has {len(items)}"
+        )
+    return items[0]
+
+
+def check_name(name: str, expected: str) -> None:
+    if name != expected:
+        raise RequestRejected(ErrorCode.invalid_request, f"topic {name!r} is not {expected}")
+
+
+def check_index(index: int) -> None:
+    if index != 0:
+        raise RequestRejected(
+            ErrorCode.invalid_request, f"the metadata log has partition 0 only, not {index}"
+        )
 
 
 def _listeners(endpoints: Sequence[Endpoint]) -> tuple[wire.Listener, ...]:

@@ -8,6 +8,7 @@ Pure code makes the decisions: `states` (transitions), `operations` (records), `
 `kafka_znodes` (decoding znodes, and the writes that change them), `verify`.
 """
 
+import contextlib
 import itertools
 import json
 from collections import Counter
@@ -16,6 +17,7 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import Any, Final, NoReturn
 
+import attrs
 import structlog
 import trio
 
@@ -24,8 +26,6 @@ from quorate.controller.migration import operations, readiness
 from quorate.controller.migration.claim import Claim, ClaimFailed, FenceLost, Owner, claim, read_claim
 from quorate.controller.migration.controller_access import ControllerAccess, wait_for_change
 from quorate.controller.migration.dry_run import DryRun
-from quorate.controller.migration.finalize_request import FinalizeRequest
-from quorate.controller.migration.live_brokers import LiveBrokers
 from quorate.controller.migration.operations import order_of
 from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, Ownership, ownership_of
 from quorate.controller.migration.reconciler import Reconciler, StepBlocked
@@ -44,7 +44,7 @@ from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper.kafka_znodes.reading import Batch, Reading
 from quorate.zookeeper.kafka_znodes.writer import writes
 from quorate.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS, Write
-from quorate.zookeeper.znodes import Op, Tree, ZooKeeperError
+from quorate.zookeeper.znodes import ErrorCode, Op, Tree, ZooKeeperError
 
 _S = DriverState
 
@@ -64,11 +64,63 @@ _IN_SYNC: Final = "the log and ZooKeeper are in sync"
 _REJECTS_WRITES: Final = "the quorum rejects metadata writes"
 _FINISHED: Final = "the migration is finalized"
 
+_LIVE_BROKERS_REFRESH_MS: Final = 5_000
+_LIVE_BROKERS_REFRESH_TIMEOUT_S: Final = 1.0
+
 _log = structlog.get_logger("migration")
 
 
 ConnectZooKeeper = Callable[[], AbstractAsyncContextManager[ZooKeeper]]
 """Opens a ZooKeeper session for a `with` block."""
+
+
+@attrs.define(eq=False)
+class FinalizeRequest:
+    """A request to finalize, which is irreversible: it is not in the log, and valid only while the operator repeats
+    it."""
+
+    requested_ms: int
+    done: trio.Event = attrs.Factory(trio.Event)
+    rejection: str | None = None
+
+    def reject(self, why: str) -> None:
+        self.rejection = why
+        self.done.set()
+
+
+class LiveBrokers:
+    """Reads /brokers/ids, and records in the status which of them are Kafka brokers, which block a migration."""
+
+    def __init__(self, status: MigrationStatus, now_ms: Callable[[], int]) -> None:
+        self._status = status
+        self._now_ms = now_ms
+        self._read_ms = 0
+
+    async def read(self, zk: ZooKeeper, image: MetadataImage) -> set[int]:
+        """Returns the ids of the live brokers. For one that is active in the quorum, its registration is used
+        instead of its znode.
+        """
+        self._read_ms = self._now_ms()
+        live: set[int] = set()
+        try:
+            live = {int(name) for name in await zk.children(paths.BROKER_IDS) if name.isdecimal()}
+        except ZooKeeperError as error:
+            if error.code is not ErrorCode.NO_NODE:
+                raise
+        unknown = [broker_id for broker_id in sorted(live) if not image.cluster.is_active(broker_id)]
+        znodes = (
+            await zk.get_many([f"{paths.BROKER_IDS}/{broker_id}" for broker_id in unknown]) if unknown else []
+        )
+        self._status.kafka_znodes = readiness.kafka_znodes(
+            {znode.path: znode for znode in znodes if znode is not None}
+        )
+        return live
+
+    async def refresh(self, zk: ZooKeeper, image: MetadataImage) -> None:
+        """Reads again every few seconds, for the status alone: a failure does not disturb the caller."""
+        if self._now_ms() >= self._read_ms + _LIVE_BROKERS_REFRESH_MS:
+            with trio.move_on_after(_LIVE_BROKERS_REFRESH_TIMEOUT_S), contextlib.suppress(ZooKeeperError):
+                await self.read(zk, image)
 
 
 class MigrationDriver:

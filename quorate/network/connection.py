@@ -38,7 +38,6 @@ from quorate.metadata.protocol.table import (
     encode_request,
 )
 from quorate.network.addresses import Address
-from quorate.network.arrival import Arrival
 from quorate.network.direct_socket import DirectSocket
 from quorate.network.failures import CallFailed, ConnectFailed, Failure, FailureKind
 from quorate.network.handshakes import explain_handshake, is_tls_refusal
@@ -57,6 +56,10 @@ PROBE_AFTER_S: Final = 10.0
 PROBE_TIMEOUT_MS: Final = 5_000
 MAX_UNUSED_S: Final = 540.0
 """The default `connections.max.idle.ms` of Kafka clients. Probes do not count as use."""
+REPORT_EVERY_S: Final = 0.1
+"""A frame that is complete within this time is never reported to `OnArriving`."""
+LEAST_BYTES: Final = 4096
+"""The fewest bytes between two reports. A peer that sends only an occasional byte counts as unresponsive."""
 MAX_CORRELATION_ID: Final = 2**31 - 1
 _HEALTH_CHECK_S: Final = 1.0
 CLIENT_ID: Final = "quorate"
@@ -639,6 +642,28 @@ class Connection:
         for entry in requests:
             entry.on_response(attrs.evolve(self._close_reason, written=entry.written))
         return self._close_reason
+
+
+class Arrival:
+    """Measures the rate at which one frame arrives, to tell a slow transfer from an unresponsive peer.
+
+    Times are seconds, and sizes are the bytes received so far.
+    """
+
+    __slots__ = ("_began", "_began_size", "_reported", "_reported_size")
+
+    def __init__(self, now: float, size: int) -> None:
+        self._began = self._reported = now
+        self._began_size = self._reported_size = size
+
+    def report(self, now: float, size: int) -> int | None:
+        """Returns the average rate in bytes per second, or None if too little time or data has passed since the
+        last report.
+        """
+        if now - self._reported < REPORT_EVERY_S or size - self._reported_size < LEAST_BYTES:
+            return None
+        self._reported, self._reported_size = now, size
+        return int((size - self._began_size) / (now - self._began))
 
 
 class _Request:

@@ -16,6 +16,7 @@ DELETED = {
 FOLDERS = [*(f"metadata/{name}" for name in ("raft", "network", "server", "zookeeper")), "admin/directories"]
 FILES = [
     *(f"admin/recovery/{name}.py" for name in ("backup_source", "member_backup", "rotation")),
+    *(f"controller/migration/{name}.py" for name in ("finalize_request", "live_brokers")),
 ]
 
 
@@ -48,6 +49,7 @@ def test_every_old_path_gives_the_module_of_the_new_path():
             "import quorate.admin.directories; module = quorate.admin.directories",
             "quorate.admin.metadata_logs",
         ),
+        ("import quorate.controller.migration.live_brokers as module", "quorate.controller.migration.driver"),
         ("import quorate.raft.core.core as module", "quorate.raft.core.core"),
     ],
 )
