@@ -24,6 +24,7 @@ MOVED = {
     "controller.migration.live_brokers": "controller.migration.driver",
     "network.arrival": "network.connection",
     "raft.single_partition": "raft.messages_codec",
+    "network.security.kerberos.names": "network.security.kerberos_names",
     "raft.log.files": "metadata.files",
     "raft.log.ownership": "metadata.ownership",
     **{f"raft.core.{name}": f"raft.core.safeguards.{name}" for name in _SAFEGUARDS.split()},
