@@ -32,9 +32,9 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
 @pytest.mark.parametrize(
     ("words", "code", "packages", "ours"),
     [
-        (("--version",), 0, set(), 4),
-        (("--help",), 0, _PARSER, 18),
-        (("storage", "random-uuid"), 0, _PARSER, 26),
+        (("--version",), 0, set(), 5),
+        (("--help",), 0, _PARSER, 19),
+        (("storage", "random-uuid"), 0, _PARSER, 27),
         (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 74),
         (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 92),
     ],

@@ -42,6 +42,14 @@ _NOT_ADMITTED: Final = (
     "begin to fence a broker in steps, which Kafka would not finish"
 )
 
+KafkaReleaseOption = Annotated[
+    str | None,
+    typer.Option(
+        "--kafka-release",
+        metavar="VERSION",
+        help="The Kafka release that will start, such as 4.1. Default: the one that was taken over, or 3.9.",
+    ),
+],
 OfflineOption = Annotated[
     bool, typer.Option("--offline", help="Do not ask the other voters, because they have no leader.")
 ]
@@ -136,14 +144,7 @@ def hand_back_storage(
             help="The Quorate controller's configuration, for servers and credentials.",
         ),
     ] = None,
-    kafka_release: Annotated[
-        str | None,
-        typer.Option(
-            "--kafka-release",
-            metavar="VERSION",
-            help="The Kafka release that will start, such as 4.1. Default: the one that was taken over, or 3.9.",
-        ),
-    ] = None,
+    kafka_release: KafkaReleaseOption = None,
     offline: OfflineOption = False,
     dry_run: DryRunOption = False,
 ) -> None:
