@@ -15,10 +15,10 @@ from collections.abc import Iterator
 
 import trio
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.admin.directories.offline_log import LogFiles
+from quorate.metadata.network.addresses import parse_servers
+from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol import brokers, topics
-from quorate.network.addresses import parse_servers
-from quorate.network.cluster_client import open_client
 
 CLUSTER_ID = "rL1h-Ohc1bcN9mL6TscHFQ"
 _QUORATE = (sys.executable, "-P", "-m", "quorate.admin")

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from quorate.server.config import files
+from tests import SOURCE
 from tests.fuzz import findings
 from tests.fuzz.target import NAMES, load
 
@@ -30,3 +31,8 @@ def test_an_escaped_surrogate_pair_is_one_character(tmp_path: Path) -> None:
     path.write_text("a=\\ud83d\\ude00\\uD83D\\uDCA9")
 
     assert files.read(path).texts["a"].value == "\U0001f600\U0001f4a9"
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_the_instrumented_sources_exist(name: str) -> None:
+    assert [prefix for prefix in load(name).sources if not any(SOURCE.glob(f"{prefix}*"))] == []

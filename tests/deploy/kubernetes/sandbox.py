@@ -14,6 +14,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from tests import PACKAGES
 from tests.deploy.files import DEPLOY
 from tests.deploy.kubernetes.control_plane import GATEWAY
 from tests.deploy.kubernetes.host import shell
@@ -30,7 +31,7 @@ _POD_NUMBERS: Final = itertools.count(250)
 
 def build_image(root: Path) -> None:
     # A container cannot write bytecode, and would compile every module at each start.
-    for package in ("admin", "broker", "controller", "ensemble", "metadata"):
+    for package in PACKAGES:
         compileall.compile_dir(DEPLOY.parents[1] / package, quiet=1)
     for path in sorted({"/usr", "/etc/alternatives", sys.base_prefix, sys.prefix, str(DEPLOY.parents[1])}):
         source, target = shlex.quote(path), shlex.quote(f"{root}{path}")
