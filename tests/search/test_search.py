@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from quorate.raft.core import roles, state
+from quorate.raft.core import role_parts, roles, state
 from tests.search import objects
 from tests.search.__main__ import main
 from tests.search.models import IN_CI, IN_FULL_RUN, MODELS, Model
@@ -40,7 +40,9 @@ def test_command_fails_if_the_search_is_incomplete(capsys):
 
 
 def test_every_named_field_exists():
-    classes = [kind for module in (roles, state) for kind in vars(module).values() if attrs.has(kind)]
+    classes = [
+        kind for module in (role_parts, roles, state) for kind in vars(module).values() if attrs.has(kind)
+    ]
     names = {field.name for kind in classes for field in attrs.fields(kind)}
     names |= {name for _, name, _ in objects.fields(Process(0, Disk()).core)}
     assert (objects.IGNORED | TIMEOUTS | BACKOFFS) - names == set()
