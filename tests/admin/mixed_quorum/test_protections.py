@@ -209,7 +209,7 @@ RULES = {
     "certificates of peers": ({"ssl.keystore.location": "not-signing.pem"}, {}, "no-vote certificate"),
     "`ssl.client.auth` on a SASL_SSL listener": ({"listener.name.b.ssl.client.auth": None}, {}, ADMISSION),
     "`ssl.cipher.suites`": ({}, {"ssl.cipher.suites": "TLS_AES_256_GCM_SHA384"}, LOST),
-    "`sasl.enabled.mechanisms` not set": ({}, {"sasl.enabled.mechanisms": None}, "no-vote sasl-mechanism"),
+    "OAUTHBEARER": ({}, {"sasl.enabled.mechanisms": "OAUTHBEARER"}, "no-vote sasl-mechanism"),
     "`sasl.jaas.config` without a listener and a mechanism": (
         {},
         {JAAS: None, "sasl.jaas.config": LOGIN},
