@@ -42,16 +42,14 @@ _NOT_ADMITTED: Final = (
     "begin to fence a broker in steps, which Kafka would not finish"
 )
 
-KafkaReleaseOption = (
-    Annotated[
-        str | None,
-        typer.Option(
-            "--kafka-release",
-            metavar="VERSION",
-            help="The Kafka release that will start, such as 4.1. Default: the one that was taken over, or 3.9.",
-        ),
-    ],
-)
+KafkaReleaseOption = Annotated[
+    str | None,
+    typer.Option(
+        "--kafka-release",
+        metavar="VERSION",
+        help="The Kafka release that will start, such as 4.1. Default: the one that was taken over, or 3.9.",
+    ),
+]
 OfflineOption = Annotated[
     bool, typer.Option("--offline", help="Do not ask the other voters, because they have no leader.")
 ]
