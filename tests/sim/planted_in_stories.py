@@ -204,8 +204,8 @@ def grown_and_restarted(seed: int) -> str | None:
 def restart_with_the_first_voters() -> Iterator[None]:
     real = LogState.of.__func__  # type: ignore[attr-defined]
 
-    def of(cls: type[LogState], summary: LogSummary) -> LogState:
-        state: LogState = real(cls, summary)
+    def of(cls: type[LogState], summary: LogSummary, static_voters: VoterSet | None) -> LogState:
+        state: LogState = real(cls, summary, static_voters)
         first = state.voters.sets[:1] or ((BOOTSTRAP_OFFSET, VoterSet.empty()),)
         state.voters = VoterHistory(first, state.voters.versions)
         return state
