@@ -205,7 +205,7 @@ def _log_lines(wrapped: WrappedBatches) -> list[str]:
         return []
     return [
         f"Converted {plural(wrapped.log_batches, 'batch', 'batches')} of Kafka controllers in the log.",
-        "An earlier release cannot fetch such batches, so convert every node before you start one (docs/upgrading.md).",
+        "Earlier releases cannot fetch them, so convert every node before you start one (docs/upgrading-archive.md).",
     ]
 
 
