@@ -59,11 +59,7 @@ class Running:
                 f"If it has stopped and its disks are permanently lost, add --lost-broker {missing[0]}",
             )
         if not running:
-            raise Refused(
-                "No Kafka broker is left running.",
-                why="the log shows none as serving, apart from those that you have named as absent or lost",
-                remedy="leave out --brokers-running, and add an --inventory for each Kafka broker",
-            )
+            raise _no_running_broker_error(copy)
         for broker_id in running:
             self._check_can_follow(broker_id, copy, end)
         return tuple(running)
@@ -98,6 +94,23 @@ class Running:
             end.epoch - broker_end.epoch >= EPOCHS_SKIPPED
             and 0 < source_end < broker_end.offset < self.chosen_start
         )
+
+
+def _no_running_broker_error(copy: MetadataImage) -> Refused:
+    registered = copy.cluster.brokers.values()
+    if registered and all(broker.is_lightweight for broker in registered):
+        return Refused(
+            "--brokers-running is only for Kafka brokers.",
+            why="this cluster has only lightweight brokers, which follow a recovered quorum by themselves",
+            remedy="leave them running, and repeat the command without --brokers-running "
+            "(docs/recovery.md#recover-with-lightweight-brokers)",
+        )
+    return Refused(
+        "No Kafka broker is left running.",
+        why="the log shows none as serving, apart from those that you have named as absent or lost",
+        remedy="stop the Kafka brokers, and take an inventory of each with `quorate storage inspect`. Then repeat "
+        "the command with the inventories instead of --brokers-running (docs/recovery.md#recover-with-stopped-brokers)",
+    )
 
 
 def _check_may_be_served(copy: MetadataImage) -> None:

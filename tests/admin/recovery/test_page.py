@@ -95,3 +95,19 @@ def test_the_steps_with_stopped_brokers_lead_to_a_quorum_that_waits_only_for_the
     said = (site.root / "said").read_text()
     assert "Broker 1, 2, 3 does not serve" in said
     assert "Old voter" not in said
+
+
+@pytest.mark.e2e
+@pytest.mark.full
+def test_the_rehearsal_recovers_a_dev_cluster_with_its_topic(tmp_path):
+    directory = str(tmp_path / "rehearsal")
+    with contextlib.ExitStack() as stack:
+        second = Terminal("second", tmp_path, stack)
+        first = Terminal("first", tmp_path, stack)  # closed first, because its brokers need the controllers
+        first.type(f"quorate dev --dir {directory}; exit")
+        first.wait_for("Ctrl-C stops it.")
+        second.run(re.findall(r"export .*", first.output)[0])
+        for command in commands_of("Rehearse a recovery"):
+            second.run(command.replace("/tmp/rehearsal", directory))
+
+        assert "orders" in second.output

@@ -34,6 +34,15 @@ def test_the_command_needs_the_log_of_each_broker_that_serves_or_leads(site):
     assert "log of broker 4." in site.recover_running(code=1)["what"]
 
 
+def test_without_a_running_kafka_broker_the_error_names_the_procedure_that_fits(site):
+    for broker in (1, 2):
+        site.cluster.add_broker(broker, lightweight=True)
+    assert "#recover-with-stopped-brokers" in str(site.recover_running("--absent-broker", 3, code=1))
+
+    site.cluster.add_broker(3, lightweight=True)
+    assert "#recover-with-lightweight-brokers" in str(site.recover_running(code=1))
+
+
 def test_contradicting_options_are_refused(site):
     older = site.copied_log(1)
     site.cluster.add_topic("t", [1])
