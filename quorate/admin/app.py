@@ -37,6 +37,7 @@ _SECTIONS: Final = {
         _group("kafka", "Run Apache Kafka brokers on this quorum."),
     ),
     "Administer a cluster": (
+        _group("profiles", "Save the address and credentials of each cluster."),
         _group("quorum", "Show quorum status; add, remove and replace voters."),
         _group("cluster", "Print the cluster id."),
         _group("topics", "List, create, describe, alter and delete topics."),

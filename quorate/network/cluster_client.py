@@ -11,7 +11,7 @@ and raise `OutcomeUnknown`: a second CreateTopics would fail because the topic e
 
 import random
 from collections import Counter
-from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
@@ -196,6 +196,13 @@ class ClusterClient:
         self._own_cluster: OwnCluster | None = None
         self._identified: dict[Address, Connection] = {}
         """The connections that are known to lead to this client's cluster."""
+        self.on_first_contact: Callable[[Address, str | None], None] | None = None
+        """Is called once, with the address and cluster id of the first node that is reached, before any write."""
+
+    def _report_contact(self, address: Address, cluster_id: str | None) -> None:
+        callback, self.on_first_contact = self.on_first_contact, None
+        if callback is not None:
+            callback(address, cluster_id)
 
     async def call_controller(self, request: Any, timeout_ms: int) -> Any:
         """Sends a request to the active controller, directly or through a broker that forwards.
@@ -404,14 +411,21 @@ class ClusterClient:
             return None
         return await self._try(address, request, attempts)
 
-    async def _view_at(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
+    async def _description(self, address: Address, attempts: "_Attempts") -> Any | None:
+        """Returns a node's Metadata or DescribeCluster response, or None if it did not respond."""
         connection = await self._connection(address, attempts)
         if connection is None:
             return None
         if connection.version_of(MetadataRequest.api_key) is not None:
-            response = await self._try(address, MetadataRequest(topics=()), attempts)
+            response = await self._send(address, MetadataRequest(topics=()), attempts)
         else:
-            response = await self._try(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), attempts)
+            response = await self._send(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), attempts)
+        if response is not None:
+            self._report_contact(address, response.cluster_id)
+        return response
+
+    async def _view_at(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
+        response = await self._description(address, attempts)
         if response is None:
             return None
         if response.error_code is not ErrorCode.none:
@@ -424,6 +438,14 @@ class ClusterClient:
 
     async def _try(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
         """The response of that node, or None if it did not respond and may be retried."""
+        if self.on_first_contact is not None:
+            with suppress(RequestRejected):
+                if await self._description(address, attempts) is None:
+                    return None
+            self._report_contact(address, None)  # in case the node cannot describe its cluster
+        return await self._send(address, request, attempts)
+
+    async def _send(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
         connection = await self._connection(address, attempts)
         if connection is None:
             return None

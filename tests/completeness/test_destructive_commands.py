@@ -19,10 +19,11 @@ DESTROYS = named("""
     users alter|delete; tokens expire; features upgrade|downgrade|disable; snapshot rotate; storage recover|restore;
     quorum remove-controller|replace-controller|unregister-controller; migrate run|finalize|rollback;
     migrate offline convert|prepare|repair|revert; partitions reassign execute; partitions rebalance|recover;
-    guardrails set|remove
+    guardrails set|remove; profiles delete
 """)
 DESTROYS_NOTHING = {
     "it only reads": """
+        profiles list|describe;
         storage info|inspect|random-uuid|version-mapping|feature-dependencies; topics list|describe;
         quorum status|check-recovery|describe|watch; brokers list|describe; partitions reassign generate|list;
         configs describe; acls list; quotas list|describe; users list|describe; tokens describe; features describe;
@@ -32,7 +33,7 @@ DESTROYS_NOTHING = {
     "it only adds": """
         storage format|import-kraft|export-kraft; quorum check-controller|add-controller; topics create; acls add;
         users create; tokens create|renew; snapshot save; lab export; migrate offline undelete;
-        zookeeper import|dump|load
+        zookeeper import|dump|load; profiles create
     """,
     "it runs a server or a program": """
         demo|dev|lab|console; controller start; broker start; kafka up; migrate rehearse|demo; zookeeper start|lock|demo

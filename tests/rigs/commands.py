@@ -5,6 +5,7 @@ import io
 import json
 import os
 import pathlib
+import re
 import subprocess
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Self
@@ -31,6 +32,11 @@ class Ran:
     @property
     def output(self) -> str:
         return self.out + self.err
+
+    @property
+    def messages(self) -> str:
+        """The text on stderr, without the line in which a destructive command names its cluster."""
+        return re.sub(r"(?m)^Cluster: .*\n", "", self.err)
 
     @property
     def transcript(self) -> str:

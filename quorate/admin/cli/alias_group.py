@@ -104,6 +104,8 @@ _GENERAL_OPTIONS: Final = ("--", "--dry-run", "--validate-only", _JSON, *_YES_OP
 _UNSUPPORTED_OPTIONS: Final = {
     "--zookeeper": "use --bootstrap-server HOST:PORT of a broker or controller, as in Kafka's tools since 3.0",
     "--authorizer-properties": "use --bootstrap-server HOST:PORT of a broker or controller",
+    "--profile": "omit it: profiles are for the commands that connect with --bootstrap.\n"
+    "The `profiles` commands take the name as an argument",
     "--force": "this command has no --force; --yes skips confirmations",
     "--config": "use `quorate configs alter --topic NAME --add-config KEY=VALUE`",
     **dict.fromkeys((_JSON, "--output"), "this command has only text output"),
@@ -141,7 +143,12 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         return command
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        if not ctx.resilient_parsing:  # set during shell completion
+        if ctx.resilient_parsing:  # set during shell completion
+            from quorate.admin.cli import name_completion
+
+            args = self._command_first(name_completion.rejoined(args), is_root=ctx.parent is None)
+            name_completion.attach(ctx.command_path.split()[1:], self, args)
+        else:
             args = self._command_first(args, is_root=ctx.parent is None)
             _record(ctx, args)
             if ctx.parent is None and args:
@@ -171,11 +178,14 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         name, command, rest = super().resolve_command(ctx, args)
         if command is not None:
             command = self.load(name or "", command)
-        if (
-            command is not None
-            and not ctx.resilient_parsing
-            and not isinstance(command, typer.core.TyperGroup)
-        ):
+        if command is None or isinstance(command, typer.core.TyperGroup):
+            return name, command, rest
+        if ctx.resilient_parsing:
+            from quorate.admin.cli import name_completion
+
+            path = (*ctx.command_path.split()[1:], name or "")
+            name_completion.attach(path, command, rest, _SUBJECTS.get(ctx.info_name))
+        else:
             command_ctx = command.context_class(command, ctx, name, **command.context_settings)
             _record(command_ctx, rest)  # for the errors of the next line
             rest = _normalized(ctx, command, rest)

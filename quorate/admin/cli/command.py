@@ -10,6 +10,8 @@ latter. Commands without a cluster are made by `make_command.offline_command`.
 """
 
 import contextlib
+import functools
+import os
 import pathlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Annotated, Any, Concatenate, Final, ParamSpec
@@ -18,20 +20,24 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli import options
+from quorate.admin.cli import command_line, connection, options
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
-from quorate.admin.cli.output import Printer, warn
+from quorate.admin.cli.output import Printer, announce, warn
+from quorate.admin.cli.target import PROFILE_VARIABLE
 from quorate.admin.client.session import Session, open_session
-from quorate.admin.errors import WrongUsage, option_value
+from quorate.admin.text.wording import printable
 from quorate.admin.timeouts import timeout_ms
 from quorate.library.cluster.access import ClientSettings
-from quorate.network.addresses import Address, parse_server, parse_servers
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import ClientSecurity
+from quorate.network.failures import CallFailed
 
 P = ParamSpec("P")
 
 CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     ("bootstrap", options.BootstrapOption, None),
+    ("profile", options.ProfileOption, None),
     OUTPUT,
     ("timeout", options.TimeoutOption, None),
     ("command_config", options.CommandConfigOption, None),
@@ -54,18 +60,20 @@ class CommandSession(Session):
     """The value of --timeout. A command that waits without a limit by default gives up after it."""
 
 
-class NoClusterGiven(WrongUsage):
-    """Neither an option, the environment nor the file of --command-config names a server."""
-
-
 def cluster_command(
     function: Callable[Concatenate[CommandSession, P], Awaitable[None]],
 ) -> Callable[..., None]:
-    """Turns an async function that sends requests to a cluster into a command."""
+    """Turns an async function that sends requests to a cluster into a command.
+
+    A command that has --dry-run counts as destructive, and names its cluster on stderr.
+    """
 
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         async def main() -> None:
             async with command_session(printer, common) as session:
+                if command_line.is_destructive():
+                    profile = connection.target_of(common).profile
+                    session.client.on_first_contact = functools.partial(_name_cluster, profile)
                 await function(session, **arguments)  # type: ignore[call-arg]  # the parser passes the parameters of P
 
         trio.run(main)
@@ -73,10 +81,21 @@ def cluster_command(
     return make_command(function, CLUSTER_OPTIONS, run)
 
 
+def _name_cluster(profile: str | None, address: Address, cluster_id: str | None) -> None:
+    identity = f"id {printable(cluster_id or 'unknown')}"
+    announce(
+        f"Cluster: {address}, {identity}"
+        if profile is None
+        else f"Cluster: profile {profile}, {address}, {identity}"
+    )
+
+
 def with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
     """Makes a command that gets the cluster options instead of a session, because CONFIG supplies their defaults."""
 
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
+        # The node's files name its cluster, so this variable applies neither to the command nor to its hints.
+        os.environ.pop(PROFILE_VARIABLE, None)
         function(printer, common, **arguments)
 
     return make_command(function, CLUSTER_OPTIONS, run, supplied=2)
@@ -91,47 +110,25 @@ async def command_session(
     Raises:
         WrongUsage: no cluster is given, or its address is invalid.
     """
-    settings = _client_settings(common["command_config"])
-    if defaults is not None:
-        security = defaults.security if settings.security is None else settings.security
-        settings = attrs.evolve(settings, servers=settings.servers or defaults.servers, security=security)
+    target = connection.target_of(common)
+    servers, settings = connection.resolve(target, common["command_config"], warn, defaults)
     async with open_session(
-        _servers(common["bootstrap"], settings.servers),
+        servers,
         reporter=printer,
         timeout_ms=timeout_ms(common["timeout"], settings.timeout_ms),
         client_id=settings.client_id,
         security=settings.client_security(printer.warn),
     ) as session:
-        yield CommandSession(
-            **attrs.asdict(session, recurse=False),
-            printer=printer,
-            given_timeout_s=common["timeout"],
-        )
+        try:
+            yield CommandSession(
+                **attrs.asdict(session, recurse=False), printer=printer, given_timeout_s=common["timeout"]
+            )
+        except (NoResponse, CallFailed):
+            if "profile" in common:
+                warn(connection.unused_profile_warnings(target))
+            raise
 
 
 def credentials_from(command_config: pathlib.Path | None) -> ClientSecurity:
     """Returns the credentials in a file of client settings, and prints its warnings."""
-    return _client_settings(command_config).client_security(warn)
-
-
-def _client_settings(command_config: pathlib.Path | None) -> ClientSettings:
-    if command_config is None:
-        return ClientSettings()
-    # The reader imports all of Kafka's keys, which would slow the start of every command.
-    from quorate.library.cluster.client_settings import load_client_settings
-
-    return load_client_settings(command_config, warn)
-
-
-def _servers(text: str | None, configured: tuple[Address, ...] | None) -> tuple[Address, ...]:
-    """Returns the bootstrap servers. The command line takes precedence over the client settings file."""
-    if text is None:
-        if configured is None:
-            raise NoClusterGiven(
-                "No cluster given.",
-                why=f"neither --bootstrap nor {options.BOOTSTRAP_VARIABLE} is given",
-                remedy="add --bootstrap HOST:PORT of a broker or controller; for a local cluster, run `quorate dev`",
-            )
-        return configured
-    with option_value("--bootstrap", remedy="give HOST:PORT of each server, comma-separated"):
-        return parse_servers(text) or (parse_server(text),)
+    return connection.settings_in(command_config, warn).client_security(warn)

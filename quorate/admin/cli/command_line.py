@@ -20,15 +20,16 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.cli.target import Target, choose_target
 from quorate.admin.cli.tokens import COMMON, OPTION_SYNONYMS, Token, option_arities, options_by_name, tokenize
 from quorate.admin.text.shell import has_secret_config, quote, secret_placeholder
 
-_SERVERS: Final = {"--bootstrap": "QUORATE_BOOTSTRAP", "--zookeeper": "QUORATE_ZOOKEEPER"}
-"""The options that name servers, and their variables. A variable may have been set for one command only."""
+_SERVERS: Final = ("--profile", "--zookeeper")
+"""The options that mark a command as a client of a cluster, or of a ZooKeeper ensemble."""
 _FILE_SOURCES: Final[tuple[str, ...]] = ("--directory", "--dump")
 """The options with which a command reads files instead of servers."""
 _STANDARD_NAMES: Final = {
-    **OPTION_SYNONYMS,
+    **{alias: name for alias, name in OPTION_SYNONYMS.items() if alias != "-p"},  # may be meant as a password
     "--bootstrap-server": "--bootstrap",
     "--bootstrap-controller": "--bootstrap",
     "--validate-only": "--dry-run",
@@ -38,7 +39,7 @@ _SUGGESTION: Final = re.compile(r"(?<=`)quorate [a-z][^`\n]*(?=`)")
 
 
 @attrs.frozen
-class _Line:
+class Line:
     """A command line. `command` is a group if the line does not name one of its commands."""
 
     path: tuple[str, ...]
@@ -59,6 +60,15 @@ class _Line:
         """Returns the last value of each option; that of a flag is empty."""
         return {self.name_of(token): token.value for token in self.tokens}
 
+    def servers(self, kind: str) -> dict[str, str | None]:
+        """Returns the options that name servers, including those from variables, which may be set for one command."""
+        given = {name: "".join(value) for name, value in self.given().items()}
+        if kind == "--zookeeper":
+            return {kind: given.get(kind, os.environ.get("QUORATE_ZOOKEEPER"))}
+        typed = Target(given.get("--bootstrap"), given.get("--profile"))
+        target = choose_target(typed, has_command_config="--command-config" in given) or Target()
+        return {"--bootstrap": target.bootstrap, "--profile": target.profile}
+
     def settings_option(self, servers: str) -> str:
         """Returns the option that has the client settings for these servers."""
         is_separate = servers == "--zookeeper" and self.path[:1] != ("zookeeper",)
@@ -70,7 +80,7 @@ class _Running:
     """The top-level parser, and the command line as far as it has been read."""
 
     root: Any = None
-    line: _Line | None = None
+    line: Line | None = None
 
 
 _RUNNING: Final[contextvars.ContextVar[_Running]] = contextvars.ContextVar("command_line")
@@ -89,7 +99,13 @@ def recording() -> Iterator[None]:
 def record(root: Any, path: Sequence[str], command: Any, args: Sequence[str]) -> None:
     """Notes the command or group that the parser has reached, and the arguments after it."""
     running = _RUNNING.get(_Running())
-    running.root, running.line = root, _line(path, command, args)
+    running.root, running.line = root, line_of(path, command, args)
+
+
+def is_destructive() -> bool:
+    """Tells whether the running command has --dry-run, as all destructive ones do. `topics create` is the exception."""
+    line = _RUNNING.get(_Running()).line
+    return line is not None and line.accepts("--dry-run") and line.path != ("topics", "create")
 
 
 def corrected(*added: object, without: Collection[str] = ()) -> str:
@@ -144,17 +160,17 @@ def secret_marks(command: Any, tokens: Sequence[Token]) -> Iterator[bool]:
         yield follows_secret and bool(value)
 
 
-def _line(path: Sequence[str], command: Any, args: Sequence[str]) -> _Line:
+def line_of(path: Sequence[str], command: Any, args: Sequence[str]) -> Line:
     arities = dict.fromkeys((*COMMON, *OPTION_SYNONYMS, *_SERVERS), True) | option_arities(command)
-    return _Line(tuple(path), command, tuple(tokenize(args, arities)))
+    return Line(tuple(path), command, tuple(tokenize(args, arities)))
 
 
-def _parse(args: Sequence[str]) -> _Line:
+def _parse(args: Sequence[str]) -> Line:
     command, depth = _RUNNING.get(_Running()).root, 0
     while depth < len(args) and args[depth] in getattr(command, "commands", ()):
         command = command.load(args[depth], command.commands[args[depth]])
         depth += 1
-    return _line(args[:depth], command, args[depth:])
+    return line_of(args[:depth], command, args[depth:])
 
 
 def _completed(text: str) -> str:
@@ -171,22 +187,23 @@ def _completed(text: str) -> str:
     return text + inherited
 
 
-def _inherited(suggested: _Line) -> list[str]:
+def _inherited(suggested: Line) -> list[str]:
     """Returns the running command's connection options and --dry-run that a suggested command takes, but lacks."""
     running = _RUNNING.get(_Running()).line
     if running is None or "--help" in suggested.given():
         return []
     given, present = running.given(), suggested.given()
     values: dict[str, tuple[str, ...] | None] = {}
-    for servers, variable in _SERVERS.items():
+    for servers in _SERVERS:
         is_shared = suggested.accepts(servers) and (
             running.accepts(servers) or hasattr(running.command, "commands")
         )
         if not is_shared or not present.keys().isdisjoint(_FILE_SOURCES):
             continue
         files = {name: given[name] for name in _FILE_SOURCES if name in given and suggested.accepts(name)}
-        default = (os.environ[variable],) if os.environ.get(variable) and not files else None
-        values |= {**files, servers: given.get(servers, default)}
+        values |= files
+        for name, text in running.servers(servers).items():
+            values[name] = (text,) if text and not files else given.get(name)
         values[suggested.settings_option(servers)] = given.get(running.settings_option(servers))
         values["--broker-command-config"] = given.get("--broker-command-config")
     options = [(name, *value) for name, value in values.items() if value]

@@ -37,5 +37,8 @@ def _usage(error: Any) -> ExplainedError:
     """Converts a parser error to `WrongUsage` with the same text. If no command was given, that text is the help."""
     if type(error).__name__ == "NoArgsIsHelpError":
         return WrongUsage(error.format_message().strip())
+    message = error.format_message().replace(
+        ": Value error, ", ": ", 1
+    )  # pydantic's prefix, in recent typers
     path = error.ctx.command_path if error.ctx is not None else "quorate"
-    return WrongUsage(error.format_message(), remedy=f"see `{path} --help`")
+    return WrongUsage(message, remedy=f"see `{path} --help`")

@@ -3,16 +3,15 @@
 """
 
 import pathlib
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
 
 from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.help_text import App
 from quorate.admin.cli.output import OutputFormat
+from quorate.admin.cli.target import BOOTSTRAP_VARIABLE, PROFILE_VARIABLE
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
-
-BOOTSTRAP_VARIABLE: Final = "QUORATE_BOOTSTRAP"
 
 
 def command_group(help: str) -> typer.Typer:
@@ -26,6 +25,7 @@ def _check_timeout(seconds: float | None) -> float | None:
     return seconds
 
 
+# The parser does not read the two variables, because their precedence depends on other options (`target`).
 BootstrapOption = Annotated[
     str | None,
     typer.Option(
@@ -33,8 +33,15 @@ BootstrapOption = Annotated[
         "--bootstrap-server",
         "--bootstrap-controller",
         metavar="HOST:PORT,…",
-        envvar=BOOTSTRAP_VARIABLE,
-        help="Brokers or controllers to connect to. The other nodes are discovered.",
+        help=f"Brokers or controllers to connect to. The other nodes are discovered. Variable: {BOOTSTRAP_VARIABLE}.",
+    ),
+]
+ProfileOption = Annotated[
+    str | None,
+    typer.Option(
+        "--profile",
+        metavar="NAME",
+        help=f"A cluster saved with `quorate profiles`. Variable: {PROFILE_VARIABLE}.",
     ),
 ]
 OutputOption = Annotated[

@@ -18,12 +18,15 @@ OPTION_SYNONYMS: Final = {
     "--broker-list": "--bootstrap",
     "--controller-directory-id": "--directory-id",
     "--node-id": "--id",
+    "-p": "--partitions",
+    "-r": "--replication-factor",
 }
 """Maps an alias to a Quorate option. It applies to commands that have that option but not the alias."""
 COMMON: Final = (
     "--bootstrap",
     "--bootstrap-server",
     "--bootstrap-controller",
+    "--profile",
     "--output",
     "-o",
     "--timeout",

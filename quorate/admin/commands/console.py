@@ -11,6 +11,7 @@ import typer
 
 from quorate.admin.cli import options
 from quorate.admin.cli.command import command_session
+from quorate.admin.cli.connection import target_of
 from quorate.admin.cli.output import OutputFormat, Printer, warn
 from quorate.admin.cli.page_options import NoBrowserOption, PortOption
 from quorate.admin.cli.show_page import show
@@ -46,6 +47,7 @@ HistoryMb = Annotated[
 def console(
     more: MoreDirectories = None,
     bootstrap: options.BootstrapOption = None,
+    profile: options.ProfileOption = None,
     directory: Directories = None,
     allow_changes: AllowChanges = False,
     history_mb: HistoryMb = 256,
@@ -74,10 +76,19 @@ def console(
             nursery.cancel_scope.cancel()
 
     async def serve_cluster() -> None:
-        common = {"bootstrap": bootstrap, "timeout": timeout, "command_config": command_config}
-        set_options = {name: value for name, value in common.items() if value is not None}
-        actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in set_options.items()])
+        common = {
+            "bootstrap": bootstrap,
+            "profile": profile,
+            "timeout": timeout,
+            "command_config": command_config,
+        }
+        common |= target_of(common)._asdict()
         async with command_session(Printer(OutputFormat.TABLE), common) as session:
+            # Changes must go to the cluster on display, even if the profile is edited.
+            if common["profile"] is not None:
+                common["bootstrap"] = ",".join(map(str, session.servers))
+            set_options = {name: value for name, value in common.items() if value is not None}
+            actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in set_options.items()])
             with trio.move_on_after(3):  # the console also starts before its cluster
                 await session.refuse_ensemble()
             await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)

@@ -11,7 +11,8 @@ from quorate.admin.backups.backup import Backup, replay_backup
 from quorate.admin.backups.rotation import Rotation
 from quorate.admin.backups.source import ReadState, read_directory, read_from_leader
 from quorate.admin.backups.tree_backup import TreeBackup, replay_tree_backup
-from quorate.admin.cli.command import CLUSTER_OPTIONS, NoClusterGiven, command_session
+from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
+from quorate.admin.cli.connection import NoClusterGiven
 from quorate.admin.cli.impact import DryRunOption, show_dry_run
 from quorate.admin.cli.initial_voter_options import LostClusterIdOption
 from quorate.admin.cli.make_command import make_command, offline_command

@@ -131,6 +131,14 @@ def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> Client
     )
 
 
+def is_public(key: str) -> bool:
+    """Tells whether a listing may show a key's value. An unknown key may hold a secret."""
+    is_provider = key == "config.providers" or (
+        key.startswith(config_providers.PREFIX) and key.endswith(".class")
+    )
+    return is_provider or (key in _KNOWN_KEYS and not _may_be_secret(key))
+
+
 def _check_unused(reader: Reader, key: str, protocol: SecurityProtocol) -> None:
     if key == "sasl.login.callback.handler.class" and reader.raw.texts[key].value.strip() in LOGIN_HANDLERS:
         return

@@ -201,6 +201,7 @@ EXIT_CODE_VARIABLE: Final = "QUORATE_CONFIG_ERROR_EXIT_CODE"
 _NOT_SETTINGS: Final = frozenset(
     {
         "QUORATE_BOOTSTRAP",
+        "QUORATE_PROFILE",
         "QUORATE_ZOOKEEPER",
         "QUORATE_FENCING_TOKEN",
         "QUORATE_LOCK_ZNODE",
@@ -208,7 +209,7 @@ _NOT_SETTINGS: Final = frozenset(
         FROZEN_VALUES,
     }
 )
-"""Variables with the prefix that are not keys: the command line reads three and sets two, and one is for tests."""
+"""Variables with the prefix that are not keys: the command line reads four and sets two, and one is for tests."""
 
 
 # --- one setting

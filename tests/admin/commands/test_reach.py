@@ -43,7 +43,7 @@ def test_an_internal_topic_is_changed_with_a_warning(quorate):
     check_documented("topics delete --dry-run", planned)
     assert planned["would"] == ["delete topic plain, and the messages of its 2 partitions"]
     assert "all consumer groups" in quorate("kafka-topics.sh --delete --topic __consumer_offsets").err
-    assert quorate("topics delete plain").err == ""
+    assert quorate("topics delete plain").messages == ""
     quorate("topics delete plain --dry-run", code=1)
     quorate("topics delete plain --dry-run --if-exists")
 
@@ -72,7 +72,7 @@ def test_configs_alter_warns_only_of_a_change_that_loses_messages(quorate, own, 
     quorate("topics delete orders")
 
     assert planned.err == done.err
-    assert said in done.err if said else done.err == ""
+    assert said in done.err if said else done.messages == ""
 
 
 @pytest.mark.parametrize("entity", ["--broker-defaults", "--broker 101"])
@@ -85,7 +85,7 @@ def test_a_brokers_shorter_retention_names_the_topics_that_inherit_it(quorate, e
     assert "heir" in warned
     assert "from 7200000 to 60000" in warned
     assert "exempt" not in warned
-    assert quorate(f"configs alter {entity} --add-config log.retention.ms=86400000 --dry-run").err == ""
+    assert quorate(f"configs alter {entity} --add-config log.retention.ms=86400000 --dry-run").messages == ""
 
 
 def test_the_question_of_acls_remove_lists_what_the_filter_matches(quorate, monkeypatch):
@@ -121,7 +121,7 @@ def test_the_removal_of_a_users_last_password_is_named(quorate):
 
     assert quorate("users delete alice --dry-run").out.count("Would delete") == 2
     assert "Would replace" in quorate("users alter alice --password another-secret --dry-run").out
-    assert quorate("users alter alice --delete-config SCRAM-SHA-256").err == ""
+    assert quorate("users alter alice --delete-config SCRAM-SHA-256").messages == ""
     assert "last password" in quorate("users alter alice --delete-config SCRAM-SHA-512").err
 
 

@@ -37,9 +37,9 @@ def test_features_upgrade_warns_of_the_min_isr_in_the_brokers_files(tmp_path, ru
         "--bootstrap",
         ready["bootstrap_controllers"],
     }
-    assert real.err == f"warning: {advice}min.insync.replicas=2 --bootstrap {ready['bootstrap']}`.\n"
+    assert real.messages == f"warning: {advice}min.insync.replicas=2 --bootstrap {ready['bootstrap']}`.\n"
     assert real.code == 0
-    assert (again.code, again.err) == (0, "")
+    assert (again.code, again.messages) == (0, "")
 
 
 @pytest.mark.parametrize(

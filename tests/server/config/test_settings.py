@@ -45,7 +45,10 @@ def test_an_ambiguous_variable_sets_quorates_key_rather_than_kafkas() -> None:
 def test_a_variable_that_names_no_key_gets_a_warning() -> None:
     over = settings.overlay(
         RawSettings.of({}),
-        dict.fromkeys(("QUORATE_NODE_IDD", "QUORATE_BOOTSTRAP", "QUORATE_ZOOKEEPER", TOKEN, ZNODE), "1"),
+        dict.fromkeys(
+            ("QUORATE_NODE_IDD", "QUORATE_BOOTSTRAP", "QUORATE_PROFILE", "QUORATE_ZOOKEEPER", TOKEN, ZNODE),
+            "1",
+        ),
         ["node.id"],
     )
 

@@ -207,7 +207,7 @@ def _status_in(quorate, *states):
 
 def _check(name, ran):
     """Without log lines, times and offsets."""
-    err = "\n".join(line for line in ran.err.splitlines() if not re.match(r"\d{4}-\d\d-\d\dT", line))
+    err = "\n".join(line for line in ran.messages.splitlines() if not re.match(r"\d{4}-\d\d-\d\dT", line))
     text = f"{ran.out}---- exit code {ran.code}\n{err}\n"
     for pattern, shown in (
         (r"\(for \d+ s\)", "(for N s)"),

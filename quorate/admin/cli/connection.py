@@ -1,0 +1,100 @@
+"""Resolves the connection options, the environment and the profile to the servers and settings of a client."""
+
+import os
+import pathlib
+from collections.abc import Mapping
+from typing import Any
+
+import attrs
+
+from quorate.admin.cli.target import BOOTSTRAP_VARIABLE, PROFILE_VARIABLE, Target, choose_target
+from quorate.admin.errors import WrongUsage, option_value
+from quorate.library.cluster.access import ClientSettings
+from quorate.library.reporting import Warn
+from quorate.network.addresses import Address, parse_server, parse_servers
+
+
+class NoClusterGiven(WrongUsage):
+    """Neither an option, the environment nor the file of --command-config names a server."""
+
+
+def target_of(common: Mapping[str, Any]) -> Target:
+    """Returns the address and the profile for these option values. Raises `WrongUsage` if the variables conflict."""
+    typed = Target(common["bootstrap"], common.get("profile"))
+    target = choose_target(typed, has_command_config=common["command_config"] is not None)
+    if target is None:
+        raise WrongUsage(
+            f"Both {PROFILE_VARIABLE} and {BOOTSTRAP_VARIABLE} are set.",
+            why="they may name different clusters",
+            remedy="unset one of them, or choose the cluster with --profile or --bootstrap",
+        )
+    return target
+
+
+def resolve(
+    target: Target, command_config: pathlib.Path | None, warn: Warn, defaults: ClientSettings | None = None
+) -> tuple[tuple[Address, ...], ClientSettings]:
+    """Returns the bootstrap servers and the client settings. `defaults` supplies missing servers and credentials.
+
+    Raises:
+        WrongUsage: no cluster is given, its address is invalid, or the profile does not exist.
+    """
+    settings = settings_in(command_config, warn)
+    if target.profile is not None:
+        settings = _with_profile(target.profile, target.bootstrap, settings if command_config else None, warn)
+    if defaults is not None:
+        security = defaults.security if settings.security is None else settings.security
+        settings = attrs.evolve(settings, servers=settings.servers or defaults.servers, security=security)
+    if target.bootstrap is not None:
+        with option_value("--bootstrap", remedy="give HOST:PORT of each server, comma-separated"):
+            return parse_servers(target.bootstrap) or (parse_server(target.bootstrap),), settings
+    if settings.servers is None:
+        warn(unused_profile_warnings(target))
+        raise NoClusterGiven(
+            "No cluster given.",
+            why=f"none of --bootstrap, --profile and {BOOTSTRAP_VARIABLE} is given",
+            remedy="add --bootstrap HOST:PORT of a broker or controller, or --profile NAME;\n"
+            "for a local cluster, run `quorate dev`",
+        )
+    return settings.servers, settings
+
+
+def settings_in(command_config: pathlib.Path | None, warn: Warn) -> ClientSettings:
+    """Reads a file of client settings. Without one, it returns the defaults."""
+    if command_config is None:
+        return ClientSettings()
+    # The reader imports all of Kafka's keys, which would slow the start of every command.
+    from quorate.library.cluster.client_settings import load_client_settings
+
+    return load_client_settings(command_config, warn)
+
+
+def unused_profile_warnings(target: Target) -> list[str]:
+    """Explains a failure to connect, if the user may have counted on the profile in the environment."""
+    if target.profile is not None or not os.environ.get(PROFILE_VARIABLE):
+        return []
+    return [f"{PROFILE_VARIABLE} is ignored with --bootstrap or --command-config; to use both, add --profile"]
+
+
+def _with_profile(
+    name: str, bootstrap: str | None, override: ClientSettings | None, warn: Warn
+) -> ClientSettings:
+    """Returns a profile's settings, or its servers with the settings of --command-config."""
+    from quorate.admin.client import profiles  # slow, as in `settings_in`
+
+    profile = profiles.read(name)
+    settings = profile.client_settings(warn)
+    if bootstrap is not None:
+        return override or settings
+    if settings.servers is None:
+        raise WrongUsage(
+            f"The profile {name} has no address.",
+            where=str(profile.path),
+            remedy="set bootstrap.servers in it, or give both --profile and --bootstrap",
+        )
+    if override is not None and override.servers and set(override.servers).isdisjoint(settings.servers):
+        raise WrongUsage(
+            f"The profile {name} and --command-config name different servers.",
+            remedy="omit one of them, or choose the servers with --bootstrap",
+        )
+    return attrs.evolve(override or settings, servers=settings.servers)

@@ -1,0 +1,117 @@
+"""Completes profile names, topic names and broker ids in the shell.
+
+The name of an option decides what it takes, so a new command needs no declaration. Only completion imports this module.
+"""
+
+import contextlib
+import functools
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, Literal, NamedTuple
+
+from quorate.admin.cli.command_line import Line, line_of
+from quorate.admin.cli.tokens import COMMON, option_arities, options_by_name
+from quorate.metadata.explained import ExplainedError
+
+_Kind = Literal["profiles", "topics", "brokers"]
+
+MAX_CANDIDATES: Final = 1000
+_BROKER_OPTIONS: Final = ("--broker", "--broker-list", "--replica-assignment")
+_GUARDRAILS: Final[Mapping[str, _Kind]] = {
+    "protect.topic.": "topics",
+    "replace.unreachable.leader.topic.": "topics",
+    "no.replicas.": "brokers",
+    "leads.last.": "brokers",
+}
+_WORD_BREAK: Final = re.compile(r"[:=@]+")
+"""The characters of a value that bash passes as words of their own."""
+
+
+class _Candidate(NamedTuple):
+    """A completion, with the fields of the parser's own class, which typer does not export."""
+
+    value: str
+    type: str = "plain"
+    help: str | None = None
+
+
+def rejoined(words: Sequence[str]) -> list[str]:
+    """Joins the words into which bash splits `--bootstrap=host:9092`."""
+    args: list[str] = []
+    for previous, word in zip(["", *words], words, strict=False):
+        follows_break = _WORD_BREAK.fullmatch(previous) and not word.startswith("--")
+        if args and (follows_break or _WORD_BREAK.fullmatch(word)):
+            args[-1] += word
+        else:
+            args.append(word)
+    return args
+
+
+def attach(path: Sequence[str], command: Any, args: Sequence[str], subject: str | None = None) -> None:
+    """Makes a command or group complete names after `args`. `subject` is the option that takes its bare values."""
+    line = line_of(path, command, args)
+    unfinished = _unfinished_option(line)
+    bare = subject if subject is not None and line.accepts(subject) else ""
+    for part in (command, *command.params):
+        is_option = getattr(part, "param_type_name", "") == "option"
+        option = part.opts[0] if is_option else unfinished or bare
+        part.shell_complete = functools.partial(_complete, part.shell_complete, line, option)
+
+
+def _unfinished_option(line: Line) -> str | None:
+    """Returns the last option if the cursor is in its value. The parser misses aliases and word breaks."""
+    if not line.tokens:
+        return None
+    name, value = line.name_of(line.tokens[-1]), "".join(line.tokens[-1].value)
+    takes_value = name in COMMON or option_arities(line.command).get(name)
+    return name if takes_value and value[-1:] in ("", ":", "=") else None
+
+
+def _complete(
+    default: Callable[..., list[Any]], line: Line, option: str, ctx: Any, incomplete: str
+) -> list[Any]:
+    given = {name: "".join(value) for name, value in line.given().items()}
+    kind = _kind_of(line, option, given)
+    head = incomplete[: max(map(incomplete.rfind, ",:")) + 1]
+    if line.path[:1] == ("guardrails",) and not option:
+        head = next(filter(incomplete.startswith, _GUARDRAILS), "")
+        kind = _GUARDRAILS.get(head)
+    if kind is None or incomplete.startswith("-"):
+        return default(ctx, incomplete)
+    if incomplete == ":":  # bash replaces only the text after it
+        head = incomplete = ""
+    listed = head.rpartition(",")[2].split(":") if option == "--replica-assignment" else head.split(",")
+    candidates = (head + name for name in _names(kind, given) if name not in listed)
+    matches = sorted(text for text in candidates if text.startswith(incomplete))
+    # The last match stays, or the shell would insert a prefix that only the first ones share.
+    del matches[MAX_CANDIDATES - 1 : -1]
+    return [_Candidate(text) for text in matches]
+
+
+def _kind_of(line: Line, option: str, given: Mapping[str, str]) -> _Kind | None:
+    """Returns what an option takes. An empty `option` stands for an argument."""
+    if option == "--profile" or (
+        not option and line.path in (("profiles", "describe"), ("profiles", "delete"))
+    ):
+        return "profiles"
+    if not line.accepts("--profile") or not line.accepts(option) or "--directory" in given:
+        return None
+    entity_type = given.get("--entity-type", "").removesuffix("s") if option == "--entity-name" else None
+    if option == "--topic" or entity_type == "topic":
+        return None if line.path == ("topics", "create") else "topics"
+    if option in _BROKER_OPTIONS or entity_type == "broker" or (line.path[0], option) == ("brokers", "--id"):
+        return "brokers"
+    return "brokers" if options_by_name(line.command)[option].metavar == "ID,ID" else None
+
+
+def _names(kind: _Kind, given: Mapping[str, str]) -> list[str]:
+    # These imports would slow the completion of commands and options.
+    if kind == "profiles":
+        from quorate.admin.client import profile_files
+
+        with contextlib.suppress(ExplainedError):
+            return profile_files.names()
+        return []
+    from quorate.admin.cli import cluster_names
+
+    return cluster_names.look_up(cluster_names.topics if kind == "topics" else cluster_names.brokers, given)
