@@ -76,6 +76,7 @@ def test_names_come_from_the_cluster_on_the_command_line(complete, cluster, monk
         "brokers drain --profile live --to 9,101": "9,101",
         "topics create --profile live --replica-assignment 9:101": "101",
         "topics create --profile live tab": "",
+        "topics create --profile live --replica-assignment 102:103:": "101",
         "topics alter --profile live --partitions=": "",
         "topics delete --profile gone ": "",
         "topics delete ": "",
