@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from benchmarks import ensemble_backup, failover, handoff, offline, planner, swap
+from benchmarks import ensemble_backup, failover, handoff, health, offline, planner, swap
 from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
@@ -75,6 +75,12 @@ BENCHMARKS: Final = {
         mixed_options.add_to,
         mixed_options.run,
         mixed_report.tables,
+    ),
+    "health": Benchmark(
+        "the time and the memory of `cluster health`, `topics list` and the console's broker page",
+        health.add_options,
+        health.run,
+        _outline,
     ),
     "peers": Benchmark(
         "single writes beside etcd, ZooKeeper and Kafka, or ZooKeeper ensembles side by side",

@@ -52,7 +52,8 @@ def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[
     if len(image.acls) > 0 and not config.has_authorizer:
         yield HealthProblem(
             "ACLs",
-            f"Controller {config.node_id} holds ACLs ({len(image.acls)}) and has no authorizer, so it allows every "
+            f"Controller {config.node_id} holds ACLs ({len(image.acls):,} in total) and has no authorizer, "
+            "so it allows every "
             "request, also those that brokers forward. Set authorizer.class.name and super.users in its configuration.",
         )
 
@@ -69,7 +70,8 @@ def all_fenced(
         return
     if sessions.next_expiry_ms() is not None:  # a broker is unfenced, and the record is not committed yet
         return
-    fenced = f"All brokers are fenced ({listed(sorted(cluster.brokers))}), so no partition is served."
+    ids = f"{'id' if len(cluster.brokers) == 1 else 'ids'} {listed(sorted(cluster.brokers))}"
+    fenced = f"All brokers are fenced ({ids}), so no partition is served."
     if lost := sessions.lost():
         yield HealthProblem(
             "all fenced by expiry",
@@ -97,10 +99,12 @@ def unserved_partitions(image: MetadataImage) -> Iterator[HealthProblem]:
         return
     fenced = sorted(broker.id for broker in image.cluster.brokers.values() if broker.fenced)
     if fenced:
+        partitions = "1 partition has" if offline == 1 else f"{offline:,} partitions have"
+        brokers = f"broker {fenced[0]} is" if len(fenced) == 1 else f"brokers {listed(fenced)} are"
         yield HealthProblem(
             "unserved",
-            f"Partitions have no leader ({offline}), and brokers are fenced ({listed(fenced)}). If these brokers "
-            "run, their logs say why they do not reach the active controller.",
+            f"{partitions} no leader, and {brokers} fenced. If a fenced broker is running, "
+            "its log says why it does not reach the active controller.",
             is_logged=False,
         )
 

@@ -21,6 +21,7 @@ from quorate.metadata.image.configs import ConfigsImage
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import FREE, WHOLE_PARTITION, Pattern, Trait
 from quorate.metadata.image.table import Page, Table
+from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
 from quorate.metadata.slices import in_slices
 from quorate.metadata.steps import Steps
 from quorate.server.metrics.families import Sample, gauge
@@ -165,10 +166,13 @@ def _count_page(page: Page, image: MetadataImage, default_min_isr: int) -> IsrCo
         if pattern is FREE:
             continue
         in_sync = len(pattern.isr)
-        if in_sync < pattern.size - len(pattern.positions.adding):
+        if is_under_replicated(in_sync=in_sync, replicas=pattern.size, adding=len(pattern.positions.adding)):
             under_replicated += rows
         if _is_leaderless(pattern) or (
-            in_sync < pattern.size and in_sync < _min_isr(image, topic_key, default_min_isr)
+            in_sync < pattern.size
+            and is_under_min_isr(
+                in_sync=in_sync, replicas=pattern.size, min_isr=_min_isr(image, topic_key, default_min_isr)
+            )
         ):
             under_min_isr += rows
     return IsrCounts(under_replicated, under_min_isr)

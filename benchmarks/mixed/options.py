@@ -17,7 +17,7 @@ from quorate.admin.clusters.kafka_distribution import from_maven
 
 _COMMITS: Final = "commits"
 _PARTS: Final = (*parts.PARTS, _COMMITS)
-_CLUSTERS: Final = {UNIFORM: Cluster(UNIFORM, brokers=12), MIXED: Cluster(MIXED, brokers=100)}
+CLUSTERS: Final = {UNIFORM: Cluster(UNIFORM, brokers=12), MIXED: Cluster(MIXED, brokers=100)}
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -32,8 +32,8 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--clusters",
         nargs="+",
-        choices=list(_CLUSTERS),
-        default=list(_CLUSTERS),
+        choices=list(CLUSTERS),
+        default=list(CLUSTERS),
         help="uniform: 12 brokers, topics of 50 partitions; mixed: 100 brokers, racks, small topics (both)",
     )
     add_times(parser, default=3, what="the number of rounds")
@@ -61,7 +61,7 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     measured: dict[str, report.Rounds] = {}
     if any(name in parts.PARTS for name in arguments.parts):
         for kind in arguments.clusters:
-            measured |= await _run_cluster(_CLUSTERS[kind], kafka, directory, settings, arguments)
+            measured |= await _run_cluster(CLUSTERS[kind], kafka, directory, settings, arguments)
     if _COMMITS in arguments.parts:
         report.say(_COMMITS)
         dynamic = attrs.evolve(kafka, is_dynamic=True)

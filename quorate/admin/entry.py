@@ -162,12 +162,14 @@ def _report_error(error: BaseException, *, debug: bool, is_node: bool = False) -
 
         traceback.print_exception(error)
     from quorate.admin.cli.explain import translate
+    from quorate.admin.cli.output import fitted
     from quorate.admin.text.manual import with_reading_hints
 
     failure = translate(error)
     if failure.what:
         is_help = failure.what.startswith("Usage: ")
-        sys.stderr.write(f"{failure.text() if is_help else with_reading_hints(failure.text())}\n")
+        text = failure.text() if is_help else fitted(with_reading_hints(failure.text()), sys.stderr)
+        sys.stderr.write(f"{text}\n")
     if is_node:
         from quorate.server.service_manager import configuration_exit_code
 

@@ -64,7 +64,7 @@ def test_the_expiry_of_all_sessions_is_an_outage_until_a_broker_returns() -> Non
     node.pass_time(SESSION_MS + 10)
     (found,) = findings(node)
     assert found.is_outage
-    assert found.text.startswith("All brokers are fenced (1, 2)")
+    assert found.text.startswith("All brokers are fenced (ids 1, 2)")
     assert "from broker 1, 2 within broker.session.timeout.ms (9000 ms)" in found.text
 
     node.call(node.heartbeat(2))
@@ -81,7 +81,7 @@ def test_brokers_that_were_stopped_on_purpose_are_a_warning(leads: bool) -> None
     node.pass_time(3 * SESSION_MS)
     (found,) = findings(node)
     assert (found.is_outage, found.is_logged) == (False, True)
-    assert found.text.startswith("All brokers are fenced (1)")
+    assert found.text.startswith("All brokers are fenced (id 1)")
 
 
 def test_the_first_broker_is_not_logged_while_it_starts() -> None:
@@ -239,7 +239,7 @@ async def test_the_log_has_unenforced_acls_once(
             node.commit()
             assert await logged(logs) == []
         add_acl(node)
-        assert await logged(logs) == ["Controller 3000 holds ACLs (1)"]
+        assert await logged(logs) == ["Controller 3000 holds ACLs (1 "]
         node.lead(2).start_brokers(1)
         assert await logged(logs) == []
 
@@ -254,7 +254,7 @@ async def test_the_log_has_each_finding_about_brokers_when_it_appears(
         assert await logged(logs) == ["Brokers 1, 2 advertise the sam"]
         node.call(UnregisterBrokerRequest(broker_id=2))
         node.pass_time(15_000)
-        assert await logged(logs) == ["All brokers are fenced (1), so"]
+        assert await logged(logs) == ["All brokers are fenced (id 1),"]
         beat_after(node, 0, 15_000)
         assert await logged(logs) == ["Broker 1 is fenced again and a"]
 

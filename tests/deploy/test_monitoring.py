@@ -157,7 +157,7 @@ async def test_a_mixed_quorum_is_quiet_under_each_leader_and_reports_lost_nodes(
 
         await cluster.brokers[0].crash()
         red = {"Fenced brokers", "Offline partitions"}
-        await cluster.shows(*BROKER_IS_DOWN, red=red, status="brokers are fenced (101)")
+        await cluster.shows(*BROKER_IS_DOWN, red=red, status="brokers are fenced (id 101)")
 
 
 class MonitoredCombined(Monitored, CombinedCluster):

@@ -226,6 +226,8 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
             typed = (_script_name(first), *rest)
             if _removes_throttles(typed):
                 typed = (*typed, "--remove-throttles")
+            if typed[0] == "kafka-topics" and "--list" in typed:
+                typed = (*typed, "--names-only")
             for phrase, replacement in _COMMAND_ALIASES.items():
                 if typed[: len(phrase)] == phrase:
                     return [*replacement, *typed[len(phrase) :]]

@@ -19,7 +19,7 @@ from typing import Any, Concatenate, Final, ParamSpec
 import typer
 
 from quorate.admin.cli.options import OutputOption
-from quorate.admin.cli.output import OutputFormat, Printer
+from quorate.admin.cli.output import OutputFormat, Printer, fitted
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.table import Table
 
@@ -130,6 +130,8 @@ def confirm(report: Sequence[str | Table], question: str) -> None:
     """
     check_can_confirm()
     for part in report:
-        sys.stderr.write("\n".join(part.lines() if isinstance(part, Table) else (part,)) + "\n")
+        sys.stderr.write(
+            "\n".join(part.lines() if isinstance(part, Table) else (fitted(part, sys.stderr),)) + "\n"
+        )
     if not typer.confirm(question, err=True):
         raise Refused("Nothing was changed.", why="you did not confirm")

@@ -10,7 +10,7 @@ import enum
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, Final, TextIO
 
 import attrs
 
@@ -18,6 +18,9 @@ from quorate.admin.cli.command_line import with_target
 from quorate.admin.text.table import Table
 
 Document = Mapping[str, Any]
+
+_MAX_STYLED_ROWS: Final = 1_000
+"""A longer table is plain text in a terminal too, because rich needs about a millisecond for each row."""
 
 
 class OutputFormat(enum.StrEnum):
@@ -38,18 +41,19 @@ class Printer:
     def is_text(self) -> bool:
         return self.form is OutputFormat.TABLE
 
-    def show(self, document: Document, *parts: str | Table) -> None:
-        """Prints the whole result: the JSON document, or the parts in order."""
+    def show(self, document: Document, *parts: str | Table, verbatim: bool = False) -> None:
+        """Prints the whole result: the JSON document, or the parts in order. `verbatim` data is never wrapped."""
         self.printed = True
         if self.form is OutputFormat.JSON:
             sys.stdout.write(json.dumps(_with_targets(document), indent=2, ensure_ascii=False) + "\n")
         else:
-            _print_parts(parts)
+            _print_parts(parts, verbatim=verbatim)
         sys.stdout.flush()
 
-    def line(self, document: Document, text: str) -> None:
+    def line(self, document: Document, text: str, *, verbatim: bool = False) -> None:
         """Prints one of several results: a JSON document in one line, or a line of text."""
         self.printed = True
+        text = text if verbatim else fitted(text, sys.stdout)
         compact = json.dumps(document, ensure_ascii=False, separators=(", ", ": "))
         sys.stdout.write((compact if self.form is OutputFormat.JSON else text) + "\n")
         sys.stdout.flush()
@@ -85,11 +89,11 @@ def _with_targets(document: Document) -> Document:
     }
 
 
-def _print_parts(parts: Sequence[str | Table]) -> None:
+def _print_parts(parts: Sequence[str | Table], *, verbatim: bool) -> None:
     for part in parts:
         match part:
             case str():
-                sys.stdout.write(part + "\n")
+                sys.stdout.write((part if verbatim else fitted(part, sys.stdout)) + "\n")
             case Table():
                 _print_table(part)
 
@@ -97,7 +101,7 @@ def _print_parts(parts: Sequence[str | Table]) -> None:
 def _print_table(table: Table) -> None:
     if not table.rows:
         return
-    if not sys.stdout.isatty():
+    if not sys.stdout.isatty() or len(table.rows) > _MAX_STYLED_ROWS:
         sys.stdout.writelines(line + "\n" for line in table.lines())
         return
     from rich import box
@@ -115,9 +119,25 @@ def _print_table(table: Table) -> None:
 def warn(warnings: Iterable[object]) -> None:
     """Prints warnings to stderr, each once."""
     for warning in dict.fromkeys(map(str, warnings)):
-        sys.stderr.write(f"warning: {with_target(warning)}\n")
+        announce(f"warning: {warning}")
 
 
 def announce(sentence: str) -> None:
     """Prints a sentence to stderr, since stdout is for the result."""
-    sys.stderr.write(f"{with_target(sentence)}\n")
+    sys.stderr.write(fitted(with_target(sentence), sys.stderr) + "\n")
+
+
+def say(text: str = "", *, err: bool = False) -> None:
+    """Prints a line of narration or progress at once, to stdout or stderr."""
+    stream = sys.stderr if err else sys.stdout
+    stream.write(fitted(text, stream) + "\n")
+    stream.flush()
+
+
+def fitted(text: str, stream: TextIO) -> str:
+    """Wraps a text between words if the stream is a terminal."""
+    if not stream.isatty():
+        return text
+    from quorate.admin.text.wrapping import for_stream
+
+    return for_stream(text, stream)

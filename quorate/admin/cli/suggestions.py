@@ -31,7 +31,8 @@ _TASKS: Final = {
     "`quorate storage info CONFIG` shows the process id of a controller or broker",
     "decommission": "for a broker, run `quorate brokers drain --id ID`, stop it, then run "
     "`quorate brokers unregister --id ID`;\nfor a controller, run `quorate quorum remove-controller NODE_ID`",
-    "health, alarm, leader, endpoint, controller list, quorum list, voter list": "use `quorate quorum status`",
+    "health, cluster status": "use `quorate cluster health`",
+    "alarm, leader, endpoint, controller list, quorum list, voter list": "use `quorate quorum status`",
     "broker status": "use `quorate brokers describe`",
     "partition list, partition describe": "use `quorate topics describe`",
     "partition add, partition create": "use `quorate topics alter --topic NAME --partitions COUNT`",

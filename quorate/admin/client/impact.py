@@ -16,10 +16,13 @@ from quorate.admin.client.marks import read_preferred_leaders
 from quorate.admin.client.partitions import has_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import first_names, plural
+from quorate.metadata.acls.permissions import ANY, Operation, Permission, Resource
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic, MetadataResponseTopic
 from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest, UserName
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
@@ -58,9 +61,33 @@ async def hidden_topic_warnings(session: Session) -> list[str]:
 
     A list of all topics silently omits the forbidden ones, so this asks for an unused name and checks the error.
     """
-    (topic,) = await _topics(session, [f"quorate-unused-{uuid.uuid4()}"])
-    if topic.error_code is ErrorCode.topic_authorization_failed:
-        return ["this principal may not describe all topics, so the others were not checked"]
+    return await _warnings_if_denied(session, [f"quorate-unused-{uuid.uuid4()}"])
+
+
+async def denied_topic_warnings(session: Session) -> list[str]:
+    """Returns the same warning if a DENY ACL hides topics from a principal that may describe all others."""
+    response = await session.read(
+        DescribeAclsRequest(
+            resource_type_filter=Resource.TOPIC,
+            pattern_type_filter=ANY,
+            operation=ANY,
+            permission_type=Permission.DENY,
+        )
+    )
+    names = {
+        resource.resource_name
+        for resource in response.resources
+        if any(acl.operation in (Operation.ALL, Operation.DESCRIBE) for acl in resource.acls)
+    }
+    return await _warnings_if_denied(session, sorted(names))
+
+
+async def _warnings_if_denied(session: Session, names: Sequence[str]) -> list[str]:
+    for part in in_parts(names):
+        if any(
+            topic.error_code is ErrorCode.topic_authorization_failed for topic in await _topics(session, part)
+        ):
+            return ["this principal may not describe all topics, so the others were not checked"]
     return []
 
 
@@ -243,7 +270,9 @@ async def token_expiry_impact(session: Session, hmac: bytes) -> Impact:
                 warnings=[f"clients cannot authenticate with {item} once it expires"],
             )
     raise Refused(
-        "No token that this principal may describe has this HMAC.", remedy="check `quorate tokens describe`"
+        "No token with this HMAC was found.",
+        why="it does not exist, or this principal may not describe it",
+        remedy="check `quorate tokens describe`",
     )
 
 

@@ -19,7 +19,7 @@ import trio
 
 from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
 from quorate.admin.client.session import Session
-from quorate.admin.errors import Refused
+from quorate.admin.errors import Refused, TimedOut
 from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.library.cluster.node_client import (
     ACCEPTED_CONNECTION,
@@ -126,6 +126,18 @@ async def quorum_view(session: Session) -> QuorumView:
         is_ensemble=is_from_ensemble(responses.values()),
         warnings=warnings([response, *responses.values()]),
     )
+
+
+def check_reachable(view: QuorumView) -> None:
+    """Raises `TimedOut` if no node has responded."""
+    if not view.is_reachable:
+        reasons = dict.fromkeys(replica.error for replica in view.replicas if replica.error)
+        raise TimedOut(
+            "No node responded.",
+            where=", ".join(replica.address or "?" for replica in view.replicas),
+            why="\n".join(reasons) or None,
+            remedy="check that the nodes are running and that --bootstrap names them",
+        )
 
 
 def _probe_requests(addresses: Iterable[Address]) -> dict[Any, tuple[Address, Any]]:

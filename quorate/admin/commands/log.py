@@ -4,7 +4,6 @@ ensemble.
 
 import difflib
 import pathlib
-import sys
 from collections.abc import Iterator
 from typing import Annotated, Any
 
@@ -15,7 +14,7 @@ from quorate.admin.cli import completion
 from quorate.admin.cli.log_command import log_command
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import PathArgument, command_group
-from quorate.admin.cli.output import OutputFormat, Printer
+from quorate.admin.cli.output import OutputFormat, Printer, announce
 from quorate.admin.cli.running_note import note_running
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.metadata_logs.backup_file import is_backup, read_backup_file
@@ -24,6 +23,7 @@ from quorate.admin.metadata_logs.export import exported
 from quorate.admin.metadata_logs.log_format import Piece, UnreadableTail
 from quorate.admin.metadata_logs.log_source import LogSource, newest
 from quorate.admin.metadata_logs.offline_log import DirectoryKeptChanging, LogFiles, describe_any_directory
+from quorate.admin.metadata_logs.topic_names import Names, TopicNames, names_in_batches, names_in_files
 from quorate.admin.metadata_logs.verify import Verified, verify_directory
 from quorate.admin.text.parsing import names
 from quorate.admin.text.record_text import (
@@ -100,10 +100,10 @@ class _RecordFilter:
         except MalformedRecord as error:
             if not batch.wraps_kafka_batch:
                 raise
-            note = f"Left out {plural(batch.record_count, 'record')} that this release cannot read: {error}\n"
+            note = f"Left out {plural(batch.record_count, 'record')} that this release cannot read: {error}"
             if note not in self._reported:
                 self._reported.add(note)
-                sys.stderr.write(note)
+                announce(note)
             return ()
 
 
@@ -130,10 +130,11 @@ def dump(
     one record per line. The records of a ZooKeeper member are shown as operations on paths.
     """
     record_filter = _RecordFilter(first=first or 0, last=last, types=_types(type), no_ops=not changes)
+    topics = TopicNames(_topic_names(path))
     shown_file = None
     for piece in _pieces(path):
         if isinstance(piece, UnreadableTail):
-            sys.stderr.write(f"The intact batches end at {piece}\n")
+            announce(f"The intact batches end at {piece}")
             continue
         records = [] if batches_only else list(record_filter.select(piece.batch))
         if not records and not (batches_only and next(record_filter.select(piece.batch), None) is not None):
@@ -141,7 +142,11 @@ def dump(
         if piece.path != shown_file:
             shown_file = piece.path
             _print_heading(printer, str(piece.path))
-        _dump_batch(printer, piece, records, show_data)
+        _dump_batch(printer, topics, piece, records, show_data)
+
+
+def _topic_names(path: pathlib.Path) -> Names:
+    yield from names_in_batches(read_backup_file(path).batches) if is_backup(path) else names_in_files(path)
 
 
 def _pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
@@ -157,7 +162,9 @@ def _pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
         position += len(batch.data)
 
 
-def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyRecord]], reveal: bool) -> None:
+def _dump_batch(
+    printer: Printer, topics: TopicNames, piece: Piece, records: list[tuple[int, AnyRecord]], reveal: bool
+) -> None:
     batch = piece.batch
     _print_heading(printer, f"{batch_line(batch)}  at byte {piece.position}")
     if not records:
@@ -165,9 +172,15 @@ def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyReco
         if not printer.is_text:
             printer.line(document, "")
     for offset, record in records:
+        topic = topics.of(record)
         printer.line(
-            {"file": piece.path.name, **log_record_document(batch, offset, record, reveal=reveal)},
-            record_line(offset, record, reveal=reveal),
+            {
+                "file": piece.path.name,
+                **log_record_document(batch, offset, record, reveal=reveal),
+                "topic": topic,
+            },
+            record_line(offset, record, reveal=reveal, topic=topic),
+            verbatim=True,
         )
 
 
@@ -208,26 +221,25 @@ async def tail(
         batches = await newest(source, lines, lambda batch: len(list(record_filter.select(batch))))
         records = [(batch, *entry) for batch in batches for entry in record_filter.select(batch)]
         for entry in records[len(records) - min(lines, len(records)) :]:
-            _tail_record(printer, *entry, show_data)
+            _tail_record(printer, source.topic_names, *entry, show_data)
         if not follow:
             return
     else:
         source.rewind()
     while (batch := await source.next(wait=follow)) is not None:
         for offset, record in record_filter.select(batch):
-            _tail_record(printer, batch, offset, record, show_data)
+            _tail_record(printer, source.topic_names, batch, offset, record, show_data)
 
 
-def _tail_record(printer: Printer, batch: RecordBatch, offset: int, record: AnyRecord, reveal: bool) -> None:
+def _tail_record(
+    printer: Printer, topics: TopicNames, batch: RecordBatch, offset: int, record: AnyRecord, reveal: bool
+) -> None:
+    topic = topics.of(record)
+    line = record_line(offset, record, reveal=reveal, topic=topic)
     printer.line(
-        log_record_document(batch, offset, record, reveal=reveal),
-        _tail_line(batch, offset, record, reveal),
-    )
-
-
-def _tail_line(batch: RecordBatch, offset: int, record: AnyRecord, reveal: bool) -> str:
-    return (
-        f"{time_text(batch.append_time_ms)}  epoch {batch.epoch}{record_line(offset, record, reveal=reveal)}"
+        {**log_record_document(batch, offset, record, reveal=reveal), "topic": topic},
+        f"{time_text(batch.append_time_ms)}  epoch {batch.epoch}{line}",
+        verbatim=True,
     )
 
 
@@ -346,7 +358,7 @@ def diff(
     with printer.progress("Reading"):
         divergence = compare(left, right)
     document = {"left": str(left), "right": str(right), "parting": divergence.document(reveal=show_data)}
-    printer.show(document, *_divergence_lines(left, right, divergence, show_data))
+    printer.show(document, *_divergence_lines(left, right, divergence, show_data), verbatim=True)
     if divergence.diverge:
         raise Unhealthy(
             "The logs diverge.",
@@ -368,7 +380,11 @@ def _divergence_lines(
         yield f"Equal from offset {divergence.compared_from} to {divergence.at.offset} (epoch {divergence.at.epoch})."
     for path, tail in ((left, divergence.left), (right, divergence.right)):
         yield f"{path}: {tail.text()}"
-        yield from (record_line(offset, record, reveal=reveal) for offset, _, record in tail.shown)
+        topics = TopicNames(names_in_files(path))
+        yield from (
+            record_line(offset, record, reveal=reveal, topic=topics.of(record))
+            for offset, _, record in tail.shown
+        )
         if tail.shown and tail.count > len(tail.shown):
             command = f"`quorate log dump {quote(path)} --from {tail.shown[-1][0] + 1}`"
             yield f"  … and {tail.count - len(tail.shown)} more ({command})"
@@ -393,4 +409,4 @@ def export(printer: Printer, path: WholeDirectory, show_data: ShowDataOption = F
 def _print_heading(printer: Printer, text: str) -> None:
     """Prints a line that JSON output does not have."""
     if printer.is_text:
-        printer.line({}, text)
+        printer.line({}, text, verbatim=True)

@@ -14,6 +14,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.log_format import Piece
 from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.admin.metadata_logs.topic_names import TopicNames, names_in_files, names_in_snapshot
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.ids import LOG_START, Offset
@@ -25,6 +26,9 @@ _POLL_INTERVAL_S: Final = 0.2
 
 class LogSource(Protocol):
     """A source of batches and images."""
+
+    topic_names: TopicNames
+    """The names for the records that `next` has returned."""
 
     def rewind(self) -> None:
         """Moves the read position back to the oldest retained batch."""
@@ -54,6 +58,7 @@ class DirectorySource:
         self._start = (self._files.snapshots or (LOG_START,))[-1].offset
         self._pieces = self._files.pieces(self._start)
         self._last: Piece | None = None
+        self.topic_names = TopicNames(names_in_files(path))
 
     def rewind(self) -> None:
         self._start, self._pieces, self._last = LOG_START.offset, self._files.pieces(), None
@@ -67,6 +72,7 @@ class DirectorySource:
             files = LogFiles.at(self._files.path)
             self._pieces = files.pieces(self._start) if self._last is None else files.pieces_after(self._last)
         self._last = piece
+        self.topic_names.note(piece.batch)
         return piece.batch
 
     async def image(self, last: Offset | None) -> MetadataImage:
@@ -79,13 +85,16 @@ class ClusterSource:
     def __init__(self, session: Session) -> None:
         self._session = session
         self._log = LiveLog(session)
+        self.topic_names = TopicNames()
 
     def rewind(self) -> None:
         self._log = LiveLog(self._session, oldest=True)
 
     async def next(self, *, wait: bool) -> RecordBatch | None:
         while isinstance(piece := await self._log.next(wait=wait), LoadedSnapshot):
-            pass  # replaces deleted batches
+            self.topic_names.add_search(names_in_snapshot(piece.id, piece.batches))
+        if piece is not None:
+            self.topic_names.note(piece)
         return piece
 
     async def image(self, last: Offset | None) -> MetadataImage:

@@ -36,9 +36,7 @@ def check_lost(
             message = f"It is declared lost, but it {'is there' if id in alive else 'has no replicas'}"
             issues.block(Category.BROKERS, f"broker {id}", "not-lost", message, "Check --lost-broker")
         else:
-            message = (
-                f"Its replicas ({reading.assigned[id]:,}) are removed, and their partitions have one fewer"
-            )
+            message = f"Its replicas ({reading.assigned[id]:,} in total) are removed, so each partition has one fewer"
             remedy = "Add replicas after the move: below min.insync.replicas, producers fail. Never start that broker"
             issues.warn(Category.BROKERS, f"broker {id}", "lost-broker", message, remedy)
     for topic, state in _partitions(reading) if lost else ():

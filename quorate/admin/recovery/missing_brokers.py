@@ -91,8 +91,8 @@ def remarks_of(image: MetadataImage, lost: Collection[int]) -> Iterator[Recovery
         text = "it must have stopped, and its old disks are refused"
         if count:
             text += (
-                f". Its replicas ({count:,}) stay out of sync until you start it on new disks, or move them with "
-                "`quorate brokers drain`"
+                f". Its replicas ({count:,} in total) stay out of sync until you start it on new disks, "
+                "or move them with `quorate brokers drain`"
             )
         yield RecoveryRisk(Kind.LOST_BROKER, f"broker {broker_id}", text)
     for broker_id in image.absent_brokers:

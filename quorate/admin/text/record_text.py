@@ -23,6 +23,7 @@ from quorate.metadata.records import (
     AnyRecord,
     OpaqueRecord,
     Record,
+    TopicRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.declare import REDACTED, fields_of
@@ -81,10 +82,16 @@ def batch_document(batch: RecordBatch) -> dict[str, Any]:
     }
 
 
-def record_line(offset: int, record: AnyRecord, *, reveal: bool = False) -> str:
-    """Formats a record's offset, type, version and fields as a line. Each op of a multi or a block adds a line."""
+def record_line(offset: int, record: AnyRecord, *, reveal: bool = False, topic: str | None = None) -> str:
+    """Formats a record's offset, type, version and fields as a line. Each op of a multi or a block adds a line.
+
+    `topic` is the name that belongs to the record's topic id.
+    """
     if not isinstance(record, OpaqueRecord):
-        return f"  {offset:>8}  {type_name(record)} v{record.version}  {_fields(_data(record))}".rstrip()
+        name = {} if topic is None or isinstance(record, TopicRecord) else {"topic": topic}
+        return (
+            f"  {offset:>8}  {type_name(record)} v{record.version}  {_fields(name | _data(record))}".rstrip()
+        )
     fields = operations(record.data, reveal=reveal)
     kind, ops = fields.pop("kind"), [(op.pop("op"), op) for op in fields.pop("ops")]
     if [name for name, _ in ops] == [kind]:

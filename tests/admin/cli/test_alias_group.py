@@ -43,7 +43,7 @@ def parsed(line):
         ("configs --topic a --alter --add-config b=1", "configs alter --topic a --add-config b=1"),
         ("configs alter --topic a --alter --add-config b=1", "configs alter --topic a --add-config b=1"),
         ("acls --add --topic a --allow-principal User:b", "acls add --topic a --allow-principal User:b"),
-        ("kafka-topics.sh --bootstrap-server h:1 --list", "topics list --bootstrap h:1"),
+        ("kafka-topics.sh --bootstrap-server h:1 --list", "topics list --bootstrap h:1 --names-only"),
         ("bin/kafka-configs.sh --describe --topic a", "configs describe --topic a"),
         (
             "kafka-reassign-partitions --bootstrap-server h:1 --reassignment-json-file f --execute",

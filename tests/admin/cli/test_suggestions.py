@@ -26,7 +26,7 @@ from quorate.admin.entry import main
         ("controller stop", "SIGTERM"),
         ("controllers remove 3", "mean `quorate quorum remove-controller 3`?"),
         ("--endpoints h:1 member add 3", "mean `quorate quorum add-controller --endpoints h:1 3`?"),
-        ("cluster status", "mean `quorate quorum status`?"),
+        ("cluster status", "use `quorate cluster health`"),
         ("topics reassign", "mean `quorate partitions reassign`?"),
         ("partitions elect", "mean `quorate partitions elect-leaders`?"),
         ("migrate convert", "mean `quorate migrate offline convert`?"),

@@ -56,7 +56,14 @@ def test_a_topic_is_created_altered_described_and_deleted(ask, settled, topic):
 def test_a_topic_is_listed_and_can_be_described_by_id(ask, settled, topic):
     _, made = ask(f"topics create --topic {topic}")
     id = made["topics"][0]["id"]
-    entry = {"name": topic, "id": id, "partitions": 1, "internal": False}
+    entry = {
+        "name": topic,
+        "id": id,
+        "partitions": 1,
+        "internal": False,
+        "replication_factor": 1,
+        "health": "healthy",
+    }
 
     settled("topics list", lambda document: entry in document["topics"])
     settled(f"topics describe --topic-id {id}", lambda document: _names(document) == [topic])

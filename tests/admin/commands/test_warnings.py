@@ -99,4 +99,4 @@ def test_quorum_status_fails_when_the_sessions_of_all_brokers_have_expired(tmp_p
                 break
 
     assert ran.code == 10
-    assert "All brokers are fenced (7)" in ran.err
+    assert "All brokers are fenced (id 7)" in ran.err

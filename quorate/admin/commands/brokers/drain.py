@@ -15,6 +15,7 @@ from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import announce
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.guardrails import enforcement_warnings
+from quorate.admin.client.impact import hidden_topic_warnings
 from quorate.admin.client.marks import read_marks
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas import disks
@@ -211,9 +212,8 @@ async def _show_result(command: MoveCommand, state: MoveState, completed: Plan) 
             remedy=_KEEP_RUNNING,
         )
     if remains.unconfirmed:
-        command.show_moved(
-            "drained", state, completed, f"No topic that you may describe has a replica on {brokers}."
-        )
+        command.session.printer.warn(await hidden_topic_warnings(command.session))
+        command.show_moved("drained", state, completed, f"No replica was found on {brokers}.")
     else:
         command.show_moved("drained", state, completed, f"No replica is left on {brokers}.", confirmed=True)
 

@@ -16,9 +16,9 @@ from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluste
 from quorate.admin.cli.command_line import related, with_target
 from quorate.admin.cli.output import announce
 from quorate.admin.client.quorum_health import QuorumView
-from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.quorum_view import check_reachable, quorum_view
 from quorate.admin.client.running_brokers import with_broker_findings
-from quorate.admin.commands.quorum.status import check_reachable, headline
+from quorate.admin.commands.quorum.status import headline
 from quorate.admin.errors import TimedOut, Unhealthy
 from quorate.admin.recovery.completion_check import Verdict, evaluate_recovery
 from quorate.admin.recovery.disks import Disks

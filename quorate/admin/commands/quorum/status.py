@@ -11,7 +11,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.command_line import with_target
 from quorate.admin.cli.explain import translate
 from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, Replica
-from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.quorum_view import check_reachable, quorum_view
 from quorate.admin.client.running_brokers import has_guardrails, with_broker_findings
 from quorate.admin.errors import TimedOut, Unhealthy
 from quorate.admin.text.table import Table
@@ -73,18 +73,6 @@ def _row(replica: Replica) -> tuple[object, ...]:
         replica.lag,
         None if replica.caught_up_ms_ago is None else f"{replica.caught_up_ms_ago / 1000:.1f} s ago",
     )
-
-
-def check_reachable(view: QuorumView) -> None:
-    """Raises `TimedOut` if no node has responded."""
-    if not view.is_reachable:
-        reasons = dict.fromkeys(replica.error for replica in view.replicas if replica.error)
-        raise TimedOut(
-            "No node responded.",
-            where=", ".join(replica.address or "?" for replica in view.replicas),
-            why="\n".join(reasons) or None,
-            remedy="check that the nodes are running and that --bootstrap names them",
-        )
 
 
 def _check_healthy(view: QuorumView) -> None:

@@ -4,7 +4,7 @@ kafka-topics, such as for under-replicated partitions.
 
 import uuid
 from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import attrs
 import typer
@@ -12,6 +12,8 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expand_patterns
 from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
+from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.min_isr import UNKNOWN_MIN_ISR, BrokerDefaults, Setting, read_defaults, settings_in
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused, option_value
@@ -20,6 +22,7 @@ from quorate.admin.text.table import Table
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
+from quorate.metadata.isr_conditions import is_under_replicated
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.topics import (
@@ -29,8 +32,6 @@ from quorate.metadata.protocol.topics import (
     TopicRequest,
 )
 
-_MIN_ISR: Final = "min.insync.replicas"
-
 
 @attrs.frozen(kw_only=True)
 class _TopicDescription:
@@ -39,7 +40,7 @@ class _TopicDescription:
     name: str
     topic: DescribeTopicPartitionsResponseTopic
     configs: Mapping[str, str]
-    min_isr: int
+    min_isr: Setting | None
     partitions: Sequence[DescribeTopicPartitionsResponsePartition]
 
 
@@ -83,14 +84,17 @@ async def describe_topics(
     """Describes all topics, or the given ones."""
     topic_names = await _names_to_describe(session, topic, topic_id, if_exists=if_exists)
     adding = await try_read_adding_replicas(session) if under_replicated else {}
+    needs_min_isr = under_min_isr or at_min_isr
+    defaults = await read_defaults(session, await read_brokers(session)) if needs_min_isr else None
     partition_filter = _filters(
         adding,
+        defaults,
         under_replicated=under_replicated,
         unavailable=unavailable,
         under_min_isr=under_min_isr,
         at_min_isr=at_min_isr,
     )
-    candidates = _filters(adding, under_replicated=under_replicated, unavailable=unavailable)
+    candidates = _filters(adding, None, under_replicated=under_replicated, unavailable=unavailable)
     described = [
         description
         for names in in_parts(topic_names)
@@ -99,7 +103,16 @@ async def describe_topics(
         and not (topics_with_overrides and not description.configs)
         and not (if_exists and description.topic.error_code in ABSENT)
     ]
+    if defaults and any(
+        _lacks_min_isr(entry, defaults) for entry in described if _has_any(entry, candidates)
+    ):
+        session.printer.warn([UNKNOWN_MIN_ISR])
     _print_described(session, described, partition_filter)
+
+
+def _lacks_min_isr(description: _TopicDescription, defaults: BrokerDefaults) -> bool:
+    leaders = {part.leader_id for part in description.partitions if part.leader_id >= 0}
+    return any(defaults.effective(description.min_isr, leader) is None for leader in leaders)
 
 
 def _print_described(
@@ -181,7 +194,7 @@ async def _describe(
             break
         request = attrs.evolve(request, cursor=page.next_cursor)
     described = {
-        name: _TopicDescription(name=name, topic=topic, configs={}, min_isr=1, partitions=topic.partitions)
+        name: _TopicDescription(name=name, topic=topic, configs={}, min_isr=None, partitions=topic.partitions)
         for name, topic in topics.items()
     }
     shown = [name for name, topic in described.items() if _has_any(topic, candidates)]
@@ -196,7 +209,9 @@ def _has_any(topic: _TopicDescription, partition_filter: "_PartitionFilter | Non
     )
 
 
-async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str, tuple[dict[str, str], int]]:
+async def _configs_of(
+    session: CommandSession, names: Sequence[str]
+) -> dict[str, tuple[dict[str, str], Setting | None]]:
     """Returns each topic's overridden configs and its min.insync.replicas, by topic name."""
     if not names:
         return {}
@@ -206,15 +221,19 @@ async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str
         )
     )
     configs = {}
-    for result in (await session.read(request)).results:
+    response = await session.read(request)
+    settings = settings_in(response)
+    for result in response.results:
         if result.error_code is ErrorCode.none:
             overrides = {
                 config.name: config.value or ""
                 for config in result.configs
                 if config.config_source == ConfigSource.TOPIC
             }
-            min_isr = next((config.value for config in result.configs if config.name == _MIN_ISR), None)
-            configs[result.resource_name] = (dict(sorted(overrides.items())), int(min_isr or 1))
+            configs[result.resource_name] = (
+                dict(sorted(overrides.items())),
+                settings.get(result.resource_name),
+            )
     return configs
 
 
@@ -223,6 +242,7 @@ _PartitionFilter = Callable[[_TopicDescription, DescribeTopicPartitionsResponseP
 
 def _filters(
     adding: AddingReplicas,
+    defaults: BrokerDefaults | None,
     *,
     under_replicated: bool,
     unavailable: bool,
@@ -236,11 +256,18 @@ def _filters(
     def is_match(description: _TopicDescription, part: DescribeTopicPartitionsResponsePartition) -> bool:
         in_sync = len(part.isr_nodes)
         added = adding.get((description.name, part.partition_index), ())
+        lacks_replicas = is_under_replicated(
+            in_sync=in_sync, replicas=len(part.replica_nodes), adding=len(added)
+        )
+        # As in kafka-topics, and unlike in a broker, the minimum may exceed the number of replicas.
+        min_isr = defaults.effective(description.min_isr, part.leader_id) if defaults else None
+        if min_isr is None:
+            min_isr = description.min_isr.value if description.min_isr else 1
         return not (
-            (under_replicated and in_sync >= len(part.replica_nodes) - len(added))
+            (under_replicated and not lacks_replicas)
             or (unavailable and part.leader_id >= 0)
-            or (under_min_isr and in_sync >= description.min_isr)
-            or (at_min_isr and in_sync != description.min_isr)
+            or (under_min_isr and part.leader_id >= 0 and in_sync >= min_isr)
+            or (at_min_isr and in_sync != min_isr)
         )
 
     return is_match

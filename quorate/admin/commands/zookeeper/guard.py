@@ -147,7 +147,7 @@ class Descendants:
                     has_warned = True
                     pids = ", ".join(map(str, survivors[:10])) or "hidden from this user"
                     _print_error(
-                        f"warning: processes of the command survive SIGKILL ({pids}); the lock waits for them"
+                        f"warning: processes of the command survive SIGKILL (pid {pids}); the lock waits for them"
                     )
                 if not is_held():
                     return

@@ -146,4 +146,4 @@ def test_a_process_that_survives_sigkill_is_waited_for_while_the_lock_is_held(mo
     guard.Descendants("mark").kill(is_held.__next__)
 
     assert signals == [(77, signal.SIGKILL)] * 4
-    assert capsys.readouterr().err.count("survive SIGKILL (77)") == 1
+    assert capsys.readouterr().err.count("survive SIGKILL (pid 77)") == 1

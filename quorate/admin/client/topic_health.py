@@ -1,0 +1,193 @@
+"""Counts the unhealthy partitions of each topic, for `quorate topics list` and `quorate cluster health`.
+
+The partitions are read in pages, so neither the memory nor the time of one request grows with the cluster. Brokers,
+moves and configs are read only if a partition is degraded, which means that it lacks a leader or an in-sync replica.
+"""
+
+import enum
+import uuid
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+import attrs
+
+from quorate.admin.client import min_isr
+from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
+from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
+from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
+from quorate.metadata.protocol.topics import Cursor, DescribeTopicPartitionsRequest
+
+
+class Condition(enum.StrEnum):
+    """What can be wrong with a partition, worst first. As in kafka-topics, a partition can meet several."""
+
+    LEADERLESS = "leaderless"
+    UNDER_MIN_ISR = "below min ISR"
+    UNDER_REPLICATED = "under-replicated"
+
+    @property
+    def key(self) -> str:
+        """Its name in JSON."""
+        return self.name.lower()
+
+
+class Degraded(NamedTuple):
+    """A partition that lacks a leader or an in-sync replica. `min_isr` is None if it is unknown."""
+
+    has_leader: bool
+    replicas: Sequence[int]
+    isr: Sequence[int]
+    adding: int
+    min_isr: int | None
+
+
+@attrs.define(kw_only=True)
+class TopicHealth:
+    """A topic, and how many of its partitions meet each condition."""
+
+    name: str
+    id: uuid.UUID
+    is_internal: bool = False
+    partitions: int = 0
+    replication_factor: int = 0
+    """That of the first partition, without the replicas that a move adds."""
+    counts: dict[Condition, int] = attrs.Factory(dict)
+    lacks_min_isr: bool = False
+    """Whether a degraded partition's min.insync.replicas is unknown."""
+    out_of_sync: set[int] = attrs.Factory(set)
+    """The brokers with a replica that is out of sync or has no leader."""
+
+    def add(self, partition: Degraded) -> None:
+        in_sync, replicas = len(partition.isr), len(partition.replicas)
+        conditions = []
+        if not partition.has_leader:
+            conditions += [Condition.LEADERLESS, Condition.UNDER_MIN_ISR]
+        elif partition.min_isr is None:
+            self.lacks_min_isr |= in_sync < replicas
+        elif is_under_min_isr(in_sync=in_sync, replicas=replicas, min_isr=partition.min_isr):
+            conditions.append(Condition.UNDER_MIN_ISR)
+        if is_under_replicated(in_sync=in_sync, replicas=replicas, adding=partition.adding):
+            conditions.append(Condition.UNDER_REPLICATED)
+        for condition in conditions:
+            self.counts[condition] = self.counts.get(condition, 0) + 1
+        self.out_of_sync |= set(partition.replicas).difference(partition.isr if partition.has_leader else ())
+
+
+@attrs.define
+class TopicScan:
+    """One pass over the topics that the principal may describe."""
+
+    _session: Session
+    _brokers: BrokerList | None = None
+    _adding: AddingReplicas | None = None
+    _defaults: min_isr.BrokerDefaults | None = None
+
+    async def run(
+        self, report: Callable[[TopicHealth], None], is_wanted: Callable[[str], bool] = lambda name: True
+    ) -> None:
+        """Reports each wanted topic, in the order of the names."""
+        cursor: Cursor | None = None
+        unfinished: dict[str, TopicHealth] = {}
+        while True:
+            page, cursor = await self._read_page(cursor)
+            topics = [topic for topic in page if is_wanted(topic.name) and _exists(topic)]
+            for topic in topics:
+                if topic.name not in unfinished:
+                    unfinished[topic.name] = TopicHealth(
+                        name=topic.name,
+                        id=topic.topic_id,
+                        is_internal=topic.is_internal,
+                        replication_factor=_first_replica_count(topic),
+                    )
+                unfinished[topic.name].partitions += len(topic.partitions)
+            await self._count_degraded(topics, unfinished)
+            for name in sorted(unfinished):
+                if cursor is None or name != cursor.topic_name:
+                    report(unfinished.pop(name))
+            if cursor is None:
+                return
+
+    async def _read_page(self, cursor: Cursor | None) -> tuple[Sequence[Any], Cursor | None]:
+        """Returns the topics of a page, and the next cursor.
+
+        Metadata supplies the rest at once if the broker has no pages, as in ZooKeeper mode. It also confirms an empty
+        page, which is the only way for DescribeTopicPartitions to report that a listing has failed.
+        """
+        try:
+            page = await self._session.read(DescribeTopicPartitionsRequest(topics=(), cursor=cursor))
+        except RequestRejected as error:
+            if error.code is not ErrorCode.unsupported_version:
+                raise
+        else:
+            if page.topics:
+                return page.topics, page.next_cursor
+        response = await self._session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+        start = ("", 0) if cursor is None else (cursor.topic_name, cursor.partition_index)
+        return [
+            attrs.evolve(
+                topic,
+                partitions=[part for part in topic.partitions if (topic.name, part.partition_index) >= start],
+            )
+            for topic in response.topics
+            if topic.name >= start[0]
+        ], None
+
+    async def _count_degraded(self, topics: Sequence[Any], health: dict[str, TopicHealth]) -> None:
+        degraded = [
+            (topic.name, part)
+            for topic in topics
+            for part in topic.partitions
+            if part.leader_id < 0 or len(part.isr_nodes) < len(part.replica_nodes)
+        ]
+        if not degraded:
+            return
+        self._brokers = self._brokers or await read_brokers(self._session)
+        self._defaults = self._defaults or await min_isr.read_defaults(self._session, self._brokers)
+        if self._adding is None:
+            self._adding = await try_read_adding_replicas(self._session)
+        led = {(name, part.partition_index) for name, part in degraded if part.leader_id >= 0}
+        led |= await self._with_unlisted_leader(degraded, self._brokers)
+        settings = await min_isr.read_topic_settings(self._session, {name for name, _ in led})
+        for name, part in degraded:
+            key = name, part.partition_index
+            adding = sum(broker in part.replica_nodes for broker in self._adding.get(key, ()))
+            required = self._defaults.effective(settings.get(name), part.leader_id)
+            health[name].add(Degraded(key in led, part.replica_nodes, part.isr_nodes, adding, required))
+            if part.partition_index == 0:
+                health[name].replication_factor -= adding
+
+    async def _with_unlisted_leader(
+        self, degraded: Sequence[tuple[str, Any]], brokers: BrokerList
+    ) -> set[tuple[str, int]]:
+        """Returns the partitions whose leader only lacks the client's listener. A page shows them as leaderless."""
+        names = {
+            name
+            for name, part in degraded
+            if part.leader_id < 0 and any(broker not in brokers.by_id for broker in part.isr_nodes)
+        }
+        if not names:
+            return set()
+        topics = tuple(MetadataRequestTopic(name=name) for name in sorted(names))
+        response = await self._session.read(MetadataRequest(topics=topics, allow_auto_topic_creation=False))
+        return {
+            (topic.name, part.partition_index)
+            for topic in response.topics
+            for part in topic.partitions
+            if part.error_code is ErrorCode.listener_not_found
+        }
+
+
+def _exists(topic: Any) -> bool:
+    """Returns False for a topic that was just deleted, and raises for any other error."""
+    if topic.error_code is ErrorCode.unknown_topic_or_partition:
+        return False
+    check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
+    return True
+
+
+def _first_replica_count(topic: Any) -> int:
+    return next((len(part.replica_nodes) for part in topic.partitions if part.partition_index == 0), 0)

@@ -1,0 +1,43 @@
+"""`quorate cluster`: checks a cluster's health, and prints its id for scripts that format Kafka brokers."""
+
+from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.options import command_group
+from quorate.admin.client.quorum_view import check_reachable
+from quorate.admin.commands.cluster import report
+from quorate.admin.commands.cluster.survey import survey_cluster
+from quorate.admin.errors import Refused, Unhealthy
+
+app = command_group("Check the cluster's health, or print its id.")
+
+
+@app.command("id")
+@cluster_command
+async def cluster_id(session: CommandSession) -> None:
+    """Prints the cluster id.
+
+    Waits up to --timeout for an active controller, so a script can run it while a new quorum is still bootstrapping.
+    """
+    view = await session.client.describe(session.timeout_ms, needs_controller=True)
+    session.printer.show({"cluster_id": view.cluster_id}, view.cluster_id or "")
+
+
+@app.command("health")
+@cluster_command
+async def health(session: CommandSession) -> None:
+    """Shows whether anything is wrong with the cluster.
+
+    Checks the voters, fenced brokers, and partitions that are leaderless, below min.insync.replicas or
+    under-replicated. Also counts running moves, which are not a problem. Each problem comes with the command that shows
+    its details.
+
+    Exit code 10 if there is a problem, 1 if none was found but a check was incomplete, and 3 if no node responds.
+    """
+    survey = await survey_cluster(session)
+    if survey.quorum is not None:
+        check_reachable(survey.quorum)
+    problems = report.problems_of(survey)
+    session.printer.show(report.document(survey, problems), *report.lines(survey, problems))
+    if problems:
+        raise Unhealthy("The cluster is not healthy.")
+    if survey.unchecked:
+        raise Refused("The cluster's health is unknown, because a check was incomplete.")

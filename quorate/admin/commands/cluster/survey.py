@@ -1,0 +1,206 @@
+"""Collects the state of a cluster's voters, brokers, partitions and moves. A part that fails is noted as unchecked.
+
+It normally sends the requests of an admin client. Kafka controllers describe neither brokers nor topics, and Kafka 3.9
+does not list fenced brokers. In these cases it reads the metadata log from the leader.
+"""
+
+import contextlib
+from collections import Counter
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+import attrs
+
+from quorate.admin.client import min_isr
+from quorate.admin.client.adding_replicas import AddingReplicas, adding_replicas
+from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.impact import denied_topic_warnings, hidden_topic_warnings
+from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.results import check_response
+from quorate.admin.client.running_brokers import with_broker_findings
+from quorate.admin.client.session import Session
+from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth, TopicScan
+from quorate.admin.errors import Refused
+from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.errors import RequestRejected
+from quorate.metadata.explained import ExplainedError
+from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import NeedsBroker
+
+if TYPE_CHECKING:
+    from quorate.metadata.image.image import MetadataImage
+
+MAX_EXAMPLES: Final = 10
+_MAX_LISTENERS: Final = 5
+_METADATA_CHECKS: Final = ("brokers", "partitions", "moves")
+_OMITS_FENCED: Final = (
+    "this Kafka release does not list fenced brokers; name a controller with --bootstrap, "
+    "as a principal with CLUSTER_ACTION"
+)
+
+
+@attrs.define
+class PartitionTotals:
+    """The sums over all topics. Its size does not depend on their number."""
+
+    topics: int = 0
+    partitions: int = 0
+    counts: Counter[Condition] = attrs.Factory(Counter)
+    affected_topics: Counter[Condition] = attrs.Factory(Counter)
+    examples: dict[Condition, list[str]] = attrs.Factory(dict)
+    """The first affected topics."""
+    out_of_sync: set[int] = attrs.Factory(set)
+    lacks_min_isr: bool = False
+
+    def add(self, topic: TopicHealth) -> None:
+        self.topics += 1
+        self.partitions += topic.partitions
+        self.out_of_sync |= topic.out_of_sync
+        self.lacks_min_isr |= topic.lacks_min_isr
+        for condition, count in topic.counts.items():
+            self.counts[condition] += count
+            self.affected_topics[condition] += 1
+            if self.affected_topics[condition] <= MAX_EXAMPLES:
+                self.examples.setdefault(condition, []).append(topic.name)
+
+
+@attrs.define
+class Survey:
+    """What is known of a cluster. A part is None if it could not be read."""
+
+    cluster_id: str | None = None
+    quorum: QuorumView | None = None
+    is_fenced: dict[int, bool] | None = None
+    """The state of each listed broker."""
+    totals: PartitionTotals | None = None
+    moves: int | None = None
+    unchecked: dict[str, str] = attrs.Factory(dict)
+    """The checks that are missing or incomplete, with the reasons."""
+    is_from_log: bool = False
+    has_topic_apis: bool = True
+    """Whether `quorate topics` works with the same addresses."""
+
+    @contextlib.contextmanager
+    def checking(self, *checks: str, needs: str) -> Iterator[None]:
+        """Notes these checks as unchecked if the block fails. `needs` names the permission for them."""
+        try:
+            yield
+        except ExplainedError as error:
+            self.unchecked |= dict.fromkeys(checks, _reason(error, needs))
+
+
+def _reason(error: ExplainedError, permission: str) -> str:
+    if "AUTHORIZATION_FAILED" in error.text():
+        return f"this principal lacks {permission}"
+    return " ".join(f"{error.what} {error.why or ''}".split())
+
+
+async def survey_cluster(session: Session) -> Survey:
+    """Queries the cluster. Without an active controller, the result has only the quorum."""
+    survey = Survey()
+    try:
+        survey.quorum = await with_broker_findings(session, await quorum_view(session))
+    except (RequestRejected, Refused) as error:
+        survey.unchecked["voters"] = _reason(error, "DESCRIBE on the cluster")
+    survey.cluster_id = survey.quorum.cluster_id if survey.quorum else await session.cluster_id()
+    if survey.quorum and survey.quorum.is_ensemble:
+        raise Refused(
+            "These servers are a ZooKeeper ensemble, which has no brokers or partitions.",
+            remedy="run `quorate quorum status`",
+        )
+    if survey.quorum and survey.quorum.leader_id is None:
+        why = "without an active controller, the metadata does not show failures"
+        survey.unchecked |= dict.fromkeys(_METADATA_CHECKS, why)
+        return survey
+    with survey.checking(*_METADATA_CHECKS, needs="CLUSTER_ACTION; name a broker with --bootstrap"):
+        await _read_metadata(session, survey)
+    if survey.totals and survey.totals.lacks_min_isr:
+        survey.unchecked.setdefault("partitions", min_isr.UNKNOWN_MIN_ISR)
+    return survey
+
+
+async def _read_metadata(session: Session, survey: Survey) -> None:
+    try:
+        brokers = await read_brokers(session)
+    except NeedsBroker:
+        survey.has_topic_apis = False
+        await _read_log(session, survey)
+        return
+    if not brokers.has_fenced:
+        if survey.quorum and any(voter.leads and voter.kind for voter in survey.quorum.voters):
+            with contextlib.suppress(ExplainedError):  # the leader is reachable, but may deny the fetch
+                await _read_log(session, survey)
+                return
+        survey.unchecked["brokers"] = _OMITS_FENCED
+    await _read_as_client(session, survey, brokers)
+
+
+async def _read_as_client(session: Session, survey: Survey, brokers: BrokerList) -> None:
+    survey.is_fenced = {id: broker.is_fenced for id, broker in brokers.by_id.items()}
+    adding: AddingReplicas = {}
+    with survey.checking("moves", needs="DESCRIBE on the cluster"):
+        response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
+        check_response("Could not list the moves.", response.error_code, response.error_message)
+        adding = adding_replicas(response)
+        survey.moves = len(adding)
+    with survey.checking("partitions", needs="DESCRIBE on the topics"):
+        totals = PartitionTotals()
+        await TopicScan(session, brokers, adding).run(totals.add)
+        survey.totals = totals
+        for warning in await hidden_topic_warnings(session) or await denied_topic_warnings(session):
+            survey.unchecked["partitions"] = warning
+
+
+async def _read_log(session: Session, survey: Survey) -> None:
+    # These imports are slow, and most clusters do not need them.
+    from quorate.admin.metadata_logs.live_image import committed_image
+    from quorate.metadata.image.patterns import Trait
+
+    image = await committed_image(session)
+    totals = PartitionTotals()
+    defaults = None
+    for topic in image.topics:
+        health = TopicHealth(name=topic.name, id=topic.id, partitions=topic.partition_count)
+        degraded = {
+            index
+            for index, pattern in zip(topic.indexes(), topic.patterns(), strict=True)
+            if len(pattern.isr) < pattern.size
+        }.union(topic.indexes_with(Trait.LEADERLESS))
+        for part in filter(None, map(topic.partition, degraded)):
+            defaults = defaults or await _defaults_of_registered(session, image)
+            required = defaults.effective(_logged_setting(image, topic.name), part.leader)
+            health.add(
+                Degraded(part.leader >= 0, part.replicas, part.isr, len(part.adding_replicas), required)
+            )
+        totals.add(health)
+    survey.is_from_log = True
+    survey.is_fenced = {broker.id: broker.fenced for broker in image.cluster.brokers.values()}
+    survey.moves = image.topics.table.count(Trait.REASSIGNING)
+    survey.totals = totals
+
+
+async def _defaults_of_registered(session: Session, image: "MetadataImage") -> min_isr.BrokerDefaults:
+    """Asks the unfenced brokers. It tries each of their listeners, since the client's settings may fit only one."""
+    running = [broker for broker in image.cluster.brokers.values() if not broker.fenced]
+    by_listener: dict[str, dict[int, Address]] = {}
+    for broker in running:
+        for endpoint in broker.listeners:
+            by_listener.setdefault(endpoint.name, {})[broker.id] = Address(endpoint.host, endpoint.port)
+    values: dict[int, int] = {}
+    for addresses in list(by_listener.values())[:_MAX_LISTENERS]:
+        values |= await min_isr.ask_brokers(
+            session, {id: addresses[id] for id in addresses.keys() - values.keys()}
+        )
+    return min_isr.BrokerDefaults(values, at_controller=True)
+
+
+def _logged_setting(image: "MetadataImage", topic: str) -> min_isr.Setting:
+    for source, configs in (
+        (ConfigSource.TOPIC, image.configs.of(ResourceType.TOPIC, topic)),
+        (ConfigSource.DYNAMIC_DEFAULT_BROKER, image.configs.of(ResourceType.BROKER, "")),
+    ):
+        with contextlib.suppress(KeyError, ValueError):
+            return min_isr.Setting(int(configs[min_isr.MIN_ISR]), source)
+    return min_isr.Setting(1, ConfigSource.DEFAULT)

@@ -1,0 +1,102 @@
+"""`cluster health` and `topics list` with pages, missing permissions and large damage. See also tests/e2e."""
+
+import uuid
+
+import attrs
+import pytest
+
+from quorate.admin.client.min_isr import BrokerDefaults, Setting
+from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.client.session import Session
+from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth
+from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.admin.commands.cluster import report
+from quorate.admin.commands.cluster.survey import PartitionTotals, Survey
+from quorate.admin.text.wrapping import wrapped
+from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from tests.admin.command import dev_cluster
+
+
+@pytest.fixture
+def bootstrap(tmp_path):
+    """A controller that denies a resource once it has ACLs, and takes snapshots all the time."""
+    settings = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
+    settings |= {"broker.session.timeout.ms": "120000", "metadata.log.max.snapshot.interval.ms": "1"}
+    with dev_cluster(
+        tmp_path / "dev", ClusterSpec(controllers=1, brokers=1, controller_settings=settings)
+    ) as ready:
+        yield ready["bootstrap_controllers"]
+
+
+@pytest.mark.slow
+def test_what_is_hidden_from_the_principal_is_not_called_healthy(ask):
+    assert ask("topics create --topic secret.plans")[0] == 0
+    code, document = ask("cluster health")
+    assert (code, document["not_checked"]) == (0, []), document
+    deny = "acls add --deny-principal User:ANONYMOUS --operation Describe"
+
+    assert ask(f"{deny} --topic secret. --resource-pattern-type prefixed")[0] == 0
+    code, document = ask("cluster health")
+    assert (code, document["healthy"], document["problems"]) == (1, False, [])
+    assert document["not_checked"][0].startswith("partitions: this principal may not describe all topics")
+
+    assert ask(f"{deny} --cluster")[0] == 0
+    code, document = ask("cluster health")
+    assert (code, document["voters"], document["moves"]) == (1, None, None)
+    assert "voters: this principal lacks DESCRIBE on the cluster" in document["not_checked"]
+
+
+@pytest.mark.slow
+def test_topics_span_pages_and_a_failed_page_loses_none(ask, run, bootstrap, monkeypatch):
+    assert ask("topics create --topic a,b,c --partitions 3")[0] == 0
+    read = Session.read
+
+    async def small_pages(session, request):
+        if isinstance(request, DescribeTopicPartitionsRequest):
+            if request.cursor and request.cursor.topic_name == "b":
+                return DescribeTopicPartitionsResponse(topics=())
+            request = attrs.evolve(request, response_partition_limit=2)
+        return await read(session, request)
+
+    monkeypatch.setattr(Session, "read", small_pages)
+
+    assert [(topic["name"], topic["partitions"]) for topic in ask("topics list")[1]["topics"]] == [
+        (name, 3) for name in "abc"
+    ]
+    assert run("kafka-topics.sh", "--list", "--bootstrap-server", bootstrap).out == "a\nb\nc\n"
+    assert ask("topics delete --topic b")[0] == 0
+    assert ask("log tail -n 1 --type REMOVE_TOPIC_RECORD")[1]["topic"] == "b"
+
+
+@pytest.mark.parametrize(
+    ("source", "leader", "expected"),
+    [
+        (ConfigSource.TOPIC, 101, 2),
+        (ConfigSource.STATIC_BROKER, 101, 3),
+        (ConfigSource.STATIC_BROKER, 102, None),
+        (ConfigSource.DYNAMIC_DEFAULT_BROKER, 102, 2),
+    ],
+)
+def test_a_controllers_own_default_never_counts(source, leader, expected):
+    assert BrokerDefaults({101: 3}, at_controller=True).effective(Setting(2, source), leader) == expected
+
+
+def test_any_damage_fits_one_screen():
+    totals = PartitionTotals()
+    for number in range(1_000):
+        topic = TopicHealth(name=f"{number:0249}", id=uuid.UUID(int=number), partitions=1)
+        topic.add(Degraded(has_leader=False, replicas=(number, number + 1), isr=(), adding=0, min_isr=None))
+        totals.add(topic)
+    remarks = ("a voter does not respond",) * 100
+    quorum = QuorumView(
+        cluster_id="c", leader_id=1, leader_epoch=1, high_watermark=1, replicas=(), remarks=remarks
+    )
+    survey = Survey("c", quorum, dict.fromkeys(range(500), True), totals, 1_000, {"partitions": "why " * 100})
+
+    screen = wrapped("\n".join(report.lines(survey, report.problems_of(survey))), 80).splitlines()
+
+    assert len(screen) <= 22
+    assert max(map(len, screen)) <= 80
+    assert all(f"1,000 partitions are {condition}, in 1,000 topics." in screen for condition in Condition)
