@@ -49,11 +49,20 @@ def members(value: Any, path: str = "") -> set[str]:
             return set()
 
 
+def examples(page: str) -> dict[str, str]:
+    """The JSON examples of a page, by heading. `"…": "HEADING"` is replaced by the members of that example."""
+    texts = dict(_EXAMPLE.findall(page))
+    return {
+        heading: re.sub(r'"…": "(.+?)"', lambda match: texts[match[1]].strip()[1:-1], text)
+        for heading, text in texts.items()
+    }
+
+
 def documents(page: str) -> dict[str, list[str]]:
     """The members of each JSON document that a page shows, by the words of its heading."""
     return {
         words: sorted(members(json.JSONDecoder().raw_decode(text)[0]))
-        for words, text in _EXAMPLE.findall(page)
+        for words, text in examples(page).items()
     }
 
 

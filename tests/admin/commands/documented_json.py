@@ -4,12 +4,10 @@ import json
 import re
 
 from tests import ROOT
-from tests.compatibility.record import members
+from tests.compatibility.record import examples, members
 
 _PAGE = ROOT / "docs" / "json.md"
-EXAMPLES = dict(
-    re.findall(r"^### (.+?)\n.*?^```json\n(.+?)^```", _PAGE.read_text(), re.MULTILINE | re.DOTALL)
-)
+EXAMPLES = examples(_PAGE.read_text())
 EXAMPLES |= {
     command: EXAMPLES[title]
     for title, sentence in re.findall(r"^### (.+)\n(.+?) prints? the same\.", _PAGE.read_text(), re.MULTILINE)
