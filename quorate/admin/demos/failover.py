@@ -143,8 +143,9 @@ class _Demo:
             (watch.found_at - killed_at, watch.new_leader_text()),
             (gap_s, "the client's next change is acknowledged"),
         ]
+        _print("Time since the kill, and what happened:")
         for at, text in sorted(events):
-            _print(f"  +{_ms(max(0.0, at))}  {text}")
+            _print(f"  at {_ms(max(0.0, at))}  {text}")
         _print(
             "The failover is fast because a killed process closes its connections. A follower whose connection is "
             "refused\nsuspects its leader, sends pre-votes (so that a short interruption changes nothing), and becomes "

@@ -26,7 +26,7 @@ from quorate.admin.clusters.migrating_kafka import (
     output_of,
 )
 from quorate.admin.clusters.scratch import scratch_directory
-from quorate.admin.demos.runs import run_until_stopped
+from quorate.admin.demos.runs import chapter, run_until_stopped
 from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, Target
 from quorate.admin.ports import HeldPorts
@@ -97,7 +97,7 @@ class _Demo:
 
     async def run(self) -> None:
         await self._begin()
-        self._step("Stop the brokers")
+        chapter("Stop the brokers")
         await self.cluster.stop(self.cluster.brokers)
         self._print("Both were shut down. ZooKeeper keeps running.")
         await self._convert()
@@ -110,7 +110,7 @@ class _Demo:
 
     async def _begin(self) -> None:
         cluster = self.cluster
-        self._step(f"Apache Kafka {self.old.version} on ZooKeeper")
+        chapter(f"Apache Kafka {self.old.version} on ZooKeeper")
         for broker in cluster.brokers:
             cluster.configure_broker(broker, {})
         await cluster.start_zookeeper(self.old)
@@ -123,17 +123,17 @@ class _Demo:
 
     async def _convert(self) -> None:
         cluster = self.cluster
-        self._step("Inspect each broker's disks")
+        chapter("Inspect each broker's disks")
         inventories = [f"{broker.name}.json" for broker in cluster.brokers]
         for broker, inventory in zip(cluster.brokers, inventories, strict=True):
             await self._quorate(f"migrate offline inspect {broker.name}/server.properties --out {inventory}")
-        self._step("Convert the metadata")
+        chapter("Convert the metadata")
         converted = await self._quorate(
             f"migrate offline convert --zookeeper {cluster.zookeeper.address} --to {Target.KAFKA_4_4} "
             f"--controllers {cluster.voters} --metadata-dir {cluster.metadata_dir.name} "
             f"--out move {' '.join(inventories)}"
         )
-        self._step("Restore it on three controllers")
+        chapter("Restore it on three controllers")
         for controller in cluster.controllers:
             cluster.install_controller(controller, cluster.directory / "move")
             await self._quorate(
@@ -142,7 +142,7 @@ class _Demo:
                 shown=controller == cluster.controllers[0],
             )
         self._print("The same was done for the other two.")
-        self._step("Prepare each broker's disks")
+        chapter("Prepare each broker's disks")
         for broker in cluster.brokers:
             await self._quorate(
                 f"migrate offline prepare {broker.name}/server.properties --manifest {_MANIFEST}",
@@ -152,7 +152,7 @@ class _Demo:
 
     async def _start(self) -> None:
         cluster = self.cluster
-        self._step(f"Apache Kafka {self.new.version}, without ZooKeeper")
+        chapter(f"Apache Kafka {self.new.version}, without ZooKeeper")
         await cluster.stop([cluster.zookeeper])
         await cluster.start_controllers()
         await cluster.start_kafka(self.new, cluster.brokers, kraft=True)
@@ -162,7 +162,7 @@ class _Demo:
         )
 
     async def _resume_clients(self) -> None:
-        self._step("The consumer group resumes")
+        chapter("The consumer group resumes")
         rest = _OLD_ORDERS - _READ_FIRST + _NEW_ORDERS
         await self._clients(self.new, write=_NEW_ORDERS, read=rest)
         starts = {order.partition: order.offset for order in reversed(self.read[_READ_FIRST:])}
@@ -188,9 +188,6 @@ class _Demo:
         if shown:
             typer.echo(textwrap.indent(output.rstrip(), "    "))
         return output
-
-    def _step(self, title: str) -> None:
-        typer.echo(f"\n{title}  ({time.monotonic() - self.began:.1f} s)")
 
     def _print(self, text: str) -> None:
         typer.echo(f"  {text}")

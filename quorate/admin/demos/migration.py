@@ -23,18 +23,17 @@ from quorate.admin.demos import migration_parts as parts
 from quorate.admin.demos.failover_parts import KEY, TOPIC, Writer
 from quorate.admin.demos.kafka_migration import kafka_demo
 from quorate.admin.demos.migration_parts import Deployment
-from quorate.admin.demos.runs import run_until_stopped
+from quorate.admin.demos.runs import chapter, run_until_stopped
 from quorate.admin.errors import Refused
 from quorate.admin.ports import HeldPorts
 from quorate.admin.text.wording import plural
-from quorate.controller.migration.plan import Plan, PlanOptions, planned
+from quorate.controller.migration.plan import PlanOptions, planned
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.protocol import migration
 from quorate.zookeeper.kafka_znodes.configs import decode_config
 from quorate.zookeeper.kafka_znodes.paths import topic_config
 from quorate.zookeeper.kafka_znodes.reader import read
 from quorate.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.zookeeper.znodes import Tree
 
 _TIMEOUT_S: Final = 300.0
 _PAGE: Final = pathlib.Path("quorate-migrate-demo.html")
@@ -81,6 +80,7 @@ class _Demo:
     began: float = attrs.Factory(time.monotonic)
 
     async def run(self) -> None:
+        typer.echo(page.KAFKA_NOTICE)
         self._chapter("From ZooKeeper to the quorum")
         with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
             async with parts.running_deployment(directory, ports, self.members) as deployment:
@@ -119,67 +119,65 @@ class _Demo:
             await client.more_changes()
         await self._check_written(deployment, client, in_quorum=False)
         holder = await deployment.controller_znode()
-        self._print(
-            f"/controller is held by broker {None if holder is None else holder[0]}, in ZooKeeper mode, as at the "
-            "beginning."
-        )
+        self._print(f"Broker {None if holder is None else holder[0]} is the controller, in ZooKeeper mode.")
 
     # --- their steps
 
     async def _begin(self, deployment: Deployment) -> None:
-        self._step("A cluster with its metadata in ZooKeeper")
         self._print(
-            "A ZooKeeper server and three brokers in ZooKeeper mode, four processes."
+            "A ZooKeeper server and three lightweight brokers are running."
             if self.members == 1
-            else f"A ZooKeeper ensemble of {self.members} members, and three brokers in ZooKeeper mode."
+            else f"A ZooKeeper ensemble of {self.members} members and three lightweight brokers are running."
         )
         await parts.create_metadata(deployment)
         holder = await deployment.controller_znode()
         self._print(
             "Topics, a config, a quota and an ACL were created through the brokers. Broker "
-            f"{None if holder is None else holder[0]} holds /controller."
+            f"{None if holder is None else holder[0]} is the controller."
         )
-        await self._compare_sides(deployment)
+        self._print("From now on, a client keeps changing a topic config and listing the topics.")
 
     async def _plan(self, deployment: Deployment) -> None:
-        self._step("Plan (read-only)")
+        self._step("Plan the migration")
         tree = await deployment.tree()
-        plan = _planned(tree)
-        self._print(f"{plural(plan.znodes, 'znode')}; the copy will write {plural(plan.total, 'record')}.")
+        ids = tuple(parts.FIRST_CONTROLLER + index for index in range(3))
+        options = PlanOptions(reading=ReadOptions(), controller_ids=ids, entropy=os.urandom)
+        plan = planned(tree, read(tree, options.reading), options)
         for issue in plan.issues:
             self._print(f"  {issue.severity.value}: {issue.path}: {issue.message}")
         if not plan.can_run:
             raise Refused("The plan found blockers in a new cluster.")
+        self._print(
+            f"The plan checked {plural(plan.znodes, 'znode')}, and found nothing that blocks the migration."
+        )
 
     async def _quorum(self, deployment: Deployment) -> None:
-        self._step("A new quorum")
+        self._step("Start the controllers")
         await parts.start_quorum(deployment)
         assert deployment.controllers is not None
         bootstrap = deployment.controllers.files.bootstrap_controllers
-        self._print(
-            "Three controllers start with zookeeper.metadata.migration.enable. They wait and change nothing."
-        )
+        self._print("Three controllers started with zookeeper.metadata.migration.enable.")
         for node in deployment.brokers.brokers:
             await parts.restart(
                 deployment, node, parts.zookeeper_mode(deployment, node.files, controllers=bootstrap)
             )
         self._print(
-            "The brokers are restarted one by one with the same key. They stay in ZooKeeper mode and register with "
-            "the quorum."
+            "The brokers were restarted one by one with the same setting. They are still in ZooKeeper mode."
         )
-        status = await deployment.until("WAIT_FOR_ORDER")
-        self._print(f"The driver: {status['state']}. {status['what_to_do']}")
+        await deployment.until("WAIT_FOR_ORDER")
+        self._print("All brokers have registered with the quorum, so the cluster is ready to migrate.")
 
     async def _copy(self, deployment: Deployment, client: Writer) -> None:
-        self._step("Run: copy under load")
-        began = time.monotonic()
+        self._step("Copy the metadata")
         await deployment.steer(migration.RUN)
-        status = await deployment.until("DUAL_WRITE")
-        copied = status["copied"]
+        await deployment.until("DUAL_WRITE")
         holder = await deployment.controller_znode()
         self._print(
-            f"After {time.monotonic() - began:.1f} s: {copied['records']} records copied in one transaction; "
-            f"dual write is on. /controller is held by controller {None if holder is None else holder[0]}."
+            f"Controller {None if holder is None else holder[0]} took over the cluster, and copied its metadata "
+            "in one transaction."
+        )
+        self._print(
+            "Every change now goes to both the quorum and ZooKeeper. This dual write allows a rollback."
         )
         await client.more_changes()
         async with (
@@ -188,7 +186,7 @@ class _Demo:
             await self._compare_sides(deployment)
 
     async def _kill_controller(self, deployment: Deployment, client: Writer) -> None:
-        self._step("A controller is killed")
+        self._step("Kill the active controller")
         assert deployment.controllers is not None
         holder = await deployment.controller_znode()
         active = deployment.controllers.node(-1 if holder is None else holder[0])
@@ -199,14 +197,13 @@ class _Demo:
         await client.more_changes()
         now = await deployment.controller_znode()
         self._print(
-            f"SIGKILL to controller {active.files.id}: controller {None if now is None else now[0]} leads, has claimed "
-            f"/controller again and synchronized ZooKeeper; {len(client.acknowledged) - before} changes were "
-            "acknowledged meanwhile."
+            f"Controller {active.files.id} was killed. Controller {None if now is None else now[0]} took over and "
+            f"resumed dual write. The client has made {len(client.acknowledged) - before} changes since the kill."
         )
         await active.start()
 
     async def _lose_session(self, deployment: Deployment, client: Writer) -> None:
-        self._step("A ZooKeeper session expires")
+        self._step("Expire a ZooKeeper session")
         broker = deployment.brokers.node(2)
         broker.suspend()
         try:
@@ -216,14 +213,16 @@ class _Demo:
         await deployment.brokers.ready(within_s=30.0)
         await client.more_changes()
         self._print(
-            "Broker 2 was paused for longer than its session timeout: its znodes were deleted, then created again. The "
-            f"client waited {client.longest_latency_s:.1f} s at most so far."
+            "Broker 2 was paused for longer than its session timeout, and then rejoined the cluster. "
+            f"The client's longest wait so far was {client.longest_latency_s:.1f} s."
         )
 
     async def _move_brokers(
         self, deployment: Deployment, client: Writer, broker_ids: tuple[int, ...]
     ) -> None:
-        self._step("Brokers move to KRaft mode" if len(broker_ids) > 1 else "One broker moves to KRaft mode")
+        self._step(
+            "Restart the brokers in KRaft mode" if len(broker_ids) > 1 else "Restart one broker in KRaft mode"
+        )
         assert deployment.controllers is not None
         bootstrap = deployment.controllers.files.bootstrap_controllers
         for broker_id in broker_ids:
@@ -231,42 +230,41 @@ class _Demo:
             await parts.restart(deployment, node, parts.kraft_mode(node.files, bootstrap))
             await client.more_changes(3)
         status = await deployment.until("DUAL_WRITE")
-        modes = ", ".join(f"{broker['id']}: {broker['mode']}" for broker in status["brokers"])
-        self._print(
-            f"Restarted one by one with another configuration; the client kept working. Modes now: {modes}."
-        )
+        migrated = sum(broker["mode"] == "kraft" for broker in status["brokers"])
+        self._print(f"Brokers in KRaft mode: {migrated} of {len(parts.BROKERS)}. The client kept working.")
 
     async def _compare(self, deployment: Deployment, client: Writer) -> None:
-        self._step("Verify: compare both sides")
+        self._step("Verify the metadata")
         await self._compare_sides(deployment)
         await self._check_written(deployment, client, in_quorum=True)
 
     async def _finalize(self, deployment: Deployment) -> None:
         self._step("Finalize")
         await deployment.steer(migration.FINALIZE)
-        status = await deployment.until("FINISHED")
-        self._print(f"The log says {status['log']['migration_state']}: the migration is final.")
+        await deployment.until("FINISHED")
+        self._print("Dual write has ended, and the migration is final.")
         await deployment.server.stop()
         await parts.write_once(deployment)
         stopped = "server" if self.members == 1 else "ensemble"
         self._print(f"The ZooKeeper {stopped} was stopped; the cluster still accepts changes.")
 
     async def _roll_back(self, deployment: Deployment, client: Writer) -> None:
-        self._step("Rollback")
+        self._step("Roll back")
         assert deployment.controllers is not None
         await deployment.steer(migration.ROLL_BACK)
-        status = await deployment.until("ROLLBACK_WAIT_FOR_BROKERS")
-        self._print(f"The rollback was requested; the driver waits for: {', '.join(status['waiting_for'])}.")
+        await deployment.until("ROLLBACK_WAIT_FOR_BROKERS")
+        self._print("The rollback has begun. It waits until no broker is in KRaft mode.")
         node = deployment.brokers.node(1)
         bootstrap = deployment.controllers.files.bootstrap_controllers
         await parts.restart(
             deployment, node, parts.zookeeper_mode(deployment, node.files, controllers=bootstrap)
         )
         status = await deployment.until("ROLLED_BACK")
-        verified = status["verified"]
+        if not status["verified"]["equal"]:
+            raise Refused("ZooKeeper and the quorum differ after the rollback.")
         self._print(
-            f"Broker 1 was restarted in ZooKeeper mode. ZooKeeper was synchronized, compared with the log at offset "
-            f"{verified['offset']} ({'equal' if verified['equal'] else 'NOT equal'}), and released."
+            "Broker 1 was restarted in ZooKeeper mode. The quorum verified that ZooKeeper has all the metadata, "
+            "and handed the cluster back."
         )
         await client.more_changes()
         await deployment.controllers.stop()
@@ -298,37 +296,35 @@ class _Demo:
 
     async def _compare_sides(self, deployment: Deployment) -> None:
         """Compares ZooKeeper with the log."""
-        if deployment.controllers is None:
-            tree = await deployment.tree()
-            plan = _planned(tree)
-            rows = [page.Row(kind, str(count), "-") for kind, count in plan.records.items()]
-        else:
-            verification = await deployment.compare_metadata()
-            if not verification.is_equal:
-                raise Refused("ZooKeeper and the log differ.", why=str(verification.differences[:1]))
-            rows = [
-                page.Row(
-                    tally.category.value,
-                    str(tally.zookeeper),
-                    str(tally.log),
-                    digest=tally.digest_log[:8] if tally.digest_log == tally.digest_zookeeper else None,
-                    note="as expected",
-                )
-                for tally in verification.categories
-                if tally.zookeeper or tally.log
-            ]
+        verification = await deployment.compare_metadata()
+        if not verification.is_equal:
+            raise Refused("ZooKeeper and the log differ.", why=str(verification.differences[:1]))
+        if any(difference.expected == "kraft-broker" for difference in verification.expected):
+            self._print(
+                "Brokers in KRaft mode no longer register in ZooKeeper, so only the quorum lists them."
+            )
+        rows = [
+            page.Row(
+                tally.category.value,
+                tally.zookeeper,
+                tally.log,
+                is_equal=(tally.zookeeper, tally.digest_zookeeper) == (tally.log, tally.digest_log),
+            )
+            for tally in verification.categories
+            if tally.zookeeper or tally.log
+        ]
         self.report.add_comparison(rows)
         for line in page.table(rows).lines():
             typer.echo(f"    {line}")
 
     def _chapter(self, title: str) -> None:
+        """Begins a part of the demo, and its first step, whose duration includes the start of the processes."""
         self.report.add_chapter(title)
-        typer.echo(f"\n{title.upper()}")
+        chapter(title.upper())
+        self._step("Start a cluster on ZooKeeper")
 
     def _step(self, title: str) -> None:
-        at = time.monotonic() - self.began
-        self.report.add_step(title, at)
-        typer.echo(f"\n{title}  ({at:.1f} s)")
+        chapter(self.report.add_step(title, time.monotonic() - self.began))
 
     def _print(self, text: str) -> None:
         self.report.add_text(text)
@@ -340,9 +336,3 @@ class _Demo:
         typer.echo(
             f"\nMigration and rollback succeeded, in {took:.0f} s. No acknowledged change was lost. Report: {self.path}"
         )
-
-
-def _planned(tree: Tree) -> Plan:
-    ids = tuple(parts.FIRST_CONTROLLER + index for index in range(3))
-    options = PlanOptions(reading=ReadOptions(), controller_ids=ids, entropy=os.urandom)
-    return planned(tree, read(tree, options.reading), options)

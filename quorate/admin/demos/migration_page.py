@@ -11,21 +11,26 @@ import attrs
 
 from quorate.admin.text.table import Table
 
+KAFKA_NOTICE: Final = (
+    "This demo migrates Quorate's lightweight brokers, which store no messages. Apache Kafka brokers cannot migrate "
+    "this way: they need the offline migration, which stops the cluster. See `quorate docs offline-migration`, "
+    "or watch one with `quorate migrate demo --kafka 3.9.2`."
+)
+
 
 @attrs.frozen
 class Row:
     """The comparison of one kind of metadata between ZooKeeper and the quorum."""
 
     kind: str
-    zookeeper: str
-    log: str
-    digest: str | None = None
-    """The digest, if it is the same on both sides."""
-    note: str = ""
+    zookeeper: int
+    log: int
+    is_equal: bool
+    """False means an expected difference. Any other difference fails the demo."""
 
     @property
     def verdict(self) -> str:
-        return self.note if self.digest is None else f"equal {self.digest}"
+        return "equal" if self.is_equal else "as expected"
 
 
 def table(rows: Sequence[Row]) -> Table:
@@ -52,8 +57,11 @@ class DemoReport:
     def add_chapter(self, title: str) -> None:
         self.chapters.append((title, []))
 
-    def add_step(self, title: str, at_s: float) -> None:
-        self.chapters[-1][1].append(_Step(title, at_s))
+    def add_step(self, title: str, at_s: float) -> str:
+        """Begins a step, which ends the previous one, and returns its numbered heading."""
+        _, steps = self.chapters[-1]
+        steps.append(_Step(f"{len(steps) + 1}. {title}", at_s))
+        return steps[-1].title
 
     def add_text(self, text: str) -> None:
         self.chapters[-1][1][-1].lines.append(text)
@@ -70,7 +78,8 @@ class DemoReport:
                 zip(self.chapters, [*ends, took_s], strict=True), start=1
             )
         )
-        return _PAGE.replace("%TOOK%", f"{took_s:.0f}").replace("%CHAPTERS%", chapters)
+        page = _PAGE.replace("%NOTICE%", _marked(KAFKA_NOTICE)).replace("%TOOK%", f"{took_s:.0f}")
+        return page.replace("%CHAPTERS%", chapters)
 
 
 def _chapter(number: int, title: str, steps: Sequence[_Step], end_s: float) -> str:
@@ -81,26 +90,24 @@ def _chapter(number: int, title: str, steps: Sequence[_Step], end_s: float) -> s
 
 
 def _timeline(number: int, steps: Sequence[_Step], end_s: float) -> str:
-    """The duration of each step, as a bar of links."""
+    """One row for each step, with its title, a bar from its start to its end, and its duration."""
     ends = [*(step.at_s for step in steps[1:]), end_s]
-    parts = "".join(
-        f'<a href="#s{number}-{index}" style="flex-grow:{max(end - step.at_s, 0.1):.1f}" '
-        f'title="{html.escape(step.title)}: {end - step.at_s:.1f} s"><span>{html.escape(step.title)}</span></a>'
+    rows = "".join(
+        f'<a href="#s{number}-{index}"><span>{html.escape(step.title)}</span><span class="track">'
+        f'<i style="flex:{step.at_s - steps[0].at_s:.1f}"></i><b style="flex:{end - step.at_s:.1f}"></b>'
+        f'<i style="flex:{end_s - end:.1f}"></i></span><span class="took">took {end - step.at_s:.1f} s</span></a>'
         for index, (step, end) in enumerate(zip(steps, ends, strict=True))
     )
-    return f"<nav>{parts}</nav>"
+    return f'<nav aria-label="Timeline">{rows}</nav>'
 
 
 def _step(name: str, step: _Step) -> str:
     text = "".join(f"<p>{_marked(line.strip())}</p>" for line in step.lines)
-    return (
-        f'<li id="{name}"><div class="when">{step.at_s:.1f} s</div><div class="what">'
-        f"<h3>{html.escape(step.title)}</h3>{text}{_comparison(step.comparison)}</div></li>"
-    )
+    return f'<li id="{name}"><h3>{html.escape(step.title)}</h3>{text}{_comparison(step.comparison)}</li>'
 
 
 def _marked(text: str) -> str:
-    """Escapes text for HTML, and marks up commands, states, keys and znodes as code."""
+    """Escapes text for HTML, and marks up commands and configuration keys as code."""
     return _CODE.sub(lambda match: f"<code>{match[0].strip('`')}</code>", html.escape(text))
 
 
@@ -108,18 +115,17 @@ def _comparison(rows: Sequence[Row]) -> str:
     if not rows:
         return ""
     lines = "".join(
-        f"<tr><th>{html.escape(row.kind)}</th><td>{html.escape(row.zookeeper)}</td>"
-        f'<td class="sign">{"" if row.digest is None else "="}</td><td>{html.escape(row.log)}</td>'
+        f"<tr><th>{html.escape(row.kind)}</th><td>{row.zookeeper}</td><td>{row.log}</td>"
         f'<td class="verdict">{html.escape(row.verdict)}</td></tr>'
         for row in rows
     )
     return (
-        "<table><thead><tr><th></th><th>ZooKeeper</th><th></th><th>quorum</th><th></th></tr></thead>"
+        "<table><thead><tr><th></th><th>ZooKeeper</th><th>quorum</th><th></th></tr></thead>"
         f"<tbody>{lines}</tbody></table>"
     )
 
 
-_CODE: Final = re.compile(r"`[^`]+`|\b[A-Z]{2,}(?:_[A-Z]+)+\b|\bzookeeper\.[a-z.]+\b|(?<!\S)/controller\b")
+_CODE: Final = re.compile(r"`[^`]+`|\bzookeeper\.[a-z.]+\b")
 
 _PAGE: Final = """<!doctype html>
 <html lang="en"><head><meta charset="utf-8">
@@ -134,25 +140,36 @@ h1 { font-size: 1.7rem; line-height: 1.25; margin: 0 0 .5rem; }
 h2 { font-size: 1.25rem; margin: 2.8rem 0 .8rem; }
 h3 { margin: 0; font-size: 1.05rem; }
 p { margin: .35rem 0; }
-code { font: .88em ui-monospace, monospace; background: var(--soft); border-radius: 4px; padding: .08em .35em; }
-nav { display: flex; gap: 2px; border-radius: 8px; overflow: hidden; margin-bottom: 1rem; }
-nav a { flex: 0 1 0; min-width: .7rem; padding: .3rem .4rem; background: var(--mark); opacity: .75; color: #fff;
-  font-size: .78rem; text-decoration: none; white-space: nowrap; overflow: hidden; text-overflow: ellipsis; }
-nav a:nth-child(even) { opacity: .55; }
-nav a:hover { opacity: 1; }
+code { font: .88em ui-monospace, monospace; background: var(--soft); border-radius: 4px; padding: .08em .35em;
+  overflow-wrap: anywhere; }
+nav { margin-bottom: 1rem; }
+nav a { display: grid; grid-template-columns: 19rem 1fr 6.5rem; gap: 0 .8rem; align-items: center; padding: .2rem 0;
+  color: inherit; font-size: .9rem; text-decoration: none; }
+nav a:hover { background: var(--soft); }
+.track { display: flex; height: .6rem; background: var(--soft); border-radius: 3px; }
+.track b { min-width: 3px; background: var(--mark); border-radius: 3px; }
+.took { text-align: right; opacity: .75; font-variant-numeric: tabular-nums; }
 ol { list-style: none; margin: 0; padding: 0; }
-li { display: flex; gap: 1rem; margin: .7rem 0; scroll-margin-top: 1rem; }
-li:target .what { border-color: var(--mark); }
-.when { flex: 0 0 4.2rem; text-align: right; padding-top: .85rem; opacity: .65; font-variant-numeric: tabular-nums; }
-.what { flex: 1; min-width: 0; background: var(--card); border: 1px solid var(--soft);
-  border-left: 4px solid var(--mark); border-radius: 8px; padding: .8rem 1.1rem; }
-table { border-collapse: collapse; margin: .7rem 0 .2rem; font-variant-numeric: tabular-nums; } th, td { padding: .2rem
-.8rem; text-align: right; border-bottom: 1px solid var(--soft); } thead th { font-size: .85rem; font-weight: 600;
-opacity: .75; border-color: var(--line); } tbody th { text-align: left; font-weight: 500; padding-left: 0; } .sign {
-padding: 0; color: var(--mark); font-weight: 700; } .verdict { text-align: left; color: var(--mark); font: .85em
-ui-monospace, monospace; } @media (max-width: 40rem) { li { display: block; } .when { text-align: left; } nav span {
-display: none; } } </style></head><body> <h1>Migration from ZooKeeper to a quorum, and a rollback</h1> <p>Written by
-<code>quorate migrate demo</code> in %TOOK% s. It ran a ZooKeeper server, three brokers and three controllers as
-processes, and a client that continuously changed a config and read the topics. The bars show how long each step took.
-The tables compare both sides, with the digest of their metadata.</p> %CHAPTERS% </body></html>
+li, aside { margin: .7rem 0; padding: .8rem 1rem; background: var(--card); border: 1px solid var(--soft);
+  border-left: 4px solid var(--mark); border-radius: 8px; scroll-margin-top: 1rem; }
+li:target { border-color: var(--mark); }
+aside { border-left-color: #d98a00; background: #d98a0020; }
+table { border-collapse: collapse; margin: .7rem 0 .2rem; font-variant-numeric: tabular-nums; }
+th, td { padding: .2rem .8rem; text-align: right; border-bottom: 1px solid var(--soft); }
+thead th { font-size: .85em; font-weight: 600; opacity: .75; border-color: var(--line); }
+tbody th { text-align: left; font-weight: 500; padding-left: 0; }
+.verdict { text-align: left; color: var(--mark); }
+@media (max-width: 40rem) {
+  nav a { grid-template-columns: 1fr auto; }
+  .track { grid-area: 2 / 1 / 3 / 3; }
+  table { font-size: .85rem; }
+  th, td { padding: .2rem .3rem; }
+}
+</style></head><body>
+<h1>Migration from ZooKeeper to a quorum, and a rollback</h1>
+<aside>%NOTICE%</aside>
+<p>Written by <code>quorate migrate demo</code> in %TOOK% s. It ran ZooKeeper, three brokers and three controllers as
+processes. The tables count the entries in ZooKeeper and in the quorum, and say whether their contents are equal.</p>
+%CHAPTERS%
+</body></html>
 """

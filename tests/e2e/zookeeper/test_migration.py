@@ -2,6 +2,7 @@
 
 import html.parser
 import pathlib
+import re
 
 import pytest
 
@@ -52,12 +53,12 @@ async def test_the_migration_demo_migrates_rolls_back_and_writes_its_page(
     found.feed(page.read_text())
     assert not found.open
     assert found.titles[0] == "From ZooKeeper to the quorum"
-    assert {"A controller is killed", "A ZooKeeper session expires", "Finalize", "Rollback"} <= set(
-        found.titles
-    )
-    assert [
-        title for title in found.titles if f"\n{title}  (" not in said and title.upper() not in said
-    ] == []
+    steps = {"5. Kill the active controller", "6. Expire a ZooKeeper session", "9. Finalize", "5. Roll back"}
+    assert steps <= set(found.titles)
+    assert [title for title in found.titles if f"\n{title}\n" not in said and title.upper() not in said] == []
+    notice, _, story = said.partition("\n\n")
+    assert "they need the offline migration" in " ".join(notice.split())
+    assert re.findall(r"[A-Z]+_[A-Z]+|\w+Record|driver|quorate migrate", story.partition("Report:")[0]) == []
 
 
 if full():  # it takes minutes
