@@ -1,4 +1,4 @@
-"""An exhaustive search of the states of three real `RaftCore`s. docs/testing.md says what it covers.
+"""An exhaustive search of the states of three real `RaftCore`s. tests/README.md says what it covers.
 
 - `objects`     copies a core, and reduces it to a canonical form
 - `process`     one core with its disk, and the events that it can get
