@@ -299,10 +299,6 @@ class _Demo:
         verification = await deployment.compare_metadata()
         if not verification.is_equal:
             raise Refused("ZooKeeper and the log differ.", why=str(verification.differences[:1]))
-        if any(difference.expected == "kraft-broker" for difference in verification.expected):
-            self._print(
-                "Brokers in KRaft mode no longer register in ZooKeeper, so only the quorum lists them."
-            )
         rows = [
             page.Row(
                 tally.category.value,

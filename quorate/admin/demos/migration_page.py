@@ -163,6 +163,7 @@ tbody th { text-align: left; font-weight: 500; padding-left: 0; }
   nav a { grid-template-columns: 1fr auto; }
   .track { grid-area: 2 / 1 / 3 / 3; }
   table { font-size: .85rem; }
+  code { font-size: .78em; }
   th, td { padding: .2rem .3rem; }
 }
 </style></head><body>
