@@ -32,6 +32,15 @@ from quorate.metadata.protocol.topics import (
     TopicRequest,
 )
 
+_UnderReplicated = Annotated[
+    bool,
+    typer.Option(
+        "--under-replicated-partitions",
+        "--under-replicated",
+        help="Show only under-replicated partitions.",
+    ),
+]
+
 
 @attrs.frozen(kw_only=True)
 class _TopicDescription:
@@ -52,14 +61,7 @@ async def describe_topics(
         list[str] | None, typer.Option(metavar="ID", help="Topic id instead of a name.")
     ] = None,
     exclude_internal: ExcludeInternal = False,
-    under_replicated: Annotated[
-        bool,
-        typer.Option(
-            "--under-replicated-partitions",
-            "--under-replicated",
-            help="Show only under-replicated partitions.",
-        ),
-    ] = False,
+    under_replicated: _UnderReplicated = False,
     unavailable: Annotated[
         bool, typer.Option("--unavailable-partitions", help="Show only partitions without a leader.")
     ] = False,
@@ -103,9 +105,7 @@ async def describe_topics(
         and not (topics_with_overrides and not description.configs)
         and not (if_exists and description.topic.error_code in ABSENT)
     ]
-    if defaults and any(
-        _lacks_min_isr(entry, defaults) for entry in described if _has_any(entry, candidates)
-    ):
+    if defaults and any(_lacks_min_isr(entry, defaults) for entry in described):
         session.printer.warn([UNKNOWN_MIN_ISR])
     _print_described(session, described, partition_filter)
 
@@ -180,7 +180,7 @@ async def _describe(
 ) -> list[_TopicDescription]:
     """Describes the topics page by page, as the API requires. A topic may span two pages.
 
-    Configs are most of the work, so they are read only for the topics that have one of the `candidates`.
+    Topics without one of the `candidates` are dropped before their configs are read, which is most of the work.
     """
     request = DescribeTopicPartitionsRequest(topics=tuple(TopicRequest(name=name) for name in names))
     topics: dict[str, DescribeTopicPartitionsResponseTopic] = {}
@@ -200,7 +200,8 @@ async def _describe(
     shown = [name for name, topic in described.items() if _has_any(topic, candidates)]
     for name, (configs, min_isr) in (await _configs_of(session, shown)).items():
         described[name] = attrs.evolve(described[name], configs=configs, min_isr=min_isr)
-    return [described[name] for name in names if name in described]
+    kept = {*shown, *(name for name, topic in topics.items() if topic.error_code is not ErrorCode.none)}
+    return [described[name] for name in names if name in kept]
 
 
 def _has_any(topic: _TopicDescription, partition_filter: "_PartitionFilter | None") -> bool:
