@@ -13,7 +13,7 @@ Generators = Mapping[pathlib.Path, Callable[[], str]]
 PAGES: Final[Mapping[str, Generators]] = {
     "alerts": {alerts.PAGE: alerts.page},
     "apis": {apis.PAGE: apis.page},
-    "commands": {commands.PAGE: commands.page},
+    "commands": commands.generators(),
     "configuration": {
         configuration.PAGE: configuration.page,
         configuration.REFERENCE: configuration.reference,

@@ -21,7 +21,7 @@ _CHOICES: Final = r" [<\[]([\w.-]+(?:\|[\w.-]+)+)[>\]]$"
 
 
 class PlainHelp:
-    """A mixin for typer's command and group classes that replaces their usage line and parameter lists."""
+    """A mixin for typer's command and group classes that replaces their usage line and parameter lists, and adds examples."""
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         return usage(self)
@@ -33,6 +33,7 @@ class PlainHelp:
                     formatter.write_dl(rows)
         if isinstance(self, typer.core.TyperGroup):
             self.format_commands(ctx, formatter)
+        _format_examples(ctx, formatter)
 
 
 class _Command(PlainHelp, typer.core.TyperCommand):
@@ -72,5 +73,17 @@ def parameter_rows(ctx: Any, kind: str) -> list[tuple[str, str]]:
 
 
 def argument_name(param: Any) -> str:
-    name: str = (param.metavar or param.name.upper()).strip("[]…")
+    name: str = (param.metavar or param.name.upper()).rstrip("…")
+    if name.startswith("["):
+        name = name.strip("[]…")
     return f"{name}…" if param.nargs == -1 else name
+
+
+def _format_examples(ctx: Any, formatter: Any) -> None:
+    from quorate.admin.cli.examples import examples_of  # only the help needs it
+
+    width = formatter.width - 2
+    for number, example in enumerate(examples_of(ctx.command_path, getattr(ctx.command, "commands", ()))):
+        formatter.write("\n" if number else "\nExamples:\n")
+        for line in (*example.comment(width), *example.wrapped(width)):
+            formatter.write(f"  {line}\n")
