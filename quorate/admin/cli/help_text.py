@@ -21,7 +21,7 @@ _CHOICES: Final = r" [<\[]([\w.-]+(?:\|[\w.-]+)+)[>\]]$"
 
 
 class PlainHelp:
-    """A mixin for typer's command and group classes that replaces their usage line and parameter lists, and adds examples."""
+    """A mixin for typer's command and group classes that writes their usage line, parameter lists and examples."""
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         return usage(self)
