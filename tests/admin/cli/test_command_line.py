@@ -63,11 +63,11 @@ def test_a_quoted_argument_survives_the_shell(text):
 def test_every_suggested_command_inherits_the_options_that_it_takes(commands, running):
     running(
         "topics create",
-        "--bootstrap old:1 --bootstrap-server=h:1 --command-config 'a b' --validate-only --topic a",
+        "--bootstrap old:1 --bootstrap-server=h:1 --profile p --command-config 'a b' --validate-only --topic a",
     )
     for path, command in commands.items():
         own, text = options_by_name(command), " ".join(("quorate", *path))
-        expected = text + " --bootstrap h:1 --command-config 'a b'" * ("--bootstrap" in own)
+        expected = text + " --bootstrap h:1 --profile p --command-config 'a b'" * ("--profile" in own)
         expected += " --dry-run" * ("--dry-run" in own)
         assert command_line.related(*path) == expected
         assert command_line.with_target(f"`{text}`, `{expected}`") == f"`{expected}`, `{expected}`"
