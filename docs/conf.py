@@ -13,13 +13,14 @@ extensions = [
     "tools.manual.api",
     "tools.manual.mermaid",
     "tools.manual.navigation",
+    "tools.manual.search",
     "tools.manual.source_files",
 ]
 
 # The source directory is the repository's root, so relative links mean the same on the site as in the repository.
 root_doc = "docs/README"
 include_patterns = [
-    "docs/*.md",
+    "docs/**.md",
     "tests/README.md",
     *(f"{name}.md" for name in ("ARCHITECTURE", "CHANGELOG", "CONTRIBUTING", "GLOSSARY", "README")),
 ]
@@ -40,6 +41,7 @@ toc_object_entries_show_parents = "hide"
 
 html_theme = "furo"
 html_title = f"Quorate {release}"
+templates_path = ["../tools/manual/templates"]
 html_static_path = ["../tools/manual/static"]
 html_css_files = ["manual.css"]
 html_js_files = ["manual.js"]

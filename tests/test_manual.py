@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import importlib
 import inspect
+import json
 import os
 import pathlib
 import re
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
+from quorate.admin.text.manual_search import Entry, Index
 from tests import ROOT
 from tools.pages import alerts
 
@@ -44,28 +46,93 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
     return output
 
 
-@pytest.mark.parametrize(
-    ("query", "expected"),
-    [
-        ("decommission", "moving-replicas"),
-        pytest.param("graceful shutdown", "operations", marks=pytest.mark.full),
-        pytest.param("throughput", "benchmarks", marks=pytest.mark.full),
-        pytest.param("authentication", "security", marks=pytest.mark.full),
-        pytest.param("backup", "operations", marks=pytest.mark.full),
-        ("split brain", "concepts"),
-    ],
-)
-def test_search_lists_the_right_page_among_the_first_three(
-    site: pathlib.Path, page: Page, query: str, expected: str
-) -> None:
+_SEARCHES: Final = {
+    "add broker": "operations.html#add-a-broker",
+    "delete topic": "daily-tasks.html#delete-.*topic",
+    "change retention": "daily-tasks.html#.*retention",
+    "under replicated partitions": "#.*under-?replicated",
+    "protect topic": "guardrails.html#protect",
+    "static quorum": "static-quorum.html#static-quorum",
+    "how do I remove a broker?": "#.*decommission.*broker",
+    "increase partitions": "daily-tasks.html#.*partitions",
+    "rotating certificates": "#.*certificate",
+    "graceful shutdown": "operations.html#.*shut",
+    "back up": "operations.html#back",
+    "authentication": "/security.html",
+    "throughput": "benchmarks.html",
+    "split-brain": "concepts.html#split-brain",
+    "Another process is using this directory": "troubleshooting.html.row=Another",
+    "Coordinator.election": "python-api.html.*#quorate.Coordinator.election",
+}
+"""Queries, each with a pattern for the link that answers it."""
+
+
+def _search_index(site: pathlib.Path) -> list[dict]:
+    return json.loads((site / "sections.js").read_text().partition("=")[2].rstrip(";\n"))["entries"]
+
+
+def _results(page: Page, query: str) -> list[str]:
+    page.get_by_label("Search the manual").fill(query)
+    return page.locator("#results a").evaluate_all("links => links.map(link => link.getAttribute('href'))")
+
+
+def test_search_lists_the_right_section_among_the_first_three(site: pathlib.Path, page: Page) -> None:
+    page.context.set_offline(True)
+    page.goto((site / "search.html").as_uri())
+
+    results = {query: "\n".join(_results(page, query)[:3]) for query in _SEARCHES}
+
+    assert {query: links for query, links in results.items() if not re.search(_SEARCHES[query], links)} == {}
+
+
+def test_the_browser_ranks_as_the_command_does(site: pathlib.Path, page: Page) -> None:
+    rows = _search_index(site)
+    index = Index([Entry(*(row[field] for field in Entry._fields)) for row in rows])
+    links = {(row["page"], row["anchor"]): row["link"] for row in rows}
+    page.goto((site / "search.html").as_uri())
+
+    for query in (
+        "removing ACLs",
+        "won't roll back",
+        "NotControllerException",
+        "kuber",
+        "constructor",
+        "<zzz>",
+    ):
+        expected = [links[entry.page, entry.anchor] for entry in index.search(query)]
+        assert [re.sub(r"\?.*#", "#", link) for link in _results(page, query)[:10]] == expected[:10]
+
+
+def test_every_search_result_links_to_an_element(site: pathlib.Path) -> None:
+    targets = {
+        f"{file.relative_to(site)}#{html_id}"
+        for file in site.rglob("*.html")
+        for html_id in re.findall(r' id="([^"]+)"', file.read_text())
+    }
+
+    assert {row["link"] for row in _search_index(site)} - targets == set()
+
+
+def test_a_search_for_a_key_leads_from_the_front_page_to_its_row(site: pathlib.Path, page: Page) -> None:
+    from playwright.sync_api import expect
+
     page.goto((site / "index.html").as_uri())
-    page.get_by_placeholder("Search").fill(query)
+    page.get_by_placeholder("Search").fill("controller.quorum.fetch.timeout.ms")
     page.keyboard.press("Enter")
-    page.get_by_text(re.compile("Search finished|did not match")).wait_for()
+    page.locator("#results a").first.click()
+    row = page.locator("tr.search-result", has_text="controller.quorum.fetch.timeout.ms")
+    row.wait_for()
 
-    paths = page.locator("ul.search > li > a").evaluate_all("links => links.map(link => link.pathname)")
+    expect(row).to_be_in_viewport()
 
-    assert expected in [pathlib.PurePath(path).stem for path in paths[:3]]
+
+def test_a_phone_shows_every_column_of_a_wide_table(site: pathlib.Path, page: Page) -> None:
+    page.set_viewport_size({"width": _PHONE_WIDTH, "height": 700})
+    page.goto((site / "docs/troubleshooting.html").as_uri())
+
+    edges = page.locator("td").evaluate_all("cells => cells.map(cell => cell.getBoundingClientRect().right)")
+
+    assert 0 < max(edges) <= _PHONE_WIDTH
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ _SECTIONS: Final = {
         _group("migrate", "Migrate a cluster from ZooKeeper, verify it, or roll back."),
         _group("zookeeper", "Run a ZooKeeper server, hold a lock, browse and copy znodes."),
     ),
-    "Get help": (Entry("docs", "Print a page of the manual, or list the pages.", "docs:docs"),),
+    "Get help": (Entry("docs", "Read or search the manual.", "docs:docs"),),
 }
 """The headings of `quorate --help`, each with the commands below it."""
 GROUPS: Final = tuple(entry for entries in _SECTIONS.values() for entry in entries)

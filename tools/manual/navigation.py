@@ -1,6 +1,7 @@
 """A Sphinx extension that derives the sidebar from the sections and links of docs/README.md.
 
-Sphinx warns about a page that is not listed there.
+The pages of a folder, such as commands/, appear below the page of the same name. Sphinx warns about any other
+page that is not listed.
 """
 
 import re
@@ -18,6 +19,8 @@ _REDIRECT: Final = """<!doctype html>
 
 
 def _append_toctrees(app: Sphinx, docname: str, source: list[str]) -> None:
+    if any(page.startswith(f"{docname}/") for page in app.env.found_docs):
+        source[0] += f"\n```{{toctree}}\n:hidden:\n:glob:\n\n/{docname}/*\n```\n"
     if docname != app.config.root_doc:
         return
     for section in source[0].split("\n## ")[1:]:

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-_CITATION: Final = r"(?<![\w/.-])docs/[\w-]+\.md(?:#[\w-]+)?"
+_CITATION: Final = r"(?<![\w/.-])docs/(?:[\w-]+/)?[\w-]+\.md(?:#[\w-]+)?"
 
 
 class Heading(NamedTuple):
@@ -22,11 +22,12 @@ class Heading(NamedTuple):
 
 
 def pages() -> dict[str, pathlib.Path]:
-    """Returns the file of each page, by its lowercase name without `.md`."""
+    """Returns the file of each page, by its lowercase name without `.md`, such as `commands/topics`."""
     import importlib.resources  # slow, and every failed command imports this module
 
     directory = pathlib.Path(str(importlib.resources.files("quorate"))) / "docs.d"
-    return dict(sorted((path.stem.lower(), path) for path in directory.glob("*.md")))
+    names = {path: path.relative_to(directory).with_suffix("") for path in directory.rglob("*.md")}
+    return dict(sorted((name.as_posix().lower(), path) for path, name in names.items()))
 
 
 def headings(text: str) -> Iterator[Heading]:
@@ -39,12 +40,24 @@ def headings(text: str) -> Iterator[Heading]:
             yield Heading(number, len(match[1]), match[2])
 
 
+def anchors(text: str) -> dict[str, Heading]:
+    """Returns the headings of a page by anchor. A repeated anchor is numbered, as on GitHub."""
+    by_anchor: dict[str, Heading] = {}
+    for heading in headings(text):
+        anchor, repeats = heading.anchor, 0
+        while anchor in by_anchor:
+            repeats += 1
+            anchor = f"{heading.anchor}-{repeats}"
+        by_anchor[anchor] = heading
+    return by_anchor
+
+
 def section(text: str, anchor: str) -> str | None:
     """Returns a section with its subsections, or None if no heading has the anchor."""
-    remaining = headings(text)
-    start = next((heading for heading in remaining if heading.anchor == anchor), None)
+    start = anchors(text).get(anchor)
     if start is None:
         return None
+    remaining = (heading for heading in headings(text) if heading.line > start.line)
     end = next((heading.line for heading in remaining if heading.level <= start.level), None)
     return "\n".join(text.splitlines()[start.line : end]).rstrip() + "\n"
 

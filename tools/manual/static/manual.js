@@ -1,20 +1,27 @@
-// Search excerpts are fetched from the pages, which browsers forbid when the site is opened from disk.
-if (location.protocol === "file:") DOCUMENTATION_OPTIONS.SHOW_SEARCH_SUMMARY = false;
+// Shows a table that is wider than the page as a list of rows, in which each cell has its column's title.
+function fitTables() {
+  for (const table of document.querySelectorAll("article table.docutils")) {
+    table.classList.remove("stacked");
+    if (!table.tHead || table.offsetWidth <= table.parentElement.clientWidth) continue;
+    const titles = [...table.tHead.rows[0].cells].map((cell) => cell.textContent.trim());
+    for (const cell of table.querySelectorAll("td")) cell.dataset.title = titles[cell.cellIndex];
+    table.classList.add("stacked");
+  }
+}
 
-// Sphinx's search reads these weights. Its defaults rank Python names first, so a search for "broker" or "leader"
-// would list attributes above the guides.
-const BACKGROUND_PAGES = /^(CHANGELOG|CONTRIBUTING|tests\/README|docs\/(README|testing|json))$/;
-var Scorer = {
-  title: 15,
-  partialTitle: 7,
-  term: 5,
-  partialTerm: 2,
-  objNameMatch: 11,
-  objPartialMatch: 3,
-  objPrio: {},
-  objPrioDefault: 0,
-  score([page, , , , score, , kind]) {
-    if (BACKGROUND_PAGES.test(page)) return score / 2;
-    return kind === "title" ? score + 8 : score; // a link to the matching section beats a link to a whole page
-  },
-};
+// A search result for a key or a message names its table row.
+function showRow() {
+  const title = new URLSearchParams(location.search).get("row");
+  const cells = [...document.querySelectorAll(":target td:first-child")];
+  const row = cells.find((cell) => cell.textContent.trim() === title)?.parentElement;
+  row?.classList.add("search-result");
+  row?.scrollIntoView({ block: "center", behavior: "instant" });
+}
+
+fitTables();
+let fittedWidth = innerWidth; // scrolling on a phone changes the height
+addEventListener("resize", () => {
+  if (innerWidth !== fittedWidth) fitTables();
+  fittedWidth = innerWidth;
+});
+addEventListener("load", () => requestAnimationFrame(showRow));
