@@ -56,6 +56,10 @@ def test_the_readme_begins_with_two_command_lines_that_each_create_an_environmen
     _check_first_screen(FIRST_SCREEN)
 
 
+def test_the_commands_of_the_readme_fit_their_boxes() -> None:
+    assert [line for line in README.splitlines() if line.startswith("    ") and len(line) > 4 + 80] == []
+
+
 def _check_gate(gate: str, number: int) -> None:
     """Checks that the gate runs the README's command line with this number."""
     wanted = _steps(_indented(FIRST_SCREEN)[number])

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGES = ("README.md", "docs/coordination.md", "docs/metadata-feed.md")
+PAGES = ("docs/coordination.md", "docs/metadata-feed.md")
 EXAMPLES = ("examples/leader_service.py", "examples/new_topics.py")
 SERVICE = re.compile(r"# \S+\.py\n")
 """A file of a service begins with its name. Its framework is not installed, and may have no types."""

@@ -28,8 +28,6 @@ _PROMPT: Final = re.compile(r"^    \$ (.*)\n((?:    (?!\$ ).*\n)*)", re.MULTILIN
 """A command, and the output below it."""
 _CLIENTS: Final = re.compile(r"clients +([\d.:]+)")
 _CONFIGURED_PORTS: Final = ("9092", "9093", "9094", "9095", "9192")
-_DEV_CLUSTER: Final = "## Start a cluster with one command"
-"""The heading that divides getting started into two parts, each with its own cluster."""
 _NETWORK: Final = "127.0.46."
 
 
@@ -39,49 +37,14 @@ def stack() -> Iterator[contextlib.ExitStack]:
         yield stack
 
 
-def _steps_of_the_three_uses() -> list[tuple[str, str]]:
-    page = (ROOT / "docs/getting-started.md").read_text()
-    return _PROMPT.findall(page[: page.index(_DEV_CLUSTER)])
-
-
 def _check_no_timeout(directory: pathlib.Path, command: str) -> None:
     logs = [path for path in directory.glob("*/*.log") if "shutdown timed out" in path.read_text()]
     assert not logs, f"`{command}` ends through a timeout"
 
 
-def test_the_readme_stops_its_cluster_only_after_the_last_use() -> None:
-    _, _, afterwards = (ROOT / "README.md").read_text().partition("    $ kill ")
-
-    assert afterwards
-    assert [port for port in _CONFIGURED_PORTS if f":{port}" in afterwards] == []
-
-
-def test_the_quick_start_of_the_readme_matches_getting_started() -> None:
-    quick_start = (ROOT / "README.md").read_text().partition("## Three uses")[0]
-    tutorial = (ROOT / "docs/getting-started.md").read_text().partition(_DEV_CLUSTER)[2]
-
-    assert _PROMPT.findall(quick_start) == _PROMPT.findall(tutorial)[:3]
-
-
-def test_the_readme_shows_steps_of_getting_started_in_their_order() -> None:
-    """Only steps that look at the cluster or delete files are left out, so the next test covers the README too."""
-    readme = _PROMPT.findall((ROOT / "README.md").read_text().partition("## Three uses")[2])
-    optional = ("quorate topics describe ", "quorate log dump ", "rm ")
-    needed = [
-        (command, shown) for command, shown in _steps_of_the_three_uses() if not command.startswith(optional)
-    ]
-
-    for steps in (readme, needed):  # the demo has clusters of its own, so it can run at any point
-        steps.sort(key=lambda step: step[0] == "quorate migrate demo")
-
-    assert [command for command, _ in readme] == [command for command, _ in needed]
-    for (command, in_readme), (_, in_page) in zip(readme, needed, strict=True):
-        assert in_readme in ("", in_page), command
-
-
 @pytest.mark.e2e
 @pytest.mark.slow
-def test_getting_started_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
+def test_the_readme_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
     tmp_path: pathlib.Path, stack: contextlib.ExitStack
 ) -> None:
     held = stack.enter_context(HeldPorts())
@@ -95,7 +58,7 @@ def test_getting_started_runs_the_configs_creates_a_topic_migrates_and_cleans_up
         for config in (tmp_path / "configs").glob(pattern):
             config.write_text(with_free_ports(config.read_text()))
     terminal = Terminal("clone", tmp_path, stack)
-    steps = _steps_of_the_three_uses()
+    steps = _PROMPT.findall((ROOT / "README.md").read_text())
 
     for command, shown in steps:
         if command.startswith("kill $BROKERS"):
@@ -113,7 +76,11 @@ def test_getting_started_runs_the_configs_creates_a_topic_migrates_and_cleans_up
         _check_no_timeout(tmp_path, command)
 
     assert "quorate migrate demo" in dict(steps)
-    assert {path.name for path in tmp_path.iterdir()} == {"configs", "clone.screen"}
+    assert {path.name for path in tmp_path.iterdir()} == {
+        "configs",
+        "clone.screen",
+        "quorate-migrate-demo.html",
+    }
 
 
 @pytest.mark.e2e
@@ -125,7 +92,7 @@ def test_getting_started_leads_to_a_topic_a_failover_and_a_message(
         needs(program)
     page = (ROOT / "docs/getting-started.md").read_text().replace("/tmp/", f"{tmp_path}/")
     from_maven(*re.findall(r"--version (\S+)", page))  # a first download may outlast the waits below
-    (start, banner), *steps = _PROMPT.findall(page[page.index(_DEV_CLUSTER) :])
+    (start, banner), *steps = _PROMPT.findall(page)
     first_stack = stack.enter_context(contextlib.ExitStack())
     first, second = Terminal("first", tmp_path, first_stack), Terminal("second", tmp_path, stack)
 

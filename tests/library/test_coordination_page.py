@@ -1,4 +1,4 @@
-"""The programs of docs/coordination.md, and the README's election, run as printed, except for the server's address."""
+"""The programs of docs/coordination.md run as printed, except for the server's address."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ def programs_of(page):
     return [block for block in blocks if "Coordinator" in block]
 
 
-_ALL = programs_of("docs/coordination.md") + programs_of("README.md")
+_ALL = programs_of("docs/coordination.md")
 _SERVICES = {block.split()[1]: block for block in _ALL if block.startswith("# ")}
 _PROGRAMS = [block for block in _ALL if block not in _SERVICES.values()]
 _FIRST_LINES = [
@@ -34,7 +34,6 @@ _FIRST_LINES = [
     r"migrating with token \d+\nleading with token \d+\n",
     r"nobody leads\n",
     r"the leader is None\n",
-    r"leading with token \d+\n",
 ]
 
 

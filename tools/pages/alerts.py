@@ -20,7 +20,7 @@ To set up monitoring, see the [deployment guide](deploy.md).
 _TAIL: Final = r"""## Link notifications to this page
 
 The `runbook_url` and `guide` annotations are paths within this manual. To make them clickable in notifications,
-[build the site](README.md), publish it, and put its address into your copy of the rules:
+[build the site](../CONTRIBUTING.md#documentation), publish it, and put its address into your copy of the rules:
 
 ```sh
 sed -E 's|: (docs/[a-z-]+)\.md|: https://quorate.example.com/\1.html|' alerts.yml > linked-alerts.yml

@@ -1,4 +1,4 @@
-"""Runs each program of docs/metadata-feed.md, and that of the README, as it is printed."""
+"""Runs each program of docs/metadata-feed.md as it is printed."""
 
 import contextlib
 import pathlib
@@ -37,14 +37,11 @@ def printed_lines(program, address, directory):
 
 def test_the_programs_of_the_page_run_as_printed(tmp_path):
     first, under_asyncio, resuming, polling = programs_of("docs/metadata-feed.md")
-    (of_readme,) = [program for program in programs_of("README.md") if "quorate.Feed" in program]
     with cluster(controllers=1, brokers=2) as running:
         address = running.address(1)
         ask = asking(address)
         ask("topics create --topic orders --replica-assignment 101:102")
 
-        with printed_lines(of_readme.replace("127.0.0.1:9093", address), address, tmp_path) as lines:
-            assert next(lines) == "orders 1"
         with printed_lines(first, address, tmp_path) as lines:
             assert next(lines) == "topic orders has 1 partitions"
             running.stop(101)
