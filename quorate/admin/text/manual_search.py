@@ -178,7 +178,7 @@ def _weights(entry: Entry) -> dict[str, float]:
     for key in title:
         weights[key] = weights.get(key, 0) / 2 + (0.6 if entry.is_row else 1.1) + 0.8 / len(title)
     if entry.is_row and NAME.fullmatch(entry.title) and len(title) > 1:
-        weights[stems(entry.title)[-1]] += 1  # the row defines this whole name
+        weights[stems(entry.title)[-1]] += 2  # the row defines this whole name
     factor = next((weight for pages, weight in _PAGE_WEIGHTS if re.fullmatch(pages, entry.page)), 1)
     return {key: factor * weight for key, weight in weights.items()}
 
