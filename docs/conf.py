@@ -48,3 +48,5 @@ html_js_files = ["manual.js"]
 html_copy_source = False
 html_show_copyright = False
 copybutton_exclude = ".linenos, .gp, .go"  # line numbers, prompts and output
+copybutton_prompt_text = "$ "  # the same for blocks without a language
+copybutton_line_continuation_character = "\\"

@@ -18,6 +18,8 @@ from quorate.admin.text.manual_layout import Layout
 
 _MERGED_PAGES: Final = {"zookeeper-mode": "migration"}
 """Pages of earlier releases, each with the page that now has its content."""
+_SPLIT_PAGES: Final = {"commands": "commands/", "operations": "disks-and-networks", "upgrading": "upgrading-"}
+"""Pages whose sections have moved, each with the start of their new pages' names."""
 _MAX_RESULTS: Final = 8
 _MAX_WIDTH: Final = 100
 
@@ -121,8 +123,7 @@ def _resolve(texts: dict[str, str], reference: str) -> tuple[str, str]:
     if name is None:
         raise WrongUsage(f"The manual has no page {path.name!r}.", remedy=_remedy(texts, path.name))
     if anchor:
-        # Earlier releases had all commands on one page.
-        for page in (name, *(page for page in texts if page.startswith(f"{name}/"))):
+        for page in (name, *(page for page in texts if page.startswith(_SPLIT_PAGES.get(name, ())))):
             if anchor in manual.anchors(texts[page]):
                 return page, anchor
         # The reference may come from a node that runs another release.

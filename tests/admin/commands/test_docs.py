@@ -77,6 +77,7 @@ def test_every_page_and_section_that_the_source_cites_is_installed():
     [
         ("zookeeper-mode", "migration", ""),
         ("commands#topics-create", "commands/topics", "topics-create"),
+        ("docs/operations.md#full-disk", "disks-and-networks", "full-disk"),
         ("topics", "commands/topics", ""),
         ("console", "console", ""),
         ("docs/commands/console.md", "commands/console", ""),
