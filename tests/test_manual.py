@@ -61,7 +61,7 @@ _SEARCHES: Final = {
     "authentication": "/security.html",
     "throughput": "benchmarks.html",
     "split-brain": "concepts.html#split-brain",
-    "Another process is using this directory": "troubleshooting.html.row=Another",
+    "There is no metadata directory yet": "troubleshooting.html.row=There",
     "Coordinator.election": "python-api.html.*#quorate.Coordinator.election",
 }
 """Queries, each with a pattern for the link that answers it."""

@@ -54,7 +54,7 @@ PHRASE_WEIGHT: Final = 1.25
 _PAGE_WEIGHTS: Final = (
     (r"changelog|contributing|tests/.*|testing|benchmarks|architecture|json|readme|.*-archive", 0.5),
     (r"commands.*|configuration|zoo-cfg|metrics|apis|python-api|differences|storage-format|glossary", 0.75),
-    (r"ensemble.*|getting-started|alerts|.*-reference", 0.9),
+    (r"ensemble.*|migration|getting-started|alerts|.*-reference", 0.85),
 )
 """Pages that rank below the guides for Kafka, whose weight is 1."""
 NAME: Final = re.compile(r"[A-Za-z0-9]+(?:[._-][A-Za-z0-9]+)*")
