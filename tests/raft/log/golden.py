@@ -1,4 +1,4 @@
-"""Errors at start, compared with `tests/metadata/golden/errors/log-*.txt`, where DIR replaces the directory.
+"""Errors at start, compared with `golden_errors/log-*.txt`, where DIR replaces the directory.
 
 `python -m tests.raft.log.golden` rewrites the files; review the diff. A case is a function that prepares a
 directory and returns the error of opening it.
@@ -9,9 +9,7 @@ import re
 import tempfile
 from collections.abc import Callable, Mapping
 
-from tests import ROOT
-
-GOLDEN = ROOT / "tests" / "metadata" / "golden" / "errors"
+GOLDEN = pathlib.Path(__file__).with_name("golden_errors")
 
 Case = Callable[[pathlib.Path], str]
 

@@ -1,6 +1,6 @@
 """What an operator reads when a configuration is wrong: golden texts, compared exactly.
 
-Each `golden/errors/config-*.txt` holds the role, a file and perhaps variables, and below the line everything that
+Each `golden_errors/config-*.txt` holds the role, a file and perhaps variables, and below the line everything that
 is said. After a change of wording `python -m tests.server.config.test_config_errors` rewrites the messages;
 the diff is what gets reviewed.
 """
@@ -16,9 +16,8 @@ from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.server.config.settings import InvalidSettings
 from quorate.zookeeper_mode.node import load_zookeeper_node
-from tests import ROOT
 
-GOLDEN = sorted((ROOT / "tests" / "metadata" / "golden" / "errors").glob("config-*.txt"))
+GOLDEN = sorted(pathlib.Path(__file__).with_name("golden_errors").glob("config-*.txt"))
 LINE = "\n----\n"
 LOADERS: dict[str, Callable[[pathlib.Path, dict[str, str]], tuple[object, tuple[object, ...]]]] = {
     "controller": ControllerConfig.load,
