@@ -95,6 +95,18 @@ def test_the_first_page_plays_an_election_by_itself(lab, page):
     expect(page.locator("#menu a")).to_have_text([lesson.title for lesson in lessons()])
 
 
+def test_the_tabs_fit_one_line_and_only_a_waiting_lesson_says_continue(lab, page):
+    page.add_init_script("window.requestAnimationFrame = () => 0")
+    page.goto(lab.entry_url())
+    controls = page.locator("#next, #player-state, #play")
+    expect(controls).to_contain_text(["Skip", "Goes on in", "Pause"])
+    page.keyboard.press("Space")
+    expect(controls).to_have_text(["Continue", "Paused", "Play"])
+
+    assert page.locator("#menu a").evaluate_all("tabs => new Set(tabs.map((tab) => tab.offsetTop)).size") == 1
+    assert page.locator("#menu").evaluate("menu => menu.scrollWidth - menu.clientWidth") == 0
+
+
 def check_labels(page, run):
     """At each caption and in the flight of some messages, every text is shown, and no label covers anything."""
     messages = [

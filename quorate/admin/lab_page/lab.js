@@ -115,10 +115,10 @@ function togglePlay() {
   player.setPlaying(!player.playing);
 }
 
-/** The label and the effect of the button beside the caption. */
+/** The label and the effect of the button beside the caption. It says "Continue" only if the lesson waits for it. */
 function nextMove() {
   if (run.scripted && !player.atEnd && run.captions.length > 0) {
-    if (player.playing && player.holding) return ["Continue", () => player.release()];
+    if (player.playing && player.holding) return ["Skip", () => player.release()];
     if (!player.playing && autoplay) return ["Continue", togglePlay];
     return [player.playing ? "Skip" : "Continue", () => player.seek(player.nextCaption?.at_ms ?? run.end_ms)];
   }
@@ -130,11 +130,18 @@ function nextMove() {
   return following ? ["Next lesson", () => location.assign(addressOf(following))] : [""];
 }
 
+function playerState() {
+  if (player.playing) return player.holding ? `Goes on in ${player.holdSeconds} s` : "Playing";
+  return player.atEnd ? "Finished" : "Paused";
+}
+
 function show() {
   runView.show(player.time);
   byId("hold").style.scale = `${player.holdLeft} 1`;
   setText("play", player.playing ? "Pause" : "Play");
   setText("next", nextMove()[0]);
+  setText("player-state", playerState());
+  byId("next").classList.toggle("main", !player.playing);
 }
 
 async function share() {

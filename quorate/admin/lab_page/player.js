@@ -45,6 +45,10 @@ export class Player {
     return this.playing && this.holding ? this.#holdMs / this.#readingMs : 0;
   }
 
+  get holdSeconds() {
+    return Math.ceil(this.#holdMs / this.speed / 1000);
+  }
+
   release() {
     this.#holdMs = 0;
   }

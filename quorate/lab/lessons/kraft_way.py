@@ -103,7 +103,7 @@ def _confirmed_read(run: Run[Raft]) -> None:
 
 LESSON: Final = Lesson(
     name="kraft-way",
-    title="etcd's and KRaft's way",
+    title="etcd and KRaft",
     question="What may a client believe when the cluster responds?",
     steps=(
         Step(

@@ -206,7 +206,7 @@ def _step(title: str, text: str, *experiments: Experiment, with_sizes: bool = Fa
 
 LESSON: Final = Lesson(
     name="paxos-and-raft",
-    title="Paxos and Raft side by side",
+    title="Paxos and Raft",
     question="With the same work and the same faults, is one of them faster?",
     steps=(
         _step(

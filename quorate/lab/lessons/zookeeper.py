@@ -103,7 +103,7 @@ def _paused_leader(run: Election) -> None:
 
 LESSON: Final = Lesson(
     name="zookeeper",
-    title="ZooKeeper's way",
+    title="ZooKeeper",
     question="How do processes elect a leader without a vote, and what if the leader was only asleep?",
     steps=(
         Step(
