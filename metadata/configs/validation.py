@@ -513,6 +513,12 @@ class _Restriction(Enum):
     PER_BROKER = "Cannot update these configs at default cluster level, broker id must be specified"
 
 
+def is_dynamic_broker_key(name: str, *, per_broker: bool, release: KafkaRelease) -> bool:
+    """Tells whether a request may set this key for one broker, or (per_broker=False) for all of them."""
+    restriction = _restriction(name, release)
+    return restriction is None or (per_broker and restriction is _Restriction.PER_BROKER)
+
+
 def _restriction(name: str, release: KafkaRelease) -> _Restriction | None:
     key, base = release.broker_keys.by_name.get(name), base_name(name)
     if key is not None and key.scope is Scope.READ_ONLY:

@@ -9,7 +9,7 @@ import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -25,6 +25,7 @@ from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 
 _MAX_CONCURRENT_COMMANDS: Final = 4
+_MAX_CONFIGS: Final = 50
 
 
 @attrs.frozen
@@ -73,9 +74,8 @@ def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) 
     form = _Form(values)
     match action := form.text("action"):
         case "create" | "alter":
-            return Plan(
-                ["topics", action, f"--topic={form.topic}", *form.options("partitions", "replication-factor")]
-            )
+            sizes = form.options("partitions", "replication-factor")
+            return Plan(["topics", action, f"--topic={form.topic}", *sizes, *_initial_configs(form)])
         case "delete":
             effect = f"This deletes topic {form.topic} and all its messages."
             violation = image.configs.guardrails.against_deletion(form.topic)
@@ -98,15 +98,37 @@ def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) 
             raise WrongUsage(f"There is no action named {action!r}.")
 
 
-def _config(form: _Form) -> Plan:
+def _initial_configs(form: _Form) -> Iterator[str]:
+    """Yields an option for each config of a new topic. Rows that were left empty are skipped."""
+    rows = form.values.get("configs", [])
+    if (
+        not isinstance(rows, list)
+        or len(rows) > _MAX_CONFIGS
+        or not all(isinstance(row, dict) for row in rows)
+    ):
+        raise WrongUsage(f"The configs must be a list of at most {_MAX_CONFIGS} keys with their values.")
+    for row in map(_Form, rows):
+        if row.text("key") or row.text("value"):
+            key, value = _key_and_value(row, TOPIC)
+            if not value:
+                raise WrongUsage(f"The value of {key} is empty.", remedy="enter one, or remove this config")
+            yield f"--config={key}={value}"
+
+
+def _key_and_value(form: _Form, resource_type: int) -> tuple[str, str]:
     key, value = form.text("key", r"[\w.-]+"), form.text("value", r"[^\[\]\0]{0,10000}")
-    is_topic_config = "topic" in form.values
-    if value and is_sensitive(TOPIC if is_topic_config else BROKER, key):
+    if value and is_sensitive(resource_type, key):
         raise Refused(
             f"The console does not set {key}.",
             why="the key is sensitive or unknown, and the console handles no secrets",
             remedy="check its spelling, or use `quorate configs alter --add-config-file`",
         )
+    return key, value
+
+
+def _config(form: _Form) -> Plan:
+    is_topic_config = "topic" in form.values
+    key, value = _key_and_value(form, TOPIC if is_topic_config else BROKER)
     entity = [f"--topic={form.topic}"] if is_topic_config else form.options("broker") or ["--broker-defaults"]
     value = f"[{value}]" if "," in value else value
     return Plan(

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.admin.console.state import HEALTHY, MIN_ISR, State, changed_partitions, min_isr, partition_health
 from quorate.admin.console.subjects import FIELDS, KINDS, Fields, Subject, listed, name_of, partition_fields
+from quorate.admin.text.broker_state import FENCED, SHUTTING_DOWN, UNFENCED
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -87,7 +88,7 @@ def _change(before: State, after: State, kind: str, key: Any) -> Change | None:
             tone = _health_tone(before, after, key[1])
         case "acl" if bool(new) == (key.permission_type == Permission.DENY):
             tone = "warn"
-        case "user" if old:
+        case "user" if old.items() - new.items():  # a credential no longer works
             tone = "warn"
         case "quorum" if old["epoch"] != new["epoch"]:
             verb = f"elected controller {new['leader']}"
@@ -99,9 +100,9 @@ def _broker_change(old: BrokerRegistration, new: BrokerRegistration) -> tuple[st
     if old.epoch != new.epoch:
         return "registered again", ""
     if new.fenced and not old.fenced:
-        return "fenced", "warn"
+        return FENCED, "warn"
     if not new.fenced and old.state is not new.state:
-        return ("shutting down", "warn") if new.is_stopping else ("unfenced", "good")
+        return (SHUTTING_DOWN, "warn") if new.is_stopping else (UNFENCED, "good")
     return ("lost a directory", "bad") if len(new.log_dirs) < len(old.log_dirs) else ("changed", "")
 
 

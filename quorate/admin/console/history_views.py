@@ -11,7 +11,7 @@ import attrs
 from quorate.admin.console.changes import Change, changes_between, describe
 from quorate.admin.console.history import Step
 from quorate.admin.console.query import Document, Query
-from quorate.admin.console.subjects import acl_covers
+from quorate.admin.console.subjects import FIELDS, acl_covers
 from quorate.admin.text.wording import plural
 from quorate.metadata.image.configs import BROKER
 
@@ -19,6 +19,7 @@ _STEPS_PER_PAGE: Final = 30
 _CHANGES_PER_STEP: Final = 4
 _BUCKETS: Final = 120
 _MAX_ELECTIONS: Final = 50
+_SAME_COMMAND_MS: Final = 5_000
 
 
 @attrs.frozen
@@ -69,11 +70,12 @@ class Filter:
         return [change for change in changes if change.kind == "broker" and change.key in brokers] + selected
 
 
-def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change]) -> Document:
-    step, before = steps[index], steps[index - 1].state
+def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change], count: int = 1) -> Document:
+    """Describes the changes of the `count` steps that end at `index`."""
+    step, before = steps[index], steps[index - count].state
     shown = changes[:_CHANGES_PER_STEP]
     return {
-        "first": step.first,
+        "first": steps[index - count + 1].first,
         "last": step.last,
         "time": step.time_ms,
         "changes": [describe(change, before, step.state, 6 // len(shown)) for change in shown],
@@ -82,9 +84,41 @@ def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change]) 
 
 
 def newest_steps(steps: Sequence[Step], last: int, change_filter: Filter) -> Iterator[Document]:
-    for index in range(last, 0, -1):
-        if changes := change_filter.select(steps[index].changes):
-            yield step_document(steps, index, changes)
+    index = last
+    while index > 0:
+        changes, count = steps[index].changes, 1
+        if _continues_user_change(steps, index):
+            users = [(change.kind, change.key) for change in changes]
+            changes, count = changes_between(steps[index - 2].state, steps[index].state, users), 2
+        if selected := change_filter.select(changes):
+            yield step_document(steps, index, selected, count)
+        index -= count
+
+
+def _continues_user_change(steps: Sequence[Step], index: int) -> bool:
+    """Tells whether a step does for one SCRAM mechanism what the step just before it did for the other.
+
+    A request can change only one of a user's mechanisms, so one command writes two batches. They make one entry.
+    """
+    first, second = steps[index - 1], steps[index]
+    if index < 2 or any(change.kind != "user" for step in (second, first) for change in step.changes):
+        return False
+    earlier, later = _credential_edits(steps[index - 2], first), _credential_edits(first, second)
+    return (
+        abs(second.time_ms - first.time_ms) <= _SAME_COMMAND_MS
+        and earlier.keys().isdisjoint(later)
+        and list(earlier.values()) == list(later.values())
+    )
+
+
+def _credential_edits(before: Step, step: Step) -> dict[str, set[tuple[str, bool, bool]]]:
+    """Returns, by mechanism, each changed user and whether it has that credential before and after the step."""
+    edits: dict[str, set[tuple[str, bool, bool]]] = {}
+    for change in step.changes:
+        old, new = FIELDS["user"](before.state, change.key), FIELDS["user"](step.state, change.key)
+        for mechanism, _ in old.items() ^ new.items():
+            edits.setdefault(mechanism, set()).add((change.key, mechanism in old, mechanism in new))
+    return edits
 
 
 def history(query: Query) -> Document:

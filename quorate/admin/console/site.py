@@ -9,7 +9,7 @@ from typing import Any, Final
 import trio
 
 from quorate.admin.client.quorum_health import DISPLAY_NAMES
-from quorate.admin.console import history_views, state_views
+from quorate.admin.console import config_views, history_views, partition_list, state_views
 from quorate.admin.console.actions import Actions
 from quorate.admin.console.query import Document, Query
 from quorate.admin.console.sources import Source
@@ -58,6 +58,9 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
     views: dict[str, Callable[[Query], Document]] = {
         "overview": state_views.overview,
         "topic": state_views.topic,
+        "broker": state_views.broker,
+        "partitions": partition_list.partitions,
+        "keys": config_views.editable_keys,
         "topics": search.topics,
         "table": search.table,
         "history": history_views.history,

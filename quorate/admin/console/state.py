@@ -2,6 +2,7 @@
 counts of unhealthy partitions and of each broker's leaders and replicas (pure).
 """
 
+import functools
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
@@ -13,30 +14,30 @@ from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patch import patched
+from quorate.metadata.image.patterns import WHOLE_PARTITION, Pattern, Trait
 from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
 
 MIN_ISR: Final = "min.insync.replicas"
 
 
 class Health(NamedTuple):
-    """Counts of unhealthy partitions by condition. The worst is first, so that worse health compares as greater."""
+    """Counts of unhealthy partitions by condition. The worst is first, so that worse health compares as greater.
+
+    A partition counts under each condition that it meets, as in `quorate cluster health`.
+    """
 
     leaderless: int = 0
     below_min_isr: int = 0
     under_replicated: int = 0
     reassigning: int = 0
 
-    def plus(self, other: "Health", sign: int = 1) -> "Health":
-        return Health(*(a + sign * b for a, b in zip(self, other, strict=True))) if any(other) else self
-
-    @property
-    def unavailable(self) -> int:
-        """The partitions that reject writes with acks=all."""
-        return self.leaderless + self.below_min_isr
+    def plus(self, other: "Health", times: int = 1) -> "Health":
+        return Health(*(a + times * b for a, b in zip(self, other, strict=True))) if any(other) else self
 
     @property
     def tone(self) -> str:
-        return "bad" if self.unavailable else "warn" if self.under_replicated else "good"
+        return "bad" if self.leaderless or self.below_min_isr else "warn" if self.under_replicated else "good"
 
 
 HEALTHY: Final = Health()
@@ -81,15 +82,28 @@ def min_isr(image: MetadataImage, topic: str) -> int:
 
 
 def partition_health(partition: PartitionRegistration, required: int) -> Health:
-    """Classifies a partition by its worst condition. Like Kafka, this never requires more than all replicas."""
-    in_sync, reassigning = len(partition.isr), int(partition.is_reassigning)
-    if partition.leader < 0:
-        return Health(leaderless=1, reassigning=reassigning)
-    if in_sync < min(required, len(partition.replicas)):
-        return Health(below_min_isr=1, reassigning=reassigning)
-    if in_sync < len(partition.replicas) - len(partition.adding_replicas):
-        return Health(under_replicated=1, reassigning=reassigning)
-    return Health(reassigning=1) if reassigning else HEALTHY
+    sizes = len(partition.isr), len(partition.replicas), len(partition.adding_replicas)
+    return _health(*sizes, required, leaderless=partition.leader < 0, reassigning=partition.is_reassigning)
+
+
+def pattern_health(pattern: Pattern, required: int) -> Health:
+    """Returns the health of every partition that has this pattern."""
+    sizes = len(pattern.isr), pattern.size, len(pattern.positions.adding)
+    return _health(
+        *sizes,
+        required,
+        leaderless=(Trait.LEADERLESS, WHOLE_PARTITION) in pattern.traits,
+        reassigning=(Trait.REASSIGNING, WHOLE_PARTITION) in pattern.traits,
+    )
+
+
+@functools.lru_cache(maxsize=1_024)
+def _health(
+    in_sync: int, replicas: int, adding: int, required: int, *, leaderless: bool, reassigning: bool
+) -> Health:
+    below_min_isr = leaderless or is_under_min_isr(in_sync=in_sync, replicas=replicas, min_isr=required)
+    under_replicated = is_under_replicated(in_sync=in_sync, replicas=replicas, adding=adding)
+    return Health(*map(int, (leaderless, below_min_isr, under_replicated, reassigning)))
 
 
 def changed_partitions(
@@ -123,8 +137,8 @@ def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:
                     _count_load(load, partition, sign)
         if required != min_isr(state.image, name) and name in state.unhealthy:
             health = HEALTHY
-            for _, partition in new.partitions() if new else ():
-                health = health.plus(partition_health(partition, required))
+            for pattern, count in Counter(new.patterns() if new else ()).items():
+                health = health.plus(pattern_health(pattern, required), count)
         total = total.plus(health).plus(state.health_of(name), -1)
         unhealthy[name] = health if any(health) else None
     counts = {key: state.load.get(key, 0) + more or None for key, more in load.items() if more}

@@ -1,32 +1,44 @@
-"""Builds the web console's JSON views of the cluster at one offset: the overview, a topic's details, and searchable
+"""Builds the web console's JSON views of the cluster at one offset: the overview, a topic, a broker, and searchable
 tables of topics, brokers, configs, ACLs, users, quotas and features (pure).
 """
 
-import heapq
+import functools
 import itertools
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
+from quorate.admin.console.config_views import broker_configs, description, topic_configs
 from quorate.admin.console.history_views import Filter, newest_steps, step_document
+from quorate.admin.console.partition_list import partitions_of
 from quorate.admin.console.query import Document, Query
-from quorate.admin.console.state import State, min_isr, partition_health
-from quorate.admin.console.subjects import FIELDS, Fields, acl_covers, acl_fields, name_of, partition_fields
+from quorate.admin.console.state import State, min_isr
+from quorate.admin.console.subjects import (
+    FIELDS,
+    Fields,
+    acl_covers,
+    acl_fields,
+    listed,
+    name_of,
+)
 from quorate.admin.errors import WrongUsage
+from quorate.admin.text.broker_state import NOT_REGISTERED
 from quorate.admin.text.guardrails import guardrail_rows
-from quorate.metadata.configs.codes import ConfigSource
-from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs
 from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records.control import KRAFT_VERSION
 
 T = TypeVar("T")
 
-_SOURCES: Final = {
-    ConfigSource.TOPIC: "this topic",
-    ConfigSource.DYNAMIC_DEFAULT_BROKER: "all brokers",
-    ConfigSource.DEFAULT: "Kafka's default",
+_TOPIC_COLUMNS: Final[Mapping[str, Callable[[State, str], Any]]] = {
+    "topic": lambda _, name: name,
+    "health": State.health_of,
+    "partitions": lambda state, name: (topic := state.image.topics.by_name(name)) and topic.partition_count,
+    "replicas": lambda state, name: (topic := state.image.topics.by_name(name)) and _replica_counts(topic),
+    "min ISR": lambda state, name: min_isr(state.image, name),
 }
+"""The sort key of each column of a topic list."""
 
 
 class Search:
@@ -47,9 +59,11 @@ class Search:
     def topics(self, query: Query) -> Document:
         state = query.state
         names = by_name = self._cached("names", state.topic_set, state.image.topics.names)
-        if state.unhealthy:
-            names = self._cached("topics", state, lambda: sorted(by_name, key=state.health_of, reverse=True))
-        for keyword in query.text("q").lower().split():
+        if (order := query.order(_TOPIC_COLUMNS)) or state.unhealthy:
+            names = self._cached(f"topics by {order}", state, lambda: _sorted_topics(query, by_name))
+        if query.text("unhealthy"):
+            names = [name for name in names if name in state.unhealthy]
+        for keyword in query.keywords:
             names = [name for name in names if keyword in name.lower()]
         shown, page = query.page(names)
         return {"topics": [_topic_row(state, name) for name in shown], "page": page}
@@ -60,16 +74,20 @@ class Search:
             raise WrongUsage(f"There is no table named {name!r}.")
         origin = {"configs": state.image.configs, "acls": state.image.acls}.get(name, state)
         rows = self._cached(name, origin, lambda: list(_TABLES[name](state)))
-        if keywords := set(query.text("q").lower().split()):
+        if keywords := query.keywords:
             rows = [row for row in rows if all(map(" ".join(row.values()).lower().__contains__, keywords))]
-        shown, page = query.page(rows)
+        if wanted := query.text("state"):
+            rows = [row for row in rows if row.get("state") == wanted]
+        shown, page = query.page(query.sorted_rows(rows))
+        if name == "configs":
+            shown = [row | {"description": description(row["key"])} for row in shown]
         return {"rows": shown, "page": page}
 
 
 def overview(query: Query) -> Document:
     """Returns the overview page: totals, brokers, the least healthy topics and the latest changes."""
     state = query.state
-    worst = heapq.nlargest(8, sorted(state.unhealthy), key=state.health_of)
+    worst = _sorted_topics(query, sorted(state.unhealthy))[:8]
     return {
         "topic_count": state.image.topics.topic_count,
         "partition_count": state.image.topics.partition_count,
@@ -80,6 +98,11 @@ def overview(query: Query) -> Document:
         "unhealthy": [_topic_row(state, name) for name in worst],
         "steps": list(itertools.islice(newest_steps(query.window.steps, query.index, Filter()), 8)),
     }
+
+
+def _sorted_topics(query: Query, names: Iterable[str]) -> list[str]:
+    column, descending = query.order(_TOPIC_COLUMNS) or ("health", True)
+    return sorted(names, key=functools.partial(_TOPIC_COLUMNS[column], query.state), reverse=descending)
 
 
 def _topic_row(state: State, name: str) -> Document:
@@ -104,34 +127,18 @@ def _replica_counts(topic: TopicImage) -> tuple[int, int]:
 def topic(query: Query) -> Document:
     """Returns a topic's page: its partitions, configs, ACLs and latest changes."""
     name, state = query.text("topic"), query.state
-    topic_image, required = state.image.topics.by_name(name), min_isr(state.image, name)
+    topic_image = state.image.topics.by_name(name)
     steps = list(itertools.islice(newest_steps(query.window.steps, query.index, Filter(name)), 8))
     if topic_image is None:
         return {"name": name, "id": None, "steps": steps}
-    order = list(topic_image.indexes())
-    if name in state.unhealthy:
-        healths = {
-            index: partition_health(partition, required) for index, partition in topic_image.partitions()
-        }
-        order.sort(key=healths.__getitem__, reverse=True)
-    shown, page = query.page(order, 25)
     acls = _sorted(acl_fields(acl) for acl in state.image.acls.ids if acl_covers(acl, name))
     return {
         **_topic_row(state, name),
         "id": FIELDS["topic"](state, name)["id"],
-        "rows": [
-            {
-                "partition": index,
-                "health": partition_health(partition, required),
-                **partition_fields(partition),
-            }
-            for index in shown
-            if (partition := topic_image.partition(index))
-        ],
-        "page": page,
-        "configs": list(_topic_configs(state, name)),
+        **partitions_of(query, [state.image.topics.by_key[topic_image.key]]),
+        "configs": topic_configs(state.image, name),
         "protection": state.image.configs.guardrails.protection(name),
-        "acls": acls[:100],
+        "acls": query.sorted_rows(acls, "sort.acls")[:100],
         "acl_count": len(acls),
         "steps": steps,
         "onsets": list(_onsets(query, name)),
@@ -150,22 +157,19 @@ def _onsets(query: Query, name: str) -> Iterator[Document]:
         yield {"tone": tone, "step": step_document(steps, index + 1, changes) if index >= 0 else None}
 
 
-def _topic_configs(state: State, name: str) -> Iterator[Document]:
-    topic_configs = dict(state.image.configs.of(TOPIC, name))
-    node = NodeConfigs(
-        cluster_dynamic=dict(state.image.configs.of(BROKER, "")), release=state.image.cluster.kafka_release
-    )
-    for config in effective_topic_configs(topic_configs, node):
-        overridden = (synonym for synonym in config.synonyms[1:] if synonym.source is not config.source)
-        yield {
-            "key": config.name,
-            "value": topic_configs.get(config.name, config.value),
-            "source": _SOURCES[config.source],
-            "is_default": config.is_default,
-            "overrides": next(
-                (f"{synonym.name}={synonym.value} ({_SOURCES[synonym.source]})" for synonym in overridden), ""
-            ),
-        }
+def broker(query: Query) -> Document:
+    """Returns a broker's page without its partitions: its registration, marks, counts, configs and latest changes."""
+    id, state = query.number("broker"), query.state
+    if id is None:
+        raise WrongUsage("The address names no broker.", remedy="choose one under Brokers")
+    defaults = state.image.configs.of(BROKER, "")
+    marks = {key: defaults[key] for kind in BROKER_KINDS if (key := kind.key(id)) in defaults}
+    return {
+        "facts": _broker_row(state, id),
+        "marks": [row._asdict() for row in guardrail_rows(marks, None, None) if row.state == "active"],
+        "configs": broker_configs(state.image, id),
+        "steps": list(itertools.islice(newest_steps(query.window.steps, query.index, Filter(broker=id)), 5)),
+    }
 
 
 def _sorted(rows: Iterable[Fields]) -> list[Fields]:
@@ -175,18 +179,23 @@ def _sorted(rows: Iterable[Fields]) -> list[Fields]:
 def _brokers(state: State) -> Iterator[Fields]:
     cluster = state.image.cluster
     ids = {*cluster.brokers, *state.image.topics.brokers_with_replicas()}
-    for id in sorted(ids, key=lambda id: (cluster.is_active(id), id)):
-        leaders, replicas, in_sync = (
-            state.load.get((id, count), 0) for count in ("leaders", "replicas", "in sync")
-        )
-        yield {
-            "broker": str(id),
-            "state": "not registered",
-            "leaders": f"{leaders:,}",
-            "replicas": f"{replicas:,}",
-            "out of sync": f"{replicas - in_sync:,}",
-            **FIELDS["broker"](state, id),
-        }
+    return (_broker_row(state, id) for id in sorted(ids, key=lambda id: (cluster.is_active(id), id)))
+
+
+def _broker_row(state: State, id: int) -> Fields:
+    leaders, replicas, in_sync = (
+        state.load.get((id, count), 0) for count in ("leaders", "replicas", "in sync")
+    )
+    guardrails = state.image.configs.guardrails
+    return {
+        "broker": str(id),
+        "state": NOT_REGISTERED,
+        "marks": listed(kind for kind in BROKER_KINDS if str(id) in guardrails.subjects(kind)),
+        "leaders": f"{leaders:,}",
+        "replicas": f"{replicas:,}",
+        "out of sync": f"{replicas - in_sync:,}",
+        **FIELDS["broker"](state, id),
+    }
 
 
 def _configs(state: State) -> Iterator[Fields]:

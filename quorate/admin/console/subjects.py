@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from quorate.admin.console.state import State
+from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.record_text import time_text
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.configs.codes import ResourceType
@@ -96,7 +97,9 @@ def _broker(state: State, id: int) -> Fields:
     if broker is None:
         return {}
     return {
-        "state": "fenced" if broker.fenced else "shutting down" if broker.is_stopping else "active",
+        "state": broker_state(
+            fenced=broker.fenced, stopping=broker.is_stopping, cordoned=broker.is_fully_cordoned
+        ),
         "epoch": str(broker.epoch),
         "rack": broker.rack or "",
         "listeners": _listeners(broker.listeners),

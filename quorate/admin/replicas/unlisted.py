@@ -12,6 +12,7 @@ from typing import Final
 from quorate.admin.client.brokers import BrokerList
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
+from quorate.admin.text import broker_state
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import PREFIX
 from quorate.metadata.protocol.topics import (
@@ -27,8 +28,8 @@ _TOPIC_PREFIX: Final = "quorate-broker-check-"
 class BrokerStatus(enum.Enum):
     """The status of an unlisted broker. Each value completes the sentence "The broker is"."""
 
-    UNREGISTERED = "not registered"
-    FENCED = "fenced"
+    UNREGISTERED = broker_state.NOT_REGISTERED
+    FENCED = broker_state.FENCED
     RUNNING = "running without the listener of --bootstrap"
     UNKNOWN = "not listed, and may be running without the listener of --bootstrap"
 

@@ -125,10 +125,10 @@ class Log:
             r.AccessControlEntryRecord(id=self.new_id(), principal=principal, host="*", **resource, **right)
         )
 
-    def user(self, name: str, key: bytes) -> None:
+    def user(self, name: str, key: bytes, mechanism: int = 2) -> None:
         self.write(
             r.UserScramCredentialRecord(
-                name=name, mechanism=2, salt=key, stored_key=key, server_key=key, iterations=8192
+                name=name, mechanism=mechanism, salt=key, stored_key=key, server_key=key, iterations=8192
             )
         )
 

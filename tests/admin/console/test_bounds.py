@@ -142,7 +142,7 @@ async def test_requests_copy_the_history_outside_the_event_loop(log, tmp_path, m
     )
 
     for name, read in console_site([source], None).reads.items():
-        await read({"view": "brokers", "topic": "orders"} if name != "status" else {})
+        await read({"view": "brokers", "topic": "orders", "broker": "101"} if name != "status" else {})
 
     assert threads
     assert threading.current_thread() not in threads

@@ -72,7 +72,7 @@ def test_the_worst_topics_and_partitions_come_first(log):
     log.write(log.change("orders-retry", 0, isr=(101,)), log.change("Z-orders", 2, leader=-1))
     found = ask(state_views.Search().topics, log, q=" ORD ")["topics"]
     assert [(one["name"], one["health"]) for one in found] == [
-        ("Z-orders", Health(leaderless=1)),
+        ("Z-orders", Health(leaderless=1, below_min_isr=1)),
         ("orders-retry", Health(under_replicated=1)),
         ("orders", Health()),
     ]
@@ -141,7 +141,10 @@ def test_compare_attributes_a_health_change_to_the_partition_and_not_to_a_config
     log.write(config("orders", "retention.ms", "1"))
     log.write(log.change("orders", 0, leader=-1))
     found = ask(history_views.compare, log, **{"from": before})["changes"]
-    assert [(one["tone"], one["health"]) for one in found] == [("", None), ("bad", Health(leaderless=1))]
+    assert [(one["tone"], one["health"]) for one in found] == [
+        ("", None),
+        ("bad", Health(leaderless=1, below_min_isr=1)),
+    ]
 
 
 def test_the_topic_view_shows_the_source_of_each_config(log):
@@ -167,6 +170,28 @@ def test_elections_are_explained_by_the_records_around_them(log):
     expected = ["cluster started", "1 probably stopped", "2 was running", "unreachable. 2 epochs"]
     for election, words in zip(ask(history_views.quorum, log)["elections"], expected, strict=True):
         assert words in election["reason"]
+
+
+def test_one_command_on_both_mechanisms_of_a_user_is_one_entry(log):
+    first = log.end
+    for mechanism in (1, 2, 1, 2):
+        log.user("shop", b"key", mechanism)
+    for mechanism in (1, 2):
+        log.write(r.RemoveUserScramCredentialRecord(name="shop", mechanism=mechanism))
+    for mechanism in (1, 2):
+        log.time_ms += 60_000
+        log.user("shop", b"key", mechanism)
+
+    entries = [(change["verb"], change["tone"]) for change in reversed(changes(log, kind="user"))]
+    assert entries == [
+        ("added", ""),
+        ("changed", "warn"),
+        ("removed", "warn"),
+        ("added", ""),
+        ("changed", ""),
+    ]
+    created = ask(history_views.history, log, kind="user")["steps"][-1]
+    assert (created["first"], created["last"]) == (first, first + 1)
 
 
 def test_no_secret_is_kept_and_a_new_password_is_still_a_change(log, monkeypatch):

@@ -44,7 +44,12 @@ def hostile_log() -> Log:
 @pytest.fixture(scope="module")
 def stopped(tmp_path_factory):
     home = tmp_path_factory.mktemp("stopped")
-    paths = [busy_day().save(home / "day"), hostile_log().save(home / "hostile"), str(KAFKA / "log-4.3.1")]
+    day = busy_day()
+    day.write(
+        config("", "quorate.guard.leads.last.104", "true", BROKER),
+        config("104", "log.retention.ms", "3600000", BROKER),
+    )
+    paths = [day.save(home / "day"), hostile_log().save(home / "hostile"), str(KAFKA / "log-4.3.1")]
     with served_command("console", "-d", *paths) as served:
         yield served
 
@@ -108,6 +113,61 @@ def test_an_operator_finds_the_change_that_broke_orders(page, stopped):
     expect(page.locator(".step time")).to_contain_text(["08:47", "06:12", "22:05", "21:10"])
 
 
+def column(page: Page, number: int, table: str = "main"):
+    return page.locator(f"[data-table={table}] td:nth-child({number})")
+
+
+def test_tiles_open_their_lists_and_a_brokers_page_travels_in_time(page, stopped):
+    page.goto(stopped.entry_url())
+    follow(page, "3 below min ISR")
+    expect(column(page, 1)).to_have_text(["orders"] * 3)
+    page.go_back()
+    follow(page, "1 of 5 brokers fenced")
+    expect(column(page, 1)).to_have_text(["104"])
+    follow(page, "104")
+    expect(page.locator("#facts dd")).to_contain_text(["fenced", "zone-2", "b104.example", "leads.last"])
+    expect(column(page, 2, "configs")).to_have_text(["3600000 1 hour", "2"])
+    follow(page, "0 leaderships")
+    expect(page.locator("#content")).to_contain_text("No partition matches")
+
+    enter(page, "Go to", "5:00")
+    expect(page.locator("#facts .pill")).to_have_text(["unfenced"])
+    expect(column(page, 4)).to_have_text(["104"] * 6)
+    enter(page, "Search", "paym")
+    expect(page.locator("h1")).to_have_text("payments")
+
+
+def test_tables_sort_by_keyboard_and_keep_their_order_in_the_address(page, stopped):
+    page.goto(stopped.entry_url("view=partitions&start=25"))
+    page.get_by_role("button", name="topic").press("Enter")
+    expect(page.locator("[aria-sort=ascending]")).to_have_text("topic")
+    page.keyboard.press("Space")
+    expect(page.locator("[aria-sort=descending]")).to_have_text("topic")
+    page.reload()
+    expect(column(page, 1).first).to_have_text("shipping-retry")
+
+    follow(page, "Overview")
+    page.get_by_role("button", name="leaders").click()
+    expect(column(page, 3, "brokers")).to_have_text(["0", "6", "6", "12", "30"])
+
+
+def test_values_have_readable_units(page, stopped):
+    units = {
+        "retention.ms=604800000": "7 days",
+        "retention.ms=5400000": "1.5 hours",
+        "retention.bytes=-1": "no limit",
+        "remote.copy.lag.ms=-1": "",
+        "flush.ms=9223372036854775807": "no limit",
+        "max.message.bytes=1048588": "about 1 MiB",
+        "producer_byte_rate=2048": "2 KiB/s",
+        "max.connection.creation.rate=2048": "",
+        "retention.ms=soon": "",
+    }
+    page.goto(stopped.entry_url())
+    convert = 'pairs => import("/units.js").then(({ readable }) => pairs.map((pair) => readable(...pair.split("="))))'
+    assert page.evaluate(convert, [*units]) == [*units.values()]
+
+
 def test_scripts_stay_text_and_no_response_has_a_secret(page, stopped):
     requested = set()
     page.on("request", lambda request: requested.add(request.url))
@@ -117,6 +177,8 @@ def test_scripts_stay_text_and_no_response_has_a_secret(page, stopped):
         "compare",
         "topics",
         "topic",
+        "partitions",
+        "broker",
         "brokers",
         "configs",
         "acls",
@@ -125,6 +187,7 @@ def test_scripts_stay_text_and_no_response_has_a_secret(page, stopped):
         "guardrails",
     ):
         place = {"source": 1, "view": view, "topic": SCRIPT if view == "topic" else ""}
+        place["broker"] = 106 if view == "broker" else ""
         page.goto("about:blank")
         page.goto(stopped.entry_url(urllib.parse.urlencode(place)))
         expect(page.locator("#content")).to_contain_text(SCRIPT)
@@ -149,7 +212,7 @@ def test_quorate_and_kafka_directories_open_on_a_narrow_screen(page, stopped):
     )
     expect(page.locator("#content h2").first).to_contain_text("led epoch 3 at the end of this log")
     page.get_by_role("link", name="log-4.3.1").click()
-    for view, text in (("Features", "4.3-IV"), ("History", "offset"), ("Overview", "brokers active")):
+    for view, text in (("Features", "4.3-IV"), ("History", "offset"), ("Overview", "fenced")):
         follow(page, view)
         expect(page.locator("#content")).to_contain_text(text)
         assert page.evaluate("document.documentElement.scrollWidth") <= 380
@@ -205,10 +268,19 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     page.goto(live.entry_url("view=quorum"))
     expect(content).to_contain_text("in sync")
     follow(page, "Topics")
-    preview(page, "Create topic", Name="orders", Partitions="1", Replicas="1")
+    page.get_by_role("button", name="Create topic").click()
+    page.get_by_role("button", name="Add a config").click()
+    page.get_by_label("Key").fill("retention.m")
+    expect(page.locator(".suggestions code").first).to_have_text("retention.ms")
+    page.keyboard.press("Enter")
+    page.keyboard.type("3600000")
+    expect(page.locator(".key-help dd")).to_have_text(["604800000 (7 days)", "an integer, at least -1"])
+    expect(page.locator("dialog output")).to_have_text("1 hour")
+    preview(page, "Add a config", Name="orders", Partitions="1", Replicas="1")
     expect(page.locator("dialog")).to_contain_text("Could create topic orders")
     apply(page, "Created topic orders")
     follow(page, "orders")
+    expect(column(page, 2, "configs")).to_contain_text(["3600000 1 hour"])
     preview(page, "Set config", Key="cleanup.policy", Value="compact,delete")
     apply(page, "orders")
     expect(content).to_contain_text("cleanup.policy → compact,delete")

@@ -23,6 +23,7 @@ from quorate.admin.commands.brokers.drain import drain_brokers
 from quorate.admin.commands.brokers.wait import wait_for_broker
 from quorate.admin.replicas.disks import read_disks
 from quorate.admin.text import parsing
+from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
@@ -61,7 +62,13 @@ async def list_brokers(session: CommandSession) -> None:
     """Lists the registered brokers, including fenced ones."""
     brokers = (await _registered(session)).by_id.values()
     rows = [
-        (broker.broker_id, f"{broker.host}:{broker.port}", broker.rack, _state(broker), broker.kind or None)
+        (
+            broker.broker_id,
+            f"{broker.host}:{broker.port}",
+            broker.rack,
+            broker_state(fenced=broker.is_fenced),
+            broker.kind or None,
+        )
         for broker in brokers
     ]
     fenced = sum(broker.is_fenced for broker in brokers)
@@ -112,7 +119,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
         }
         documents.append({**_document(broker), **details})
         address = f"{broker.host}:{broker.port}"
-        state = "cordoned" if broker_id in cordoned else _state(broker)
+        state = broker_state(fenced=broker.is_fenced, cordoned=broker_id in cordoned)
         counts = leads[broker_id], holds[broker_id]
         rows.append((broker_id, address, broker.rack, state, *counts, fencing.get(broker_id)))
     session.printer.show(
@@ -228,7 +235,3 @@ def _document(broker: DescribeClusterBroker) -> dict[str, Any]:
         "fenced": broker.is_fenced,
         "kind": broker.kind or None,
     }
-
-
-def _state(broker: DescribeClusterBroker) -> str:
-    return "fenced" if broker.is_fenced else "unfenced"

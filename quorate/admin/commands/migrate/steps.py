@@ -20,6 +20,7 @@ from quorate.admin.cli.options import AcceptOption, YesOption
 from quorate.admin.client.results import check_response
 from quorate.admin.commands.migrate.claim import ReplaceOption, parse_claim
 from quorate.admin.errors import Refused
+from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -362,7 +363,7 @@ def _as_text(report: Status) -> list[str | Table]:
         parts.append(f"Compared at offset {verified['offset']}: {verdict}.")
     if report["brokers"]:
         brokers = [
-            (broker["id"], broker["mode"], "fenced" if broker["fenced"] else "unfenced")
+            (broker["id"], broker["mode"], broker_state(fenced=broker["fenced"]))
             for broker in report["brokers"]
         ]
         parts.append(Table(("BROKER", "MODE", "STATE"), brokers))

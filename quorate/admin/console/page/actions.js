@@ -1,19 +1,17 @@
 // The dialog of a change: fill in the form, see the command and its dry run, confirm.
 
 import { el, errorBox, fill, post } from "./base.js";
+import { configEditor, configList } from "./config_editor.js";
 import { card, hint } from "./parts.js";
 
-const CONFIG_FIELDS = { key: "Key", value: "Value (empty removes it)" };
 const ACTIONS = {
   create: {
     title: "Create topic",
     fields: { topic: "Name", partitions: "Partitions (optional)", "replication-factor": "Replicas (optional)" },
   },
   alter: { title: "Add partitions", fields: { partitions: "New number of partitions" } },
-  config: { title: "Set config", fields: CONFIG_FIELDS },
-  brokerConfig: {
-    title: "Set broker config", action: "config", fields: { broker: "Broker (empty for all)", ...CONFIG_FIELDS },
-  },
+  config: { title: "Set config", fields: {} },
+  brokerConfig: { title: "Set broker config", action: "config", fields: { broker: "Broker (empty for all)" } },
   delete: { title: "Delete topic", fields: {} },
   elect: { title: "Elect leader", fields: { "election-type": "Election" } },
   reassign: {
@@ -23,8 +21,8 @@ const ACTIONS = {
   cancel: { title: "Cancel reassignment", fields: {} },
 };
 
-export function actionButton(name, given = {}) {
-  return el("button", { onclick: () => openDialog({ action: name, ...ACTIONS[name] }, given) }, ACTIONS[name].title);
+export function actionButton(name, given = {}, label = ACTIONS[name].title) {
+  return el("button", { onclick: () => openDialog({ action: name, ...ACTIONS[name] }, given) }, label);
 }
 
 function control(name, value) {
@@ -48,6 +46,9 @@ function openDialog({ action, title, fields }, given) {
   const submit = el("button", { class: "main" }, "Preview");
   const inputs = el("fieldset", { class: "stack", oninput: reset },
     Object.entries(fields).map(([name, label]) => el("label", {}, label, control(name, given[name]))));
+  const configs = action === "create" ? configList(reset) : null;
+  if (configs) inputs.append(configs.node);
+  if (action === "config") inputs.append(configEditor(given, "Value (empty removes it)", inputs.elements.broker));
   const subject = [given.topic, given.partition].filter((part) => part !== undefined).join("-");
   const heading = subject ? `${title}: ${subject}` : title;
   const form = el("form", { class: "stack", onsubmit },
@@ -101,7 +102,7 @@ function openDialog({ action, title, fields }, given) {
 
   async function onsubmit(event) {
     event.preventDefault();
-    const values = { action, ...given, ...Object.fromEntries(new FormData(form)) };
+    const values = { action, ...given, ...Object.fromEntries(new FormData(form)), configs: configs?.values() };
     inputs.disabled = submit.disabled = true;
     try {
       await (previewed ? apply(values.confirmation) : preview(values));
@@ -114,4 +115,5 @@ function openDialog({ action, title, fields }, given) {
 
   document.body.append(dialog);
   dialog.showModal();
+  if (given.key) inputs.elements.value.select();
 }

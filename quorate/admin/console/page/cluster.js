@@ -1,64 +1,85 @@
-// The cluster at one moment: the overview, topics, and the tables.
+// The cluster at one moment: the overview, topics, partitions, brokers, and the tables.
 
 import { actionButton } from "./actions.js";
 import { el, get } from "./base.js";
 import { stepItem, stepList } from "./history.js";
 import {
-  CONDITIONS, card, code, empty, healthPills, hint, number, pager, pill, plural, table, topicLink,
+  CONDITIONS, brokerLink, card, chips, code, empty, healthPills, hint, number, pager, pill, plural, sortedAs, table,
+  topicLink,
 } from "./parts.js";
 import { address, link } from "./route.js";
 import { dateTime } from "./time.js";
+import { readable } from "./units.js";
 
 const STATIC_CONFIGS = "A broker's own file is not in the metadata log; it can override Kafka's defaults.";
 const ROW_NOUNS = {
   brokers: "broker", configs: "dynamic config", acls: "ACL", users: "credential", quotas: "quota", features: "feature",
   guardrails: "guardrail",
 };
+const STATE_TONES = { unfenced: "good", active: "good", "shutting down": "warn", cordoned: "warn", unused: "warn" };
+const WORST_FIRST = { initial: "-health" };
 const CELLS = {
-  broker: (broker) => link({ view: "history", broker }, broker),
-  state: (state) => pill(state, { active: "good", "shutting down": "warn", unused: "warn" }[state] ?? "bad"),
+  broker: (broker) => brokerLink(broker),
+  state: (state) => pill(state, STATE_TONES[state] ?? "bad"),
+  marks: (marks) => el("span", { class: "pills" }, marks.split(", ").map((mark) => pill(mark, "warn"))),
   permission: (permission) => pill(permission, permission === "DENY" ? "bad" : "good"),
-  "set on": (name) => name.startsWith("topic ") ? topicLink(name.slice("topic ".length), name) : name,
-  key: code,
+  "set on": (name) => {
+    const [, kind, subject] = name.match(/^(topic|broker) (.+)$/s) ?? [];
+    return kind ? link({ view: kind, [kind]: subject }, name) : name;
+  },
+  key: (key, { description }) => sortedAs(key, code(key), description && el("div", { class: "hint about" }, description)),
   guardrail: code,
-  value: code,
+  value: (value, { key, guardrail }) =>
+    sortedAs(value, code(value), " ", el("span", { class: "unit" }, readable(key ?? guardrail, value))),
+  overrides: (text, { key }) => {
+    const [, name, value, source] = text.match(/^([^=]*)=(.*) \((.*)\)$/s);
+    return sortedAs(value, readable(name, value) || value || "empty", " ",
+      el("span", { class: "hint" }, name === key ? `(${source})` : `(${name}, ${source})`));
+  },
   listeners: code,
   "online directories": code,
+  "cordoned directories": code,
+  description: () => null,
 };
 
-function textTable(rows) {
-  const cell = ([title, text]) => [title, text && CELLS[title] ? CELLS[title](text) : text];
-  return table(rows.map((row) => Object.fromEntries(Object.entries(row).map(cell))));
+const cell = (title, row) => row[title] && CELLS[title] ? CELLS[title](row[title], row) : row[title];
+
+function textTable(rows, options) {
+  const cells = (row) => Object.fromEntries(Object.keys(row).map((title) => [title, cell(title, row)]));
+  return table(rows.map(cells), options);
 }
 
-function tile(view, label, value, tone) {
-  return el("a", { class: `card tile ${tone || ""}`, href: address({ view }) },
+function tile(place, label, value, tone) {
+  return el("a", { class: `card tile ${tone || ""}`, href: address(place) },
     el("b", {}, value), el("span", {}, label));
 }
 
 export async function overviewView(query, status) {
   const data = await get("overview", query);
-  const active = data.brokers.filter((broker) => broker.state === "active").length;
+  const fenced = data.brokers.filter((broker) => broker.state === "fenced").length;
   const live = !query.at && status.quorum;
   const leader = live ? live.leader_id : data.leader;
   return [
     el("div", { class: "tiles" },
-      CONDITIONS.slice(0, 3).map(([name, tone], index) =>
-        tile("topics", name, number(data.health[index]), data.health[index] && tone)),
-      tile("topics", `partitions in ${plural(data.topic_count, "topic")}`, number(data.partition_count)),
-      tile("brokers", "brokers active", `${active} of ${data.brokers.length}`, active < data.brokers.length && "warn"),
-      tile("quorum", live ? "active controller" : "last active controller", Number.isInteger(leader) ? `id ${leader}` : "unknown",
-        live && live.problems.length && "warn")),
+      CONDITIONS.slice(0, 3).map(([name, tone, health], index) =>
+        tile({ view: "partitions", health }, name, number(data.health[index]), data.health[index] && tone)),
+      tile({ view: "partitions" }, `partitions in ${plural(data.topic_count, "topic")}`, number(data.partition_count)),
+      tile({ view: "brokers", state: "fenced" }, `of ${plural(data.brokers.length, "broker")} fenced`, number(fenced),
+        fenced && "warn"),
+      tile({ view: "quorum" }, live ? "active controller" : "last active controller",
+        Number.isInteger(leader) ? `id ${leader}` : "unknown", live && live.problems.length && "warn")),
     el("div", { class: "two" },
       card("Topics that need attention",
-        link({ view: "topics" }, data.unhealthy_count > data.unhealthy.length
-          ? `All ${number(data.unhealthy_count)}` : "All topics"),
+        data.unhealthy_count > data.unhealthy.length
+          ? link({ view: "topics", unhealthy: 1 }, `All ${number(data.unhealthy_count)}`)
+          : link({ view: "topics" }, "All topics"),
         data.unhealthy.length
-          ? table(data.unhealthy.map(({ name, health }) => ({ topic: topicLink(name), health: healthPills(health) })))
+          ? table(data.unhealthy.map(({ name, health }) => ({ topic: topicLink(name), health: healthPills(health) })),
+            WORST_FIRST)
           : empty("Every partition has a leader and all its replicas in sync.")),
       card("Brokers", link({ view: "brokers" }, "All brokers"),
-        textTable(data.brokers.slice(0, 8).map(({ broker, state, leaders, replicas, "out of sync": behind }) =>
-          ({ broker, state, leaders, replicas, "out of sync": behind }))))),
+        textTable(data.brokers.map(({ broker, state, leaders, replicas, "out of sync": behind }) =>
+          ({ broker, state, leaders, replicas, "out of sync": behind })), { name: "brokers", whole: true, limit: 8 }))),
     card("Latest changes", link({ view: "history" }, "Whole history"), stepList(data.steps)),
   ];
 }
@@ -70,11 +91,12 @@ function replicaCount({ fewest_replicas, replicas }) {
 
 export async function topicsView(query, status) {
   const { topics, page } = await get("topics", query);
-  return card(plural(page.total, "topic"), status.canChange && actionButton("create"),
+  return card(plural(page.total, "topic"),
+    [chips("unhealthy", [["", "all"], ["1", "need attention"]]), status.canChange && actionButton("create")],
     table(topics.map(({ name, health, partitions, min_isr, ...counts }) => ({
       topic: topicLink(name), health: healthPills(health), partitions: number(partitions),
       replicas: replicaCount(counts), "min ISR": min_isr,
-    }))),
+    })), WORST_FIRST),
     pager(page),
     query.q && hint("Is a topic missing? ", link({ view: "history", topic: query.q }, "Search the history"), "."));
 }
@@ -82,7 +104,9 @@ export async function topicsView(query, status) {
 export async function tableView(query, status) {
   const { rows, page } = await get("table", query);
   const isConfigs = query.view === "configs";
-  return card(plural(page.total, ROW_NOUNS[query.view]), isConfigs && status.canChange && actionButton("brokerConfig"),
+  return card(plural(page.total, ROW_NOUNS[query.view]),
+    [query.view === "brokers" && chips("state", [["", "all"], ["fenced", "fenced"]]),
+      isConfigs && status.canChange && actionButton("brokerConfig")],
     rows.length ? textTable(rows) : empty(query.q ? "Nothing matches the search." : "There are none at this offset."),
     pager(page),
     isConfigs && hint("A topic's value overrides a broker's, which overrides that of all brokers. ", STATIC_CONFIGS));
@@ -97,7 +121,9 @@ export async function guardrailsView(query, status) {
     live && live.warnings.map((text) => el("div", { class: "card notice warn" }, `Warning: ${text}.`)),
     await tableView(query, status),
     live && card("Latest refusals", null,
-      live.refusals.length ? table(live.refusals.map(refusalRow)) : empty("Nothing was refused."),
+      live.refusals.length
+        ? table(live.refusals.map(refusalRow), { name: "refusals", whole: true })
+        : empty("Nothing was refused."),
       hint("Each controller remembers its last 20 until it restarts. The audit log has all, with their principals.")),
   ];
 }
@@ -117,11 +143,52 @@ export async function topicView(query, { canChange }) {
       el("span", { class: "hint spread" }, facts.join(" · "), " · id ", code(data.id)),
       canChange && ["alter", "config", "delete"].map((name) => actionButton(name, { topic }))),
     data.onsets.map(onsetCard),
-    card("Partitions", null, table(data.rows.map((row) => partitionRow(topic, row, canChange))), pager(data.page)),
-    configsCard(data.configs, query.defaults),
+    card("Partitions", null,
+      table(data.rows.map((row) => ({ ...partitionRow(row, canChange), topic: null })), WORST_FIRST), pager(data.page)),
+    configsCard(data.configs, query.defaults, canChange && ((config) => actionButton("config", { topic, ...config }, "Edit")),
+      ["A ", link({ view: "configs", q: "broker" }, "single broker"), " may have other defaults. "]),
     data.acl_count > 0 && card(`${plural(data.acl_count, "ACL")} on this topic`,
-      link({ view: "acls" }, "All ACLs"), textTable(data.acls)),
+      link({ view: "acls" }, "All ACLs"), textTable(data.acls, { name: "acls" })),
     changes,
+  ];
+}
+
+export async function partitionsView(query, { canChange }) {
+  const { rows, page } = await get("partitions", query);
+  const roles = [["", "any role"], ["leader", "leader"], ["follower", "follower"], ["out_of_sync", "out of sync"]];
+  return card(plural(page.total, "partition"),
+    [query.broker && chips("role", roles),
+      chips("health", [["", "any health"], ...CONDITIONS.map(([label, , health]) => [health, label])])],
+    rows.length ? table(rows.map((row) => partitionRow(row, canChange)), WORST_FIRST) : empty("No partition matches."),
+    pager(page));
+}
+
+export async function brokerView(query, status) {
+  const [{ facts, marks, configs, steps }, partitions] =
+    await Promise.all([get("broker", query), partitionsView(query, status)]);
+  const { broker } = facts;
+  const fact = (title, content) => content && [el("dt", {}, title), el("dd", {}, content)];
+  const count = (role, label, value, tone) => tile({ view: "broker", broker, role }, label, value, tone);
+  return [
+    el("div", { class: "two" },
+      el("section", { class: "card", id: "facts" }, el("dl", {},
+        ["state", "rack", "listeners", "epoch", "online directories", "cordoned directories"]
+          .map((title) => fact(title, cell(title, facts))),
+        fact("marks", marks.length
+          ? marks.map(({ name, effect }) =>
+            el("div", {}, link({ view: "guardrails", q: name }, pill(name, "warn")), " ", effect))
+          : "none"))),
+      el("div", { class: "tiles counts" },
+        count(null, "replicas", facts.replicas),
+        count("leader", "leaderships", facts.leaders),
+        count("out_of_sync", "replicas out of sync", facts["out of sync"], facts["out of sync"] !== "0" && "warn"))),
+    partitions,
+    configsCard(configs, query.defaults,
+      status.canChange && ((config) => actionButton("brokerConfig", { broker, ...config }, "Edit")), null,
+      status.canChange && actionButton("brokerConfig", { broker })),
+    card("Latest changes",
+      [link({ view: "compare", broker }, "Compare two moments"), link({ view: "history", broker }, "Whole history")],
+      stepList(steps)),
   ];
 }
 
@@ -133,27 +200,33 @@ function onsetCard({ tone, step }) {
     step && stepItem(step));
 }
 
-function partitionRow(topic, row, canChange) {
-  const { partition, replicas } = row;
+function partitionRow(row, canChange) {
+  const { topic, partition, leader, replicas } = row;
   const inSync = row.ISR.split(", ");
   const replica = (broker) => el("a", {
     class: `replica ${inSync.includes(broker) ? "" : "behind"}`,
     title: inSync.includes(broker) ? "in sync" : "out of sync",
-    href: address({ view: "history", broker }),
+    href: address({ view: "broker", broker }),
   }, broker);
   const actions = ["elect", row.adding || row.removing ? "cancel" : "reassign"];
   return {
     ...row,
+    topic: topicLink(topic),
+    leader: leader === "none" ? leader : brokerLink(leader),
     health: healthPills(row.health, false),
     replicas: replicas.split(", ").map(replica),
     actions: canChange && actions.map((name) => actionButton(name, { topic, partition, replicas })),
   };
 }
 
-function configsCard(configs, withDefaults) {
-  const shown = configs.filter((config) => withDefaults || !config.is_default);
-  return card("Configs", link({ defaults: withDefaults ? null : 1 }, withDefaults ? "Hide defaults" : "Show defaults"),
-    textTable(shown.map(({ key, value, source, overrides }) => ({ key, value, "comes from": source, overrides }))),
-    hint(!shown.length && "No config is set. ",
-      "A ", link({ view: "configs", q: "broker" }, "single broker"), " may have other defaults. ", STATIC_CONFIGS));
+function configsCard(configs, withDefaults, editButton, note, addButton) {
+  const rows = configs.filter((config) => withDefaults || !config.is_default)
+    .map(({ key, description, value, source, overrides, is_sensitive }) => ({
+      key, description, value, "comes from": source, overrides,
+      actions: editButton && !is_sensitive && editButton({ key, value }),
+    }));
+  return card("Configs",
+    [link({ defaults: withDefaults ? null : 1 }, withDefaults ? "Hide defaults" : "Show defaults"), addButton],
+    textTable(rows, { name: "configs", whole: true, initial: "key" }),
+    hint(!rows.length && "No config is set. ", note, STATIC_CONFIGS));
 }

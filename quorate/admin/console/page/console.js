@@ -1,7 +1,9 @@
 // The frame of the console: it follows the server's status and draws the view that the address names.
 
 import { el, errorBox, fill, get, themeButton } from "./base.js";
-import { guardrailsView, overviewView, tableView, topicView, topicsView } from "./cluster.js";
+import {
+  brokerView, guardrailsView, overviewView, partitionsView, tableView, topicView, topicsView,
+} from "./cluster.js";
 import { compareView, historyView, timeline } from "./history.js";
 import { card, code, empty, hint, pill } from "./parts.js";
 import { quorumView } from "./quorum.js";
@@ -14,8 +16,10 @@ const VIEWS = new Map(Object.entries({
   compare: { title: "Compare", draw: compareView, filters: true },
   quorum: { title: "Quorum", draw: quorumView, showsQuorum: true },
   topics: { title: "Topics", draw: topicsView, search: true },
-  topic: { draw: topicView },
+  topic: { under: "Topics", heading: ({ topic }) => topic, draw: topicView },
+  partitions: { title: "Partitions", draw: partitionsView, search: true },
   brokers: { title: "Brokers", draw: tableView, search: true },
+  broker: { under: "Brokers", heading: ({ broker = "" }) => `Broker ${broker}`, draw: brokerView, search: true },
   configs: { title: "Configs", draw: tableView, search: true },
   guardrails: { title: "Guardrails", draw: guardrailsView, search: true, showsQuorum: true },
   acls: { title: "ACLs", draw: tableView, search: true },
@@ -133,16 +137,16 @@ function reach({ start, trimmed, live, history_mb }) {
 
 function drawFrame(typedInto) {
   const [query, view] = [route(), currentView()];
-  const title = view.title ?? query.topic;
+  const title = view.title ?? view.heading(query);
   document.title = `${title} · Quorate console`;
   update("title", title);
   update("menu", [...VIEWS].map(([name, entry]) => entry.title && el("a", {
-    href: address({ view: name }), "aria-current": entry.title === (view.title ?? "Topics") && "page",
+    href: address({ view: name }), "aria-current": entry.title === (view.title ?? view.under) && "page",
   }, entry.title)));
   byId("filters").hidden = !view.filters;
   byId("from").hidden = query.view !== "compare";
   byId("time").classList.toggle("past", Boolean(query.at));
-  byId("search").placeholder = `Search ${view.search ? view.title : "Topics"}  ( / )`;
+  byId("search").placeholder = `Search ${view.search ? view.title ?? "this broker's topics" : "Topics"}  ( / )`;
   for (const input of document.querySelectorAll("main [name]")) {
     const value = query[input.name] ?? "";
     if (input.type === "checkbox") input.checked = Boolean(value);
@@ -155,7 +159,7 @@ function navigate(typedInto) {
   shown = route();
   const differs = (...keys) => keys.some((key) => before[key] !== shown[key]);
   drawFrame(typedInto);
-  if (differs("view", "topic", "at", "until", "start")) scrollTo(0, 0);
+  if (differs("view", "topic", "broker", "at", "until", "start")) scrollTo(0, 0);
   if (differs("source")) {
     status = null;
     polling.abort();
@@ -174,6 +178,17 @@ function onFilter({ target }) {
     history.replaceState(null, "", address({ [target.name]: value, start: null, until: null }));
   }
   navigate(target);
+}
+
+/** Opens the only result of a search, or the one with exactly that name. The page may still show earlier results. */
+async function onSearchKey({ key, isComposing }) {
+  const [query, searched] = [route(), location.hash];
+  if (key !== "Enter" || isComposing || !query.q || !status) return;
+  const results = el("div", {}, await currentView().draw(query, status).catch(() => null));
+  const links = [...results.querySelectorAll("[data-table=main] td:first-child")].map((cell) => cell.querySelector("a"));
+  const isSingle = new Set(links.map((result) => result?.hash)).size === 1 && !results.querySelector(".pager");
+  const chosen = isSingle ? links[0] : links.find((result) => result?.textContent === query.q.trim());
+  if (chosen && location.hash === searched) location.hash = chosen.hash;
 }
 
 function onMoment({ target }) {
@@ -214,6 +229,7 @@ async function follow() {
 
 byId("theme").append(themeButton());
 byId("search").addEventListener("input", onFilter);
+byId("search").addEventListener("keydown", onSearchKey);
 byId("filters").addEventListener("input", onFilter);
 byId("time").addEventListener("change", onMoment);
 addEventListener("hashchange", () => navigate());

@@ -1,9 +1,10 @@
 // Changes with their values before and after: the history, two moments compared, and the timeline.
 
 import { el, get } from "./base.js";
-import { card, empty, healthPills, hint, pager, plural, topicLink } from "./parts.js";
+import { brokerLink, card, empty, healthPills, hint, pager, plural, topicLink } from "./parts.js";
 import { go, link, route } from "./route.js";
 import { dateTime } from "./time.js";
+import { withUnit } from "./units.js";
 
 const NOUNS = { acl: "ACL", config: "Config of", partition: "Partitions of", quota: "Quota of" };
 const MARKS = { bad: "✕", warn: "!", good: "✓", "": "•" };
@@ -12,18 +13,19 @@ const TONES = { good: "healthy", warn: "under-replicated", bad: "leaderless or b
 function field([name, before, after]) {
   return el("span", { class: "field" },
     el("span", { class: "name" }, name), " ",
-    before && [el("del", {}, before), " "], "→ ",
-    after ? el("ins", {}, after) : el("i", {}, "none"), " ");
+    before && [el("del", {}, withUnit(name, before)), " "], "→ ",
+    after ? el("ins", {}, withUnit(name, after)) : el("i", {}, "none"), " ");
 }
 
 /** `span` is the pair of moments between which the change lies. */
 function changeItem({ kind, name, topic, verb, tone, health, lines, more }, span) {
   const showsAll = route().view === "compare" && route().topic === topic;
+  const subject = topic ? topicLink(topic, name) : kind === "broker" ? brokerLink(name) : name;
   return el("div", { class: `change ${tone}` },
     el("span", { class: "mark" }, MARKS[tone]),
     el("div", {},
       el("div", { class: "summary" },
-        NOUNS[kind] ?? kind, " ", el("b", {}, topic ? topicLink(topic, name) : name), ` ${verb} `,
+        NOUNS[kind] ?? kind, " ", el("b", {}, subject), ` ${verb} `,
         health && healthPills(health)),
       lines.map(({ label, fields, more_fields }) =>
         el("div", { class: "fields mono" }, label && el("span", {}, label, " "), fields.map(field),
@@ -37,7 +39,8 @@ export function stepItem({ first, last, time, changes, more }) {
   const span = { from: first - 1, at: last };
   const topics = [...new Set(changes.map((change) => change.topic).filter(Boolean))];
   const topic = route().view === "topic" ? route().topic : topics.length === 1 && topics[0];
-  const place = topic ? { view: "topic", topic } : { view: "overview" };
+  const { view, broker } = route();
+  const place = view === "broker" ? { view, broker } : topic ? { view: "topic", topic } : { view: "overview" };
   return el("article", { class: "step" },
     el("div", { class: "when" },
       el("time", {}, dateTime(time)),

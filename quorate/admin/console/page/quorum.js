@@ -2,13 +2,14 @@
 
 import { el, get, svg } from "./base.js";
 import { axis } from "./history.js";
-import { card, code, empty, hint, number, pill, plural, table } from "./parts.js";
+import { card, code, empty, hint, number, pill, plural, sortedAs, table } from "./parts.js";
 import { link } from "./route.js";
 import { dateTime, duration } from "./time.js";
 
 /** `words` has the names that `quorate quorum status` prints, where the JSON document keeps an older word. */
 const shown = (word, words) => words[word] ?? word;
 const stateTone = (state) => ({ "in step": "good", unreachable: "bad", silent: "bad", "no vote": "bad", "disk stalled": "bad" })[state] ?? "warn";
+const durationCell = (ms, suffix) => Number.isFinite(ms) && sortedAs(ms, duration(ms), suffix);
 
 export async function quorumView(query, status) {
   const live = !query.at && status.quorum;
@@ -18,7 +19,9 @@ export async function quorumView(query, status) {
     card("Leaders over time", null, leaderLanes(data, status)),
     samples.length > 1 && card("State, lag and disk speed of the voters", null, sampleLanes(samples, status.words)),
     card("Elections", null,
-      data.elections.length ? table(data.elections.toReversed().map(electionRow)) : empty("The history has none."),
+      data.elections.length
+        ? table(data.elections.toReversed().map(electionRow), { name: "elections", whole: true })
+        : empty("The history has none."),
       hint("The log does not record why an election began. Each reason is inferred from the records around it.")),
   ];
 }
@@ -35,11 +38,11 @@ function liveNodes({ leader_id, leader_epoch, high_watermark, nodes }, words) {
       state: pill(shown(node.state, words), stateTone(node.state)),
       "log end": node.log_end_offset,
       lag: number(node.lag),
-      "last fetch": node.last_fetch_ms_ago !== null && `${duration(node.last_fetch_ms_ago)} ago`,
-      "caught up": node.last_caught_up_ms_ago !== null && `${duration(node.last_caught_up_ms_ago)} ago`,
-      "median flush": duration(node.flush_median_ms),
+      "last fetch": durationCell(node.last_fetch_ms_ago, " ago"),
+      "caught up": durationCell(node.last_caught_up_ms_ago, " ago"),
+      "median flush": durationCell(node.flush_median_ms),
       address: node.address && code(node.address),
-    }))));
+    })), { whole: true }));
 }
 
 /** A log tells who led, never who leads. */
@@ -56,7 +59,7 @@ function electionRow({ time, offset, epoch, leader, votes, silence_ms, reason })
     epoch,
     leader,
     votes: votes.join(", "),
-    "no records for": silence_ms > 0 && duration(silence_ms),
+    "no records for": silence_ms > 0 && durationCell(silence_ms),
     reason,
   };
 }

@@ -1,0 +1,142 @@
+"""The console's lists of partitions, topics and config keys: what they select, and in which order."""
+
+import random
+import tracemalloc
+
+import pytest
+
+from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth
+from quorate.admin.console import config_views, partition_list, state_views
+from quorate.admin.console.query import Query
+from quorate.admin.console.state import Health
+from quorate.admin.errors import WrongUsage
+from quorate.metadata.configs.codes import Scope
+from quorate.metadata.configs.releases import KAFKA_3_9, KAFKA_4
+from quorate.metadata.image.configs import BROKER
+from tests.admin.console.logs import MIN_ISR, Log, config
+
+
+@pytest.fixture(scope="module")
+def window():
+    log, rng = Log(), random.Random(3)
+    log.create("deleted", 20)
+    for name, count in (("b", 100), ("c", 9), ("a", 30)):
+        log.create(name, count)
+        for index in range(count):
+            replicas = tuple(rng.sample([9, 10, 101, 102], rng.randint(1, 4)))
+            isr = replicas[rng.randrange(len(replicas)) :]
+            fields = {"leader": rng.choice([*isr, -1]), "adding_replicas": replicas[3:]}
+            log.write(log.change(name, index, replicas=replicas, isr=isr, **fields))
+    log.delete("deleted")
+    log.write(config("", MIN_ISR, "2", BROKER))
+    log.write(*(config(name, "retention.ms", ms) for name, ms in (("a", "100"), ("b", "-1"), ("c", "20"))))
+    return log.history().window()
+
+
+def all_partitions(window):
+    topics = window.steps[-1].state.image.topics
+    return {(topic.name, index): partition for topic in topics for index, partition in topic.partitions()}
+
+
+def listed(window, **parameters):
+    names = []
+    while True:
+        view = partition_list.partitions(Query(window, {**parameters, "start": str(len(names))}))
+        names += [(row["topic"], row["partition"]) for row in view["rows"]]
+        if len(names) >= view["page"]["total"]:
+            return names
+
+
+@pytest.mark.parametrize("sign", ["", "-"])
+@pytest.mark.parametrize("column", ["topic", "partition", "leader", "replicas", "ISR", "adding"])
+def test_the_pages_of_partitions_make_one_sorted_list(window, monkeypatch, column, sign):
+    monkeypatch.setattr(partition_list, "_SORTED_AT_ONCE", 4)
+    partitions = all_partitions(window)
+
+    def key(name):
+        others = {"topic": name, "partition": name[1], "adding": partitions[name].adding_replicas}
+        return others[column] if column in others else getattr(partitions[name], column.lower())
+
+    assert listed(window, sort=sign + column) == sorted(partitions, key=key, reverse=bool(sign))
+
+
+@pytest.mark.parametrize(("health", "condition"), [*zip(Health._fields, Condition, strict=False)])
+def test_a_tile_and_its_list_have_the_partitions_that_cluster_health_counts(window, health, condition):
+    expected = []
+    for name, partition in all_partitions(window).items():
+        topic, adding = TopicHealth(name="", id=None), len(partition.adding_replicas)
+        topic.add(Degraded(partition.leader >= 0, partition.replicas, partition.isr, adding, 2))
+        expected += [name] * topic.counts.get(condition, 0)
+
+    assert listed(window, health=health, sort="topic") == expected
+    assert getattr(state_views.overview(Query(window, {}))["health"], health) == len(expected) > 0
+
+
+def test_a_brokers_counts_are_the_lengths_of_its_lists(window):
+    held = {name: partition for name, partition in all_partitions(window).items() if 9 in partition.replicas}
+    facts = state_views.broker(Query(window, {"broker": "9"}))["facts"]
+    for role, count, expected in (
+        ("", "replicas", [*held]),
+        ("leader", "leaders", [name for name in held if held[name].leader == 9]),
+        ("out_of_sync", "out of sync", [name for name in held if 9 not in held[name].isr]),
+    ):
+        assert listed(window, broker="9", role=role, sort="topic") == expected
+        assert facts[count] == str(len(expected))
+    assert facts["state"] == "not registered"
+    assert listed(window, broker="9", q="C", sort="topic") == [name for name in held if name[0] == "c"]
+    assert listed(window, broker=str(2**40)) == []
+
+
+@pytest.mark.parametrize("name", ["sort", "health", "role", "broker", "start"])
+def test_an_unknown_filter_is_refused(window, name):
+    with pytest.raises(WrongUsage, match=name):
+        partition_list.partitions(Query(window, {"broker": "9", name: "count"}))
+
+
+def test_a_sorted_list_makes_no_object_for_each_partition():
+    log = Log()
+    log.create("wide", 8_000)
+    query = Query(log.history().window(), {"sort": "replicas", "start": "5000"})
+    tracemalloc.start()
+    try:
+        partition_list.partitions(query)
+        assert tracemalloc.get_traced_memory()[1] < 25 * 8_000
+    finally:
+        tracemalloc.stop()
+
+
+def test_tables_sort_numbers_by_value(window):
+    search = state_views.Search()
+    for order, names in (("partitions", "cab"), ("-partitions", "bac"), ("-topic", "cba")):
+        assert [topic["name"] for topic in search.topics(Query(window, {"sort": order}))["topics"]] == [
+            *names
+        ]
+    rows = search.table(Query(window, {"view": "configs", "sort": "value"}))["rows"]
+    assert [row["value"] for row in rows] == ["-1", "2", "20", "100"]
+    rows = [{"x": text} for text in ("", "0.25", "0.5", "999", "1,000", "broker 9", "Broker 10")]
+    assert Query(window, {"sort": "x"}).sorted_rows(rows[::-1]) == rows
+
+
+def test_the_editor_suggests_only_keys_that_it_can_set_on_the_resource(window):
+    keys = {
+        "retention.ms",
+        "log.retention.ms",
+        "listeners",
+        "log.dirs",
+        "sasl.jaas.config",
+        "ssl.keystore.type",
+    }
+    for resource, expected in (
+        ({"topic": ""}, {"retention.ms"}),
+        ({}, {"log.retention.ms"}),
+        ({"broker": "101"}, {"log.retention.ms", "listeners"}),
+    ):
+        suggested = config_views.editable_keys(Query(window, resource))["keys"]
+        assert keys & {entry["key"] for entry in suggested} == expected
+
+
+@pytest.mark.parametrize("release", [KAFKA_3_9, KAFKA_4])
+def test_every_dynamic_key_has_a_description(release):
+    keys = [key for key in release.topic_keys.values() if not key.hidden]
+    keys += [key for key in release.broker_keys.values() if key.scope is not Scope.READ_ONLY]
+    assert [key.name for key in keys if not key.sensitive and not config_views.description(key.name)] == []
