@@ -71,6 +71,8 @@ def _complete(
     default: Callable[..., list[Any]], line: Line, option: str, ctx: Any, incomplete: str
 ) -> list[Any]:
     given = {name: "".join(value) for name, value in line.given().items()}
+    if incomplete == ":" and line.tokens:  # it ends the last value, and bash replaces only the text after it
+        option, incomplete = line.name_of(line.tokens[-1]), ""
     kind = _kind_of(line, option, given)
     head = incomplete[: max(map(incomplete.rfind, ",:")) + 1]
     if line.path[:1] == ("guardrails",) and not option:
@@ -78,9 +80,10 @@ def _complete(
         kind = _GUARDRAILS.get(head)
     if kind is None or incomplete.startswith("-"):
         return default(ctx, incomplete)
-    if incomplete == ":":  # bash replaces only the text after it
-        head = incomplete = ""
-    listed = head.rpartition(",")[2].split(":") if option == "--replica-assignment" else head.split(",")
+    is_assignment = option == "--replica-assignment"
+    listed = (
+        (head or given.get(option, "")).rpartition(",")[2].split(":") if is_assignment else head.split(",")
+    )
     candidates = (head + name for name in _names(kind, given) if name not in listed)
     matches = sorted(text for text in candidates if text.startswith(incomplete))
     # The last match stays, or the shell would insert a prefix that only the first ones share.
