@@ -3,7 +3,6 @@ and the web libraries are imported on use.
 """
 
 import pathlib
-import sys
 from functools import partial
 from typing import Annotated
 
@@ -12,7 +11,7 @@ import typer
 from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.help_text import App
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer
+from quorate.admin.cli.output import Printer, say
 from quorate.admin.cli.page_options import NoBrowserOption, PortOption
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
@@ -61,7 +60,7 @@ def lab(
         with as_usage_error():
             state = from_text(text)
             if notice := version_notice(state):
-                sys.stderr.write(notice + "\n")
+                say(notice, err=True)
             find_step(menu, state)
         fragment = state.text()
     trio.run(partial(show, lab_site(menu), port=port, browser=not no_browser, fragment=fragment))

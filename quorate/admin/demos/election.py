@@ -16,8 +16,8 @@ from typing import Final, NamedTuple, TypeVar
 
 import attrs
 import trio
-import typer
 
+from quorate.admin.cli.output import say
 from quorate.admin.clusters.cluster import QuorateProcess
 from quorate.admin.clusters.ensemble import Ensemble, MemberProcess, plan_members, write_members
 from quorate.admin.clusters.readiness import READY_WITHIN_S
@@ -101,28 +101,26 @@ class _Demo:
             second, takeover_s = await self._kill_worker(first)
             pause_s = await self._kill_member(second)
         chapter("Summary")
-        typer.echo(
+        say(
             f"  the leading worker was killed: the next one led after {takeover_s:.1f} s, with a higher token"
         )
-        typer.echo(f"  the leading member was killed: writes paused for {pause_s * 1000:.0f} ms at most")
-        typer.echo(f"  {time.monotonic() - began:.1f} s in total; all processes and files were removed")
-        typer.echo("Next: `quorate zookeeper lock PATH -- COMMAND` runs any program in such a queue.")
+        say(f"  the leading member was killed: writes paused for {pause_s * 1000:.0f} ms at most")
+        say(f"  {time.monotonic() - began:.1f} s in total; all processes and files were removed")
+        say("Next: `quorate zookeeper lock PATH -- COMMAND` runs any program in such a queue.")
 
     async def _start_members(self) -> MemberProcess:
         chapter("1. Start an ensemble")
         leader = await self.ensemble.ready(within_s=READY_WITHIN_S)
         for member in self.ensemble.members.values():
             leads = "  <- leads" if member is leader else ""
-            typer.echo(f"  {member.name:<13} {member.files.address:<16} process {member.pid}{leads}")
-        typer.echo("The members speak ZooKeeper's protocol to clients, and replicate by Raft.")
+            say(f"  {member.name:<13} {member.files.address:<16} process {member.pid}{leads}")
+        say("The members speak ZooKeeper's protocol to clients, and replicate by Raft.")
         return leader
 
     async def _start_workers(self, leader: MemberProcess) -> int:
         """Starts three workers, and returns the fencing token of their first leader."""
         chapter("2. Three workers elect a leader")
-        typer.echo(
-            "Each is a process with quorate.Coordinator. Its kazoo client writes to a follower all the time."
-        )
+        say("Each is a process with quorate.Coordinator. Its kazoo client writes to a follower all the time.")
         followers = itertools.cycle(
             member for member in self.ensemble.members.values() if member is not leader
         )
@@ -148,13 +146,11 @@ class _Demo:
         dead.kill()
         await dead.wait()
         self.workers.remove(dead)
-        typer.echo(f"Its znode stays until its session of {SESSION_S:g} s expires.")
+        say(f"Its znode stays until its session of {SESSION_S:g} s expires.")
         leader = await self._show_leader()
         if leader.token <= first_token:
             raise Refused("The fencing token did not rise.", why=f"{first_token:#x}, then {leader.token:#x}")
-        typer.echo(
-            "The token has risen, so a store that remembers the highest one can refuse the former leader."
-        )
+        say("The token has risen, so a store that remembers the highest one can refuse the former leader.")
         return leader, leader.since - killed_at
 
     async def _kill_member(self, before: "_Leader") -> float:
@@ -165,7 +161,7 @@ class _Demo:
         dead.kill()
         await dead.wait()
         successor = await self.ensemble.ready(within_s=READY_WITHIN_S)
-        typer.echo(f"  {dead.name} is dead, and {successor.name} leads")
+        say(f"  {dead.name} is dead, and {successor.name} leads")
         elected_at = time.monotonic()
         await _until(
             lambda: all(len(worker.events("wrote", elected_at)) >= _WRITES_AFTER for worker in self.workers)
@@ -184,13 +180,11 @@ class _Demo:
                 if stayed_connected
                 else "was that member's client, and moved to another"
             )
-            typer.echo(f"  {worker.name} {how}; at most {pauses[-1] * 1000:.0f} ms between two writes")
+            say(f"  {worker.name} {how}; at most {pauses[-1] * 1000:.0f} ms between two writes")
         has_resigned = any(worker.events("lost") for worker in self.workers)
         if has_resigned or await self._show_leader() != before:
             raise Refused("The workers' leader has changed.")
-        typer.echo(
-            "The same worker leads, with the same token. The other members resent their clients' writes."
-        )
+        say("The same worker leads, with the same token. The other members resent their clients' writes.")
         return max(pauses)
 
     async def _show_leader(self) -> "_Leader":
@@ -207,7 +201,7 @@ class _Demo:
             )
         for name, znode in zip(names, queue, strict=True):
             role = f"<- leads, token {znode.stat.czxid:#x}" if znode is queue[0] else "waits"
-            typer.echo(f"  {ELECTION}/…{znode.path[-18:]}  {name}  {role}")
+            say(f"  {ELECTION}/…{znode.path[-18:]}  {name}  {role}")
         return _Leader(names[0], int(event.detail), event.at)
 
     async def _queue(self) -> list[Znode]:

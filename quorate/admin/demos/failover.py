@@ -13,6 +13,7 @@ import trio
 import typer
 
 from quorate.admin.cli.help_text import App
+from quorate.admin.cli.output import say
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.readiness import READY_WITHIN_S
@@ -96,12 +97,12 @@ class _Demo:
 
     async def _start(self, cluster: Cluster[NodeProcess]) -> NodeProcess:
         began = time.monotonic()
-        _print("3 controllers and 2 brokers start: five processes, each with its own directory and port.")
+        say("3 controllers and 2 brokers start: five processes, each with its own directory and port.")
         readiness = await cluster.ready(within_s=READY_WITHIN_S)
         for node in cluster.nodes.values():
             leads = "  <- leads" if node.files.id == readiness.active else ""
-            _print(f"  {node.name:<13} {node.files.address:<16} process {node.pid}{leads}")
-        _print(
+            say(f"  {node.name:<13} {node.files.address:<16} process {node.pid}{leads}")
+        say(
             f"After {time.monotonic() - began:.1f} s a leader is elected, the brokers are registered, and all nodes "
             "hold the same metadata."
         )
@@ -112,15 +113,15 @@ class _Demo:
     async def _write(self, writer: Writer) -> None:
         chapter("2. Write to it")
         for name, partitions in await create_topics(self._files):
-            _print(f"  created topic {name} with {plural(partitions, 'partition')}, 2 replicas each")
-        _print(
+            say(f"  created topic {name} with {plural(partitions, 'partition')}, 2 replicas each")
+        say(
             f"A client changes a config of topic {TOPIC} through a broker, one change after another. A change counts "
             "when it is\nacknowledged: a majority of the controllers has it on disk."
         )
         writer.go()
         await trio.sleep(_WRITE_BEFORE_S)
         p50, p99 = writer.latencies_ms()
-        _print(
+        say(
             f"  {len(writer.acknowledged)} changes in {_WRITE_BEFORE_S:g} s, one at a time: "
             f"p50 {p50:.1f} ms, p99 {p99:.1f} ms"
         )
@@ -143,10 +144,10 @@ class _Demo:
             (watch.found_at - killed_at, watch.new_leader_text()),
             (gap_s, "the client's next change is acknowledged"),
         ]
-        _print("Time since the kill, and what happened:")
+        say("Time since the kill, and what happened:")
         for at, text in sorted(events):
-            _print(f"  at {_ms(max(0.0, at))}  {text}")
-        _print(
+            say(f"  at {_ms(max(0.0, at))}  {text}")
+        say(
             "The failover is fast because a killed process closes its connections. A follower whose connection is "
             "refused\nsuspects its leader, sends pre-votes (so that a short interruption changes nothing), and becomes "
             "a candidate."
@@ -161,11 +162,11 @@ class _Demo:
         await dead.start()
         offset = await replicated_to(self._files, [dead.files.id], within_s=READY_WITHIN_S)
         await cluster.ready(within_s=READY_WITHIN_S)
-        _print(
+        say(
             f"  process {dead.pid}: reads its log, finds the new leader, fetches what it missed (up to offset "
             f"{offset})"
         )
-        _print(
+        say(
             f"After {time.monotonic() - began:.1f} s it is an ordinary follower. The client kept writing meanwhile "
             f"({len(writer.acknowledged) - missed} changes)."
         )
@@ -180,38 +181,34 @@ class _Demo:
                 f"{plural(len(missing), 'acknowledged change')} missing from the log.",
                 why=f"the first one set {TOPIC} to {missing[0]}",
             )
-        _print(f"  all {len(acknowledged)} acknowledged changes are in the committed log")
+        say(f"  all {len(acknowledged)} acknowledged changes are in the committed log")
         if writer.retries:
-            _print(
+            say(
                 f"  ({plural(writer.retries, 'change')} had no response when the leader was killed: "
                 "the client retried)"
             )
         for broker, value in (await values_at_brokers(self._files)).items():
             if value != acknowledged[-1]:
                 raise Refused(f"{broker} returns {value}, but {acknowledged[-1]} was acknowledged last.")
-            _print(f"  {broker} returns the last one: {value}")
+            say(f"  {broker} returns the last one: {value}")
         all_ids = [node.files.id for node in cluster.nodes.values()]
         return Offset(await replicated_to(self._files, all_ids, within_s=READY_WITHIN_S) - 1)
 
     def _check_disks(self, offset: Offset) -> None:
-        _print("All nodes are stopped. The metadata images on their disks:")
+        say("All nodes are stopped. The metadata images on their disks:")
         digests = {}
         for node in self._files.nodes:
             digests[node.name] = digest(LogFiles.at(node.data).image(offset)).hex()
-            _print(f"  {node.name:<13} at offset {offset}: digest {digests[node.name][:16]}…")
+            say(f"  {node.name:<13} at offset {offset}: digest {digests[node.name][:16]}…")
         if len(set(digests.values())) != 1:
             raise Refused("The nodes' disks hold different metadata.", why=str(digests))
 
     def _summarize(self, writer: Writer, leader: NodeProcess, gap_s: float) -> None:
         chapter("Summary")
-        _print(f"  {len(writer.acknowledged)} changes acknowledged, 0 lost, same metadata on all five disks")
-        _print(f"  leader {leader.files.id} killed; the client waited {_ms(gap_s).strip()} for the next one")
-        _print(f"  {time.monotonic() - self._began:.1f} s in total; all processes and files were removed")
-        _print("Next: `quorate dev --dir DIR` runs such a cluster until you stop it.")
-
-
-def _print(text: str) -> None:
-    typer.echo(text)
+        say(f"  {len(writer.acknowledged)} changes acknowledged, 0 lost, same metadata on all five disks")
+        say(f"  leader {leader.files.id} killed; the client waited {_ms(gap_s).strip()} for the next one")
+        say(f"  {time.monotonic() - self._began:.1f} s in total; all processes and files were removed")
+        say("Next: `quorate dev --dir DIR` runs such a cluster until you stop it.")
 
 
 def _ms(seconds: float) -> str:

@@ -16,7 +16,7 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.output import announce
+from quorate.admin.cli.output import announce, say
 from quorate.admin.clusters import kafka_distribution, migrating_kafka
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.migrating_kafka import (
@@ -103,7 +103,7 @@ class _Demo:
         await self._convert()
         await self._start()
         await self._resume_clients()
-        typer.echo(
+        say(
             f"\nKafka {self.old.version} on ZooKeeper became Kafka {self.new.version} on a quorum, on the same disks, "
             f"in {time.monotonic() - self.began:.0f} s. The group read each of {len(self.written):,} orders once."
         )
@@ -186,8 +186,8 @@ class _Demo:
             self._print(f"$ quorate {line}")
         output = await output_of([*QUORATE, *line.split()], f"`quorate {line}`", self.cluster.directory)
         if shown:
-            typer.echo(textwrap.indent(output.rstrip(), "    "))
+            say(textwrap.indent(output.rstrip(), "    "))
         return output
 
     def _print(self, text: str) -> None:
-        typer.echo(f"  {text}")
+        say(f"  {text}")

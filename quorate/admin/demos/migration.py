@@ -15,6 +15,7 @@ import trio
 import typer
 
 from quorate.admin.cli.make_command import refuse_dash
+from quorate.admin.cli.output import say
 from quorate.admin.clusters.ensemble import MAX_MEMBERS
 from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.clusters.zookeeper_cluster import SESSION_MS
@@ -80,7 +81,7 @@ class _Demo:
     began: float = attrs.Factory(time.monotonic)
 
     async def run(self) -> None:
-        typer.echo(page.KAFKA_NOTICE)
+        say(page.KAFKA_NOTICE)
         self._chapter("From ZooKeeper to the quorum")
         with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
             async with parts.running_deployment(directory, ports, self.members) as deployment:
@@ -311,7 +312,7 @@ class _Demo:
         ]
         self.report.add_comparison(rows)
         for line in page.table(rows).lines():
-            typer.echo(f"    {line}")
+            say(f"    {line}")
 
     def _chapter(self, title: str) -> None:
         """Begins a part of the demo, and its first step, whose duration includes the start of the processes."""
@@ -324,11 +325,11 @@ class _Demo:
 
     def _print(self, text: str) -> None:
         self.report.add_text(text)
-        typer.echo(f"  {text}")
+        say(f"  {text}")
 
     def _summarize(self) -> None:
         took = time.monotonic() - self.began
         self.path.write_text(self.report.html(took), encoding="utf-8")
-        typer.echo(
+        say(
             f"\nMigration and rollback succeeded, in {took:.0f} s. No acknowledged change was lost. Report: {self.path}"
         )

@@ -1,11 +1,13 @@
 """Signal handling, timeouts, errors and headings that all demos share."""
 
+import sys
 from collections.abc import Awaitable, Callable
 
 import trio
 import typer
 
 from quorate.admin.cli.explain import translate
+from quorate.admin.cli.output import fitted
 from quorate.admin.clusters.cluster import stop_on_signals
 from quorate.admin.errors import Interrupted, Refused
 from quorate.admin.process import stop_signals
@@ -51,4 +53,4 @@ def demo_failure(failure: Exception, timeout_s: float) -> ExplainedError:
 
 def chapter(title: str) -> None:
     typer.echo()
-    typer.echo(typer.style(title, bold=True))
+    typer.echo(typer.style(fitted(title, sys.stdout), bold=True))

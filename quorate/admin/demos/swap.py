@@ -18,7 +18,7 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.output import announce
+from quorate.admin.cli.output import announce, say
 from quorate.admin.clusters import kafka_distribution, migrating_kafka
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.migrating_kafka import MigratingKafkaCluster, Release, output_of
@@ -96,7 +96,7 @@ class _Demo:
             with trio.CancelScope(shield=True):
                 await self._client.wait()
         ledger.check()
-        typer.echo(
+        say(
             f"  All {len(ledger.written):,} acknowledged orders and {len(ledger.created):,} topics are there. "
             f"No broker was restarted. It took {time.monotonic() - self._began:.0f} s."
         )
@@ -111,7 +111,7 @@ class _Demo:
             self._configure(broker, "broker", "PLAINTEXT", _SMALL_BROKER)
             await self._format_kafka(broker)
         await cluster.start_kafka(self._release, [*cluster.controllers, *cluster.brokers])
-        typer.echo(f"  A static quorum of three controllers, and two brokers, run in {cluster.directory}.")
+        say(f"  A static quorum of three controllers, and two brokers, run in {cluster.directory}.")
 
     def _configure(self, server: ServerFiles, role: str, listener: str, more: dict[str, str]) -> None:
         node_settings = {
@@ -169,9 +169,7 @@ class _Demo:
 
     async def _report_writes(self, state: str) -> None:
         ledger = await self._client.wait_for_writes()
-        typer.echo(
-            f"  {state} Acknowledged so far: {len(ledger.written):,} orders, {len(ledger.created):,} topics."
-        )
+        say(f"  {state} Acknowledged so far: {len(ledger.written):,} orders, {len(ledger.created):,} topics.")
 
     async def _format_kafka(self, server: ServerFiles) -> None:
         line = f"format --config {self._relative(server.config)} --cluster-id {self._cluster_id}"
@@ -190,4 +188,4 @@ class _Demo:
 
     def _show(self, text: str) -> None:
         if self._shows_commands:
-            typer.echo(textwrap.indent(text, "  "))
+            say(textwrap.indent(text, "  "))

@@ -8,7 +8,7 @@ from typing import Annotated
 import trio
 import typer
 
-from quorate.admin.cli.output import Printer
+from quorate.admin.cli.output import Printer, say
 from quorate.admin.cli.tree_command import tree_command
 from quorate.admin.clusters.migrate_rehearsal import Rehearsal, rehearse_migration
 from quorate.admin.commands.migrate.claim import ReplaceOption, parse_claim
@@ -38,7 +38,7 @@ def rehearse(
 
     def report(message: str) -> None:
         if printer.is_text:
-            typer.echo(message, err=True)
+            say(message, err=True)
 
     secret = next(iter(loaded.secrets), None)
     claim = parse_claim(replace)

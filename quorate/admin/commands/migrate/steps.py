@@ -17,6 +17,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.command_line import with_target
 from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.options import AcceptOption, YesOption
+from quorate.admin.cli.output import say
 from quorate.admin.client.results import check_response
 from quorate.admin.commands.migrate.claim import ReplaceOption, parse_claim
 from quorate.admin.errors import Refused
@@ -266,7 +267,7 @@ async def _status_with_estimate(session: CommandSession, step: str, accepted: st
 
 def _print_progress(session: CommandSession, message: str) -> None:
     if session.printer.is_text:
-        typer.echo(message, err=True)
+        say(message, err=True)
 
 
 _STATES_BEFORE: Final[Mapping[str, tuple[str, ...]]] = {

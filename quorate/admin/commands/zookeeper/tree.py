@@ -6,7 +6,6 @@ They connect to a running ensemble. All but `load` can read a server's data dire
 import base64
 import gzip
 import pathlib
-import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Annotated, Any, Concatenate, Final, ParamSpec
 
@@ -16,7 +15,7 @@ import typer
 
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import CommandConfigOption, OutputOption
-from quorate.admin.cli.output import OutputFormat, Printer, warn
+from quorate.admin.cli.output import OutputFormat, Printer, announce, warn
 from quorate.admin.cli.running_note import note_running
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
@@ -172,7 +171,7 @@ def _run_connected(common: dict[str, Any], use: Callable[[KazooZooKeeper], Await
 
 def _stored_tree(printer: Printer, path: pathlib.Path) -> StoredTree:
     if not (path / META_PROPERTIES).exists() and (logs := traced_directory(RealFiles(), path)):
-        sys.stderr.write(f"note: the member of {path} has its log in {printable(str(logs))}\n")
+        announce(f"note: the member of {path} has its log in {printable(str(logs))}")
         path = logs
     with printer.progress("Reading the log"):
         tree = read_state(path, printer.warn).tree
