@@ -196,13 +196,13 @@ class ClusterClient:
         self._own_cluster: OwnCluster | None = None
         self._identified: dict[Address, Connection] = {}
         """The connections that are known to lead to this client's cluster."""
-        self.on_first_contact: Callable[[Address, str | None], None] | None = None
-        """Is called once, with the address and cluster id of the first node that is reached, before any write."""
+        self.on_first_contact: Callable[[str | None, Address], None] | None = None
+        """Is called once, with the cluster id and address of the first node that is reached, before any write."""
 
     def _report_contact(self, address: Address, cluster_id: str | None) -> None:
         callback, self.on_first_contact = self.on_first_contact, None
         if callback is not None:
-            callback(address, cluster_id)
+            callback(cluster_id, address)
 
     async def call_controller(self, request: Any, timeout_ms: int) -> Any:
         """Sends a request to the active controller, directly or through a broker that forwards.

@@ -22,13 +22,11 @@ import typer
 
 from quorate.admin.cli import command_line, connection, options
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
-from quorate.admin.cli.output import Printer, announce, warn
+from quorate.admin.cli.output import Printer, warn
 from quorate.admin.cli.target import PROFILE_VARIABLE
 from quorate.admin.client.session import Session, open_session
-from quorate.admin.text.wording import printable
 from quorate.admin.timeouts import timeout_ms
 from quorate.library.cluster.access import ClientSettings
-from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import ClientSecurity
 from quorate.network.failures import CallFailed
@@ -73,21 +71,14 @@ def cluster_command(
             async with command_session(printer, common) as session:
                 if command_line.is_destructive():
                     profile = connection.target_of(common).profile
-                    session.client.on_first_contact = functools.partial(_name_cluster, profile)
+                    session.client.on_first_contact = functools.partial(
+                        connection.name_cluster, profile=profile
+                    )
                 await function(session, **arguments)  # type: ignore[call-arg]  # the parser passes the parameters of P
 
         trio.run(main)
 
     return make_command(function, CLUSTER_OPTIONS, run)
-
-
-def _name_cluster(profile: str | None, address: Address, cluster_id: str | None) -> None:
-    identity = f"id {printable(cluster_id or 'unknown')}"
-    announce(
-        f"Cluster: {address}, {identity}"
-        if profile is None
-        else f"Cluster: profile {profile}, {address}, {identity}"
-    )
 
 
 def with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:

@@ -7,8 +7,10 @@ from typing import Any
 
 import attrs
 
+from quorate.admin.cli.output import announce
 from quorate.admin.cli.target import BOOTSTRAP_VARIABLE, PROFILE_VARIABLE, Target, choose_target
 from quorate.admin.errors import WrongUsage, option_value
+from quorate.admin.text.wording import printable
 from quorate.library.cluster.access import ClientSettings
 from quorate.library.reporting import Warn
 from quorate.network.addresses import Address, parse_server, parse_servers
@@ -67,6 +69,12 @@ def settings_in(command_config: pathlib.Path | None, warn: Warn) -> ClientSettin
     from quorate.library.cluster.client_settings import load_client_settings
 
     return load_client_settings(command_config, warn)
+
+
+def name_cluster(cluster_id: str | None, address: Address | None = None, profile: str | None = None) -> None:
+    """Prints which cluster a destructive command changes. One that changes files knows only the id."""
+    parts = (profile and f"profile {profile}", address, f"id {printable(cluster_id or 'unknown')}")
+    announce(f"Cluster: {', '.join(str(part) for part in parts if part)}")
 
 
 def unused_profile_warnings(target: Target) -> list[str]:

@@ -375,7 +375,7 @@ def test_revert_without_a_backup_refuses_while_a_controller_listens(run, convert
 
     ran = run(f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json")
 
-    assert (ran.code, ran.err.split(",")[0]) == (1, "Controller 100 is running")
+    assert (ran.code, ran.messages.split(",")[0]) == (1, "Controller 100 is running")
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ from typing import Annotated
 import attrs
 import typer
 
+from quorate.admin.cli.connection import name_cluster
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Document, Printer
 from quorate.admin.cli.tree_command import ZooKeeperConfigOption
@@ -77,6 +78,7 @@ def prepare(
     if fixed := [key for key in FIXED_KEYS if key in choices.settings]:
         raise WrongUsage(f"--set cannot change {fixed[0]}.", why="the prepared directories depend on it")
     config, loaded_manifest = pathlib.Path(os.path.abspath(server_properties)), read_manifest(manifest)
+    name_cluster(loaded_manifest.cluster_id)
     ensemble = BrokersZooKeeper(printer.warn, config, zookeeper, zookeeper_config)
     failure_message = "ZooKeeper cannot tell whether the manifest is of the last attempt"
     tree = ensemble.ask(failure_message, read_claim)

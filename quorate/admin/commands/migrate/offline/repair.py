@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from quorate.admin.cli.connection import name_cluster
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Document, Printer
 from quorate.admin.commands.migrate.offline_options import DryRunOption, LostBrokerOption, ManifestOption
@@ -70,6 +71,7 @@ def repair(
     broker is repaired.
     """
     loaded_manifest = read_manifest(manifest)
+    name_cluster(loaded_manifest.cluster_id)
     request = RepairRequest(
         configs=[pathlib.Path(os.path.abspath(config)) for config in configs],
         manifest=loaded_manifest,

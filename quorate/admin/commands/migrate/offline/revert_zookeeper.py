@@ -11,6 +11,7 @@ import attrs
 import trio
 
 from quorate.admin.backups.backup import read_backup
+from quorate.admin.cli.connection import name_cluster
 from quorate.admin.cli.output import Printer, warn
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.commands.migrate.offline.newer_quorum import (
@@ -63,6 +64,7 @@ def revert_zookeeper(
     """Plans the rollback, performs it unless this is a dry run, and prints the result."""
     check_hosts(zookeeper)
     loaded_manifest = read_manifest(manifest)
+    name_cluster(loaded_manifest.cluster_id)
     broker_secrets = [] if backup is None else list(_secrets(loaded_manifest, configs))
     request = RollbackRequest(
         manifest=loaded_manifest,
