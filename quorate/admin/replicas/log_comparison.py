@@ -16,6 +16,7 @@ from quorate.admin.client.session import Session
 from quorate.admin.replicas.epoch_search import Search, divergence, last_epoch
 from quorate.admin.replicas.replica_queries import Replica, ReplicaQueries
 from quorate.admin.replicas.unlisted import read_unlisted
+from quorate.admin.text.broker_state import FENCED
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
@@ -141,7 +142,7 @@ async def compare_logs(
             return ReplicaLog(broker=broker, problem="a lightweight broker has no log")
         log = logs[broker, partition]
         if broker in fenced:
-            return attrs.evolve(log, is_online=False, problem="fenced" if log.problem else None)
+            return attrs.evolve(log, is_online=False, problem=FENCED if log.problem else None)
         return attrs.evolve(log, is_online=False) if broker in shutting_down else log
 
     comparisons = {

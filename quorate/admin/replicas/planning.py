@@ -29,6 +29,7 @@ from quorate.admin.replicas.requests import is_ongoing
 from quorate.admin.replicas.state import MoveState
 from quorate.admin.replicas.unlisted import BrokerStatus
 from quorate.admin.replicas.view import Move, View
+from quorate.admin.text.broker_state import FENCED
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
 from quorate.metadata.records import NO_LEADER
@@ -156,7 +157,7 @@ class Planner:
                 raise outside_plan(f"target broker {broker_names(cordoned)} has been cordoned")
             if marked := down & view.no_replicas:
                 raise outside_plan(f"target broker {broker_names(marked)} has been marked no.replicas")
-            status = "fenced, or lacks the listener of --bootstrap" if down & view.unlisted else "fenced"
+            status = f"{FENCED}, or lacks the listener of --bootstrap" if down & view.unlisted else FENCED
             if trio.current_time() >= deadline_s:
                 raise outside_plan(f"target broker {broker_names(down)} is {status}")
             if down != announced:
