@@ -66,7 +66,10 @@ def _index() -> str:
         _HEAD,
         f"| Command | Purpose |\n|---|---|\n{groups}",
         "## Common options",
-        "Each command's section says which of these it accepts.",
+        (
+            "Each command's section says which of these it accepts. `--json` is short for `--output json`.\n"
+            "Every command also accepts `--debug`, which prints a stack trace with an error."
+        ),
         _table("Option", _common_options()).replace("](../", "]("),
         _GENERATED,
     ]

@@ -199,7 +199,7 @@ def test_an_empty_variable_is_unset_and_a_blank_one_is_invalid(line, variable, v
 
 def test_the_manual_and_the_deployment_files_pass_no_empty_or_repeated_value():
     top = pathlib.Path(__file__).parents[3]
-    files = [*top.glob("*.md"), *top.glob("docs/*.md"), *top.glob("configs/deploy/**/*")]
+    files = [*top.glob("*.md"), *top.glob("docs/**/*.md"), *top.glob("configs/deploy/**/*")]
     skipped = ("CHANGELOG.md", "upgrading.md")  # they quote refused lines
     text = "\n".join(
         file.read_text(errors="replace") for file in files if file.is_file() and file.name not in skipped

@@ -60,7 +60,7 @@ def test_help_of_each_group_matches_its_golden_text(group):
 @pytest.mark.parametrize("group", app.GROUPS, ids=lambda group: group.name)
 def test_every_summary_in_a_list_of_subcommands_begins_like_shows(group):
     for path, text in _texts(group.name, group.load(), _root_context()):
-        listed = text.partition("\nCommands:\n")[2]
+        listed = text.partition("\nCommands:\n")[2].partition("\nExamples:\n")[0]
         verbs = re.findall(r"^  [\w-]+ +(\S+?),? ", listed, re.MULTILINE)
 
         assert [verb for verb in verbs if not verb.endswith("s")] == [], path
