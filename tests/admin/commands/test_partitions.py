@@ -61,7 +61,7 @@ def test_reassign_execute_warns_of_an_offline_replica_and_still_prints_its_json(
 
     assert ran.code == 0
     assert json.loads(ran.out)["partitions"] == [{"topic": "t", "partition": 0, "error": None}]
-    assert ran.err.startswith("warning: broker 102 keeps its replica of t-0, which is offline")
+    assert ran.messages.startswith("warning: broker 102 keeps its replica of t-0, which is offline")
 
 
 @pytest.mark.e2e
