@@ -33,7 +33,7 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
     ("words", "code", "packages", "ours"),
     [
         (("--version",), 0, set(), 5),
-        (("--help",), 0, _PARSER, 20),
+        (("--help",), 0, _PARSER, 21),
         (("storage", "random-uuid"), 0, _PARSER, 28),
         (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 89),
         (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 94),

@@ -76,7 +76,7 @@ OPTIONS = {
     for name, command in commands().items()
     if not name.startswith(NEED_MORE)
 }
-OF_KAFKA = [name for name, options in OPTIONS.items() if "--bootstrap" in options]
+OF_KAFKA = [name for name, options in OPTIONS.items() if "--profile" in options]
 OF_ZOOKEEPER = [
     name
     for name, options in OPTIONS.items()
