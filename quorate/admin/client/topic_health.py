@@ -93,7 +93,7 @@ class TopicScan:
         cursor: Cursor | None = None
         unfinished: dict[str, TopicHealth] = {}
         while True:
-            page, cursor = await self._read_page(cursor)
+            page, cursor = await _read_page(self._session, cursor)
             topics = [topic for topic in page if is_wanted(topic.name) and _exists(topic)]
             for topic in topics:
                 if topic.name not in unfinished:
@@ -111,38 +111,8 @@ class TopicScan:
             if cursor is None:
                 return
 
-    async def _read_page(self, cursor: Cursor | None) -> tuple[Sequence[Any], Cursor | None]:
-        """Returns the topics of a page, and the next cursor.
-
-        Metadata supplies the rest at once if the broker has no pages, as in ZooKeeper mode. It also confirms an empty
-        page, which is the only way for DescribeTopicPartitions to report that a listing has failed.
-        """
-        try:
-            page = await self._session.read(DescribeTopicPartitionsRequest(topics=(), cursor=cursor))
-        except RequestRejected as error:
-            if error.code is not ErrorCode.unsupported_version:
-                raise
-        else:
-            if page.topics:
-                return page.topics, page.next_cursor
-        response = await self._session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-        start = ("", 0) if cursor is None else (cursor.topic_name, cursor.partition_index)
-        return [
-            attrs.evolve(
-                topic,
-                partitions=[part for part in topic.partitions if (topic.name, part.partition_index) >= start],
-            )
-            for topic in response.topics
-            if topic.name >= start[0]
-        ], None
-
     async def _count_degraded(self, topics: Sequence[Any], health: dict[str, TopicHealth]) -> None:
-        degraded = [
-            (topic.name, part)
-            for topic in topics
-            for part in topic.partitions
-            if part.leader_id < 0 or len(part.isr_nodes) < len(part.replica_nodes)
-        ]
+        degraded = [(topic.name, part) for topic in topics for part in topic.partitions if _is_degraded(part)]
         if not degraded:
             return
         self._brokers = self._brokers or await read_brokers(self._session)
@@ -179,6 +149,51 @@ class TopicScan:
             for part in topic.partitions
             if part.error_code is ErrorCode.listener_not_found
         }
+
+
+async def read_topic_names(session: Session, *, only_degraded: bool) -> list[str]:
+    """Returns the sorted names of all topics, or of those with a degraded partition."""
+    names: set[str] = set()
+    cursor: Cursor | None = None
+    while True:
+        page, cursor = await _read_page(session, cursor)
+        names.update(
+            topic.name
+            for topic in page
+            if _exists(topic) and (not only_degraded or any(map(_is_degraded, topic.partitions)))
+        )
+        if cursor is None:
+            return sorted(names)
+
+
+async def _read_page(session: Session, cursor: Cursor | None) -> tuple[Sequence[Any], Cursor | None]:
+    """Returns the topics of a page, and the next cursor.
+
+    Metadata supplies the rest at once if the broker has no pages, as in ZooKeeper mode. It also confirms an empty
+    page, which is the only way for DescribeTopicPartitions to report that a listing has failed.
+    """
+    try:
+        page = await session.read(DescribeTopicPartitionsRequest(topics=(), cursor=cursor))
+    except RequestRejected as error:
+        if error.code is not ErrorCode.unsupported_version:
+            raise
+    else:
+        if page.topics:
+            return page.topics, page.next_cursor
+    response = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    start = ("", 0) if cursor is None else (cursor.topic_name, cursor.partition_index)
+    return [
+        attrs.evolve(
+            topic,
+            partitions=[part for part in topic.partitions if (topic.name, part.partition_index) >= start],
+        )
+        for topic in response.topics
+        if topic.name >= start[0]
+    ], None
+
+
+def _is_degraded(partition: Any) -> bool:
+    return bool(partition.leader_id < 0 or len(partition.isr_nodes) < len(partition.replica_nodes))
 
 
 def _exists(topic: Any) -> bool:

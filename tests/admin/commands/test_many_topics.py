@@ -26,10 +26,11 @@ def test_all_topics_are_described_in_parts(ask, settled, monkeypatch):
     monkeypatch.setattr(Session, "read", counting)
 
     assert ask("topics describe --under-replicated") == (0, {"topics": []})
-    assert (of_partitions, of_configs) == ([ITEMS_PER_READ, 1], [])
+    assert (of_partitions, of_configs) == ([0], [])  # one page of all topics
     described = ask("topics describe")[1]["topics"]
     assert [(topic["name"], topic["configs"]) for topic in described] == [
         (name, {"retention.ms": "5"}) for name in names
     ]
+    assert of_partitions == [0, 0, ITEMS_PER_READ, 1]
     assert ask("configs describe --entity-type topics")[0] == 0
     assert of_configs == [ITEMS_PER_READ, 1] * 2

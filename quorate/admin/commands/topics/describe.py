@@ -16,6 +16,7 @@ from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.min_isr import UNKNOWN_MIN_ISR, BrokerDefaults, Setting, read_defaults, settings_in
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
+from quorate.admin.client.topic_health import read_topic_names
 from quorate.admin.errors import Refused, option_value
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
@@ -84,7 +85,9 @@ async def describe_topics(
     if_exists: IfExists = False,
 ) -> None:
     """Describes all topics, or the given ones."""
-    topic_names = await _names_to_describe(session, topic, topic_id, if_exists=if_exists)
+    topic_names = await _names_to_describe(
+        session, topic, topic_id, if_exists=if_exists, only_degraded=under_replicated or unavailable
+    )
     adding = await try_read_adding_replicas(session) if under_replicated else {}
     needs_min_isr = under_min_isr or at_min_isr
     defaults = await read_defaults(session, await read_brokers(session)) if needs_min_isr else None
@@ -150,15 +153,19 @@ def _print_described(
 
 
 async def _names_to_describe(
-    session: CommandSession, topics: list[str] | None, topic_ids: list[str] | None, *, if_exists: bool
+    session: CommandSession,
+    topics: list[str] | None,
+    topic_ids: list[str] | None,
+    *,
+    if_exists: bool,
+    only_degraded: bool,
 ) -> list[str]:
     if topics:
         return await expand_patterns(session, parsing.names(topics), if_exists=if_exists)
-    request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
-    if topic_ids:
-        requested = tuple(MetadataRequestTopic(topic_id=_id(text)) for text in parsing.names(topic_ids))
-        request = attrs.evolve(request, topics=requested)
-    response = await session.read(request)
+    if not topic_ids:
+        return await read_topic_names(session, only_degraded=only_degraded)
+    requested = tuple(MetadataRequestTopic(topic_id=_id(text)) for text in parsing.names(topic_ids))
+    response = await session.read(MetadataRequest(topics=requested, allow_auto_topic_creation=False))
     absent = [topic for topic in response.topics if topic.error_code is not ErrorCode.none]
     if absent:
         raise Refused(
