@@ -71,7 +71,7 @@ def _broker_page(filled: pathlib.Path) -> dict[str, float]:
             while get("status")["loading"]:
                 time.sleep(0.1)
             load_seconds = time.perf_counter() - began
-            broker = get("overview")["brokers"][0]["id"]
+            broker = get("overview")["brokers"][0]["broker"]
             began = time.perf_counter()
             get(f"broker?broker={broker}")
             get(f"partitions?broker={broker}")

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 from quorate.admin.cli.command_line import related
 from quorate.admin.client.topic_health import Condition
 from quorate.admin.commands.cluster.survey import Survey
+from quorate.admin.text.broker_state import FENCED
 from quorate.admin.text.wording import first_names, plural, printable
 
 _MAX_IDS: Final = 5
@@ -45,7 +46,7 @@ def _broker_problem(survey: Survey) -> Iterator[Problem]:
         if len(ids) == 1
         else f"brokers {first_names([*map(str, ids)], _MAX_IDS)} are {state}"
         for ids, state in (
-            (_fenced(survey), "fenced"),
+            (_fenced(survey), FENCED),
             (_unlisted(survey), "assigned replicas, but not listed"),
         )
         if ids

@@ -139,7 +139,8 @@ def _print_described(
             if description.partitions or description.topic.error_code is not ErrorCode.none
         ]
     good = [description for description in shown if description.topic.error_code is ErrorCode.none]
-    parts = _described_parts(good) or ([] if shown else ["No topics."])
+    nothing = "No matching topics." if partition_filter is None else "No matching partitions."
+    parts = _described_parts(good) or ([] if shown else [nothing])
     session.printer.show({"topics": [_described_document(description) for description in shown]}, *parts)
     errors = [
         ItemError(item=f"topic {description.name}", code=description.topic.error_code, message=None)
