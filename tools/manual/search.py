@@ -26,7 +26,8 @@ def _linked_entries(app: Sphinx, docname: str) -> Iterator[tuple[Entry, str]]:
             paragraphs = (node.astext() for node in description[-1] if not isinstance(node, addnodes.desc))
             text = " ".join(" ".join(paragraphs).split())
             for name in description[0]["ids"][:1]:
-                yield Entry(page, name, name, (app.env.titles[docname].astext(),), text, is_row=True), name
+                title = description[0]["fullname"]  # without its module
+                yield Entry(page, name, title, (app.env.titles[docname].astext(),), text, is_row=True), name
 
 
 def _write_index(app: Sphinx, error: Exception | None) -> None:
