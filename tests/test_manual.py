@@ -126,9 +126,10 @@ def test_a_search_for_a_key_leads_from_the_front_page_to_its_row(site: pathlib.P
     expect(row).to_be_in_viewport()
 
 
-def test_a_phone_shows_every_column_of_a_wide_table(site: pathlib.Path, page: Page) -> None:
+@pytest.mark.parametrize("name", ["troubleshooting", "concepts"])
+def test_a_phone_shows_every_column_of_a_wide_table(site: pathlib.Path, page: Page, name: str) -> None:
     page.set_viewport_size({"width": _PHONE_WIDTH, "height": 700})
-    page.goto((site / "docs/troubleshooting.html").as_uri())
+    page.goto((site / f"docs/{name}.html").as_uri())
 
     edges = page.locator("td").evaluate_all("cells => cells.map(cell => cell.getBoundingClientRect().right)")
 
