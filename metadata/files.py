@@ -35,6 +35,7 @@ _FLAGS: Final[dict[Mode, int]] = {
 _MAX_BUFFERS: Final = 1024  # IOV_MAX
 _NOT_ALLOWED: Final = (errno.EACCES, errno.EPERM, errno.EROFS)
 _READ_AT_ONCE: Final = 4 * 1024 * 1024
+_COMPARE_AT_ONCE: Final = 64 * 1024  # stays in the processor's cache
 UNKNOWN_FREE_BYTES: Final = 2**63 - 1
 """The free space of a file system that reports no size, such as ramfs. It is full only when a write fails."""
 _LARGE_BYTES: Final = 32 * 1024 * 1024
@@ -331,7 +332,7 @@ def copy_file(files: Files, source: Path, target: Path) -> None:
 def only_zeros(file: File, position: int, size: int) -> bool:
     """Whether all bytes between `position` and `size` are zero."""
     while position < size:
-        chunk = read_fully(file, min(_READ_AT_ONCE, size - position), position)
+        chunk = read_fully(file, min(_COMPARE_AT_ONCE, size - position), position)
         if not chunk:
             return True
         if chunk != bytes(len(chunk)):
