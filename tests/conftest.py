@@ -1,10 +1,11 @@
-"""Settings for every test, and the selection by the markers `slow` and `full`.
+"""Settings for every test, and the selection by the markers `slow`, `sampled` and `full`.
 
 Hypothesis has no deadlines, because a loaded machine is not a failure. It draws new examples only in `tests.full`.
 
 Value classes are frozen in the test process. In the processes that tests start they are mutable, as in production.
 """
 
+import collections
 import contextlib
 import fcntl
 import gc
@@ -21,6 +22,7 @@ from hypothesis import HealthCheck, settings
 
 from tests.e2e.java.artifacts import QUICK_START
 from tests.rigs.browser import browser, page  # noqa: F401 - fixtures
+from tests.rigs.caches import caching
 from tests.rigs.fork_server import forking
 from tests.rigs.ports import release_ports  # noqa: F401 - a fixture
 from tests.rigs.sizes import FULL, size
@@ -60,7 +62,7 @@ settings.register_profile(
 settings.load_profile("any-machine")
 
 os.environ["KAFKA_HEAP_OPTS"] = " ".join(("-Xmx256m", *QUICK_START))
-gc.set_threshold(20_000)  # the collected tests are a large heap, which each full collection traverses
+gc.set_threshold(50_000, 20, 20)  # the collected tests are a large heap, which each full collection traverses
 # The default renderer spends seconds on a traceback, because it colours the source and prints every local variable.
 structlog.configure(
     processors=[
@@ -76,6 +78,12 @@ def fork_server():
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def caches():
+    with contextlib.nullcontext() if FULL else caching():
+        yield
+
+
 @contextlib.contextmanager
 def _one_worker_at_a_time(path: pathlib.Path) -> Iterator[None]:
     """In a fresh clone the first worker fills a cache, and the others read it instead of repeating its work."""
@@ -87,6 +95,12 @@ def _one_worker_at_a_time(path: pathlib.Path) -> Iterator[None]:
         yield
     finally:
         os.close(file)
+
+
+def pytest_collection() -> None:
+    if "PYTEST_XDIST_WORKER" in os.environ:
+        with _one_worker_at_a_time(_TESTS):
+            import kio.static.primitive  # noqa: F401 - makes Hypothesis build its tables of Unicode
 
 
 @pytest.hookimpl(wrapper=True)
@@ -105,9 +119,8 @@ def pytest_collection_finish() -> None:
 def pytest_collection_modifyitems(
     config: pytest.Config, items: list[pytest.Item]
 ) -> Generator[None, None, None]:
-    for item in items:  # before pytest applies -m
-        if "browser" in item.fixturenames:
-            item.add_marker("slow")
+    for item in list(_also_slow(items)):  # before pytest applies -m
+        item.add_marker("slow")
     with _one_worker_at_a_time(_TESTS):  # Hypothesis parses every module for its constants
         yield
     named = [(config.invocation_params.dir / word.partition("::")[0]).resolve() for word in config.args]
@@ -116,6 +129,23 @@ def pytest_collection_modifyitems(
     config.hook.pytest_deselected(items=list(left_out))
     selected = [item for item in items if item not in left_out]
     items[:] = _in_shares(selected, getattr(config, "workerinput", {}).get("workercount", 1))
+
+
+def _also_slow(items: list[pytest.Item]) -> Iterator[pytest.Item]:
+    """Tests that use the browser, and the cases outside a sample.
+
+    A sample is evenly spaced and has the last case, which is the newest release or version.
+    """
+    sampled = collections.defaultdict(list)
+    for item in items:
+        markers = {marker.name: marker for marker in item.iter_markers()}
+        if "browser" in item.fixturenames:
+            yield item
+        elif "sampled" in markers and not markers.keys() & {"slow", "full"}:
+            sampled[item.parent, item.originalname, markers["sampled"].args[0]].append(item)
+    for (_, _, count), cases in sampled.items():
+        sample = {cases[-1 - number * len(cases) // count] for number in range(count)}
+        yield from (case for case in cases if case not in sample)
 
 
 def _is_selected(item: pytest.Item, named: list[pathlib.Path]) -> bool:

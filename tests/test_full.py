@@ -68,11 +68,11 @@ def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixtu
     assert code == 0, said
     assert "seed 11:" in said.out
     assert "seed 12:" in said.out
-    assert said.out.count("          ok  ") == 9
+    assert said.out.count("          ok  ") == 10
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("steps", "passing"), [(2, 1), pytest.param(None, 8, marks=pytest.mark.full)])
+@pytest.mark.parametrize(("steps", "passing"), [(2, 1), pytest.param(None, 9, marks=pytest.mark.full)])
 def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
     capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, steps: int | None, passing: int
 ) -> None:

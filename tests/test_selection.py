@@ -1,4 +1,4 @@
-"""The markers `slow` and `full` decide which tests a command line runs."""
+"""The markers `slow`, `sampled` and `full` decide which tests a command line runs."""
 
 import os
 import pathlib
@@ -20,18 +20,21 @@ def test_slow(): ...
 @pytest.mark.slow
 @pytest.mark.full
 def test_full(): ...
+@pytest.mark.sampled(2)
+@pytest.mark.parametrize("seed", [1, 2, 3, 4, pytest.param(5, marks=pytest.mark.full)])
+def test_s(seed): ...
 """
 
 
 @pytest.mark.parametrize(
     ("words", "full", "expected"),
     [
-        ("", "", "quick"),
-        ("suite", "", "quick"),
-        ("-m slow", "", "page slow"),
-        ("suite/part", "", "quick page slow"),
+        ("", "", "quick s[2] s[4]"),
+        ("suite", "", "quick s[2] s[4]"),
+        ("-m slow", "", "page slow s[1] s[3]"),
+        ("suite/part", "", "quick page slow s[1] s[2] s[3] s[4]"),
         ("suite/part/test_samples.py::test_slow", "", "slow"),
-        ("", "1", "quick page slow full"),
+        ("", "1", "quick page slow full s[1] s[2] s[3] s[4] s[5]"),
     ],
 )
 def test_a_command_line_selects_slow_tests_only_on_request(
@@ -40,7 +43,7 @@ def test_a_command_line_selects_slow_tests_only_on_request(
     (tmp_path / "suite/part").mkdir(parents=True)
     (tmp_path / "suite/part/test_samples.py").write_text(_SAMPLES)
     (tmp_path / "suite/conftest.py").write_text((ROOT / "tests/conftest.py").read_text())
-    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = suite\nmarkers =\n slow\n full\n")
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = suite\nmarkers =\n slow\n full\n sampled\n")
 
     listed = subprocess.run(
         [sys.executable, "-m", "pytest", "--collect-only", "-q", *words.split()],

@@ -15,6 +15,7 @@ from quorate.metadata.records import (
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
+from quorate.raft.log.segments import LogConfig
 from quorate.raft.log.snapshot_format import SnapshotComposer
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -48,6 +49,8 @@ BATCHES = (
 )
 ENDS = (2, 4, 5, 6)
 """The end offset of each batch. Offset 0 has the LeaderChange record."""
+_SMALL = LogConfig(preallocate_bytes=1 << 17, reserve_bytes=4096)
+"""Each opening reads all preallocated bytes."""
 
 
 class Disk:
@@ -81,7 +84,7 @@ class Disk:
     def lead(self, epoch):
         """Makes the node the leader of an epoch: writes its election state and a LeaderChange record."""
         self.epoch = Epoch(epoch)
-        opened = open_directory(self.path, node_id=NodeId(1), is_controller=True)
+        opened = open_directory(self.path, node_id=NodeId(1), is_controller=True, log_config=_SMALL)
         opened.elections.write(ElectionState(self.epoch, leader_id=NodeId(1)))
         opened.close()
         leader = LeaderChangeRecord(version=1, leader_id=1, voters=(), granting_voters=())
@@ -120,7 +123,7 @@ class Disk:
 
 class _Opened:
     def __init__(self, path):
-        self._directory = open_directory(path, node_id=NodeId(1), is_controller=True)
+        self._directory = open_directory(path, node_id=NodeId(1), is_controller=True, log_config=_SMALL)
 
     def __enter__(self):
         return self._directory.log

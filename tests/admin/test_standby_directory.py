@@ -63,6 +63,7 @@ def controller_file(directory, data, node_id=77):
     return str(path)
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize(
     ("line", "expected"),
     [

@@ -70,6 +70,7 @@ def test_the_recorded_log_has_the_records_of_metadata_versions_31_to_33(release:
     assert "UNREGISTER_CONTROLLER_RECORD" in {record["type"] for record in records}
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize("line", RECORDED["0.1.0"]["offline"])
 def test_offline_commands_print_the_same_for_released_files(
     release: str, line: str, shared: pathlib.Path, run: Run, monkeypatch: pytest.MonkeyPatch
@@ -82,6 +83,7 @@ def test_offline_commands_print_the_same_for_released_files(
     assert without_new_members(run(line), recorded) == recorded
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.e2e
 def test_reads_print_the_same_on_released_directories(
     release: str, stored: pathlib.Path, tmp_path: pathlib.Path, run: Run
@@ -100,6 +102,7 @@ def test_reads_print_the_same_on_released_directories(
     assert without_new_members(found, RECORDED[release]["reads"]) == RECORDED[release]["reads"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.e2e
 def test_writes_print_the_same_on_a_new_cluster(release: str, tmp_path: pathlib.Path, run: Run) -> None:
     with dev_cluster(tmp_path / "cluster", _cluster(release)) as ready:
@@ -109,6 +112,7 @@ def test_writes_print_the_same_on_a_new_cluster(release: str, tmp_path: pathlib.
             assert without_new_members(found, recorded) == recorded, line
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.e2e
 def test_zookeeper_get_prints_the_same_on_a_released_journal(
     release: str, stored: pathlib.Path, run: Run

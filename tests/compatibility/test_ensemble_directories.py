@@ -17,6 +17,7 @@ from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import create, digest
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("release", since("0.2.0"))
 @pytest.mark.parametrize(("name", "ids"), [("standalone", [1]), ("three", [1, 2, 3])])
 async def test_released_directories_open_whole(
@@ -47,6 +48,7 @@ async def test_released_directories_open_whole(
             assert f"{top}/lock" not in ensemble.running[ids[-1]].member.state.tree.nodes
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("release", since("0.3.0"))
 def test_a_released_backup_has_the_tree_that_was_served(tmp_path: pathlib.Path, release: str) -> None:
     unpack(archive("ensemble", release), tmp_path)

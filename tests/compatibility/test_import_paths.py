@@ -39,6 +39,7 @@ def test_every_old_path_gives_the_module_of_the_new_path():
     assert missing == DELETED
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("statement", "new_name"),
     [

@@ -28,6 +28,7 @@ def _released_files(request, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
+@pytest.mark.sampled(1)
 def test_a_released_recovery_keeps_its_running_and_absent_brokers(run, tmp_path):
     image = LogFiles.at(tmp_path / "live").image()
 
@@ -36,6 +37,7 @@ def test_a_released_recovery_keeps_its_running_and_absent_brokers(run, tmp_path)
         assert without_new_members(run(line), printed) == printed, line
 
 
+@pytest.mark.sampled(1)
 def test_a_released_successor_file_applies_until_it_is_forgotten(run, tmp_path):
     directory = tmp_path / "replaced"
     cluster_id = read_meta(RealFiles(), directory).cluster_id

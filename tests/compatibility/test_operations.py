@@ -44,6 +44,7 @@ def recovered_cluster():
         yield ready
 
 
+@pytest.mark.sampled(1)
 def test_offline_commands_print_the_same_for_kafkas_batches_and_a_recovery(recorded, run, tmp_path):
     assert all(batch.wraps_kafka_batch for batch in LogFiles.at(tmp_path / "standby").batches())
     assert LogFiles.at(tmp_path / "controller-1").image().recovery_state.is_raised
@@ -52,6 +53,7 @@ def test_offline_commands_print_the_same_for_kafkas_batches_and_a_recovery(recor
         assert without_new_members(run(line), printed) == printed, line
 
 
+@pytest.mark.sampled(1)
 async def test_a_standby_fetches_from_the_end_of_its_released_log(tmp_path):
     kafka = RecordedKafka()
     stored_end = kafka.end.offset
@@ -63,6 +65,7 @@ async def test_a_standby_fetches_from_the_end_of_its_released_log(tmp_path):
     assert LogFiles.at(tmp_path / "standby").image().topics.by_name("new")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.e2e
 def test_a_feed_resumes_at_released_positions(recorded):
     positions = recorded["positions"]

@@ -55,11 +55,13 @@ def _options(command: Any, words: list[str]) -> set[str]:
     return {name for one in command.params for name in (*one.opts, *one.secondary_opts)} | {"--help", "-h"}
 
 
+@pytest.mark.sampled(50)
 @pytest.mark.parametrize(("release", "command"), _each("commands"))
 def test_a_released_command_still_takes_its_options(release: str, command: str) -> None:
     assert set(PROMISED[release]["commands"][command]) <= _options(root(), command.split())
 
 
+@pytest.mark.sampled(50)
 @pytest.mark.parametrize(("release", "command"), _each("documents"))
 def test_a_released_json_document_keeps_its_members(release: str, command: str) -> None:
     assert set(PROMISED[release]["documents"][command]) <= members(documents_in(EXAMPLES[command])[0])
@@ -94,6 +96,7 @@ def _every_key(text: str) -> str:
     return "\n".join(lines)
 
 
+@pytest.mark.sampled(1)
 def test_released_configuration_files_load_without_warnings(
     stored: pathlib.Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -118,6 +121,7 @@ def test_a_released_backup_and_directory_give_the_same_image(stored: pathlib.Pat
     assert json.loads(image.out) == json.loads((stored / "image.json").read_text()), image.err
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.e2e
 async def test_nodes_start_on_released_directories(stored: pathlib.Path, tmp_path: pathlib.Path) -> None:
     said = (stored / "controller-1" / "meta.properties").read_text().splitlines()
@@ -137,6 +141,7 @@ async def test_nodes_start_on_released_directories(stored: pathlib.Path, tmp_pat
     assert topics == {"orders": 4, "payments": 1}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.e2e
 def test_the_zookeeper_server_starts_on_a_released_journal(stored: pathlib.Path) -> None:
     with server(stored / "zookeeper-mode" / "zookeeper") as ready:

@@ -149,6 +149,7 @@ def sample_directory(tmp_path_factory):
     return log.save(tmp_path_factory.mktemp("sample") / "log")
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("case", MALFORMED)
 def test_the_report_of_a_malformed_znode_does_not_quote_its_secret(tmp_path, sample_directory, case):
     path, data = MALFORMED[case]

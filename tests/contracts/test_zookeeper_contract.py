@@ -149,6 +149,7 @@ class TestData:
         assert last.pzxid > changed.mzxid == last.mzxid
         assert _counts(last) == (1, 2, 0, 0, 2, 0)
 
+    @pytest.mark.sampled(3)
     @pytest.mark.parametrize(
         "data", [None, b"", b"\x00\xff", b"x" * 100_000], ids=["null", "empty", "bytes", "much"]
     )
@@ -329,6 +330,7 @@ class TestMulti:
         assert isinstance(set_result, Stat)
         assert _counts(set_result) == (1, 1, 0, 0, 1, 1)  # as it was after this op, not at the end
 
+    @pytest.mark.sampled(7)
     @pytest.mark.parametrize(
         ("bad", "code"),
         [

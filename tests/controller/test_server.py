@@ -255,6 +255,7 @@ SERVED = [APIS[key] for key in sorted(serving(FakeBackend()).serves) if key != E
 FORWARDABLE = [api for api in APIS.values() if api.forwardable]
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("api", SERVED, ids=lambda api: api.name)
 @settings(max_examples=size(8, full=20))
 @given(data=st.data())

@@ -20,6 +20,9 @@ DIGEST = "sha256:" + "a" * 64
 ODD_TEXT = 'a: b #c {{ .Values }} <no value> "\\ \u2028--- \u2029\x01\té'
 
 
+pytestmark = pytest.mark.slow
+
+
 def objects(**values: object) -> dict[str, dict]:
     """The first object of each kind in the release `main`."""
     needs("helm")

@@ -55,6 +55,7 @@ def test_the_systemd_unit_is_valid_and_hardened(role: str, tmp_path: pathlib.Pat
     assert "exposure level" in output("systemd-analyze", "security", "--offline=true", "--threshold=15", unit)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("of", BOTH)
 def test_the_kubernetes_manifests_match_their_schemas(of: Deployment) -> None:
     said = output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", of.file, of.backup_file)

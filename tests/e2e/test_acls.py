@@ -146,6 +146,7 @@ async def test_a_user_is_denied_until_an_acl_allows_the_operation(tmp_path: path
     assert all(_ALICE in line for line in denials)
 
 
+@pytest.mark.slow
 async def test_acls_for_networks_apply_at_brokers_and_controllers(tmp_path: pathlib.Path) -> None:
     mode = secured("sasl_ssl", tmp_path / "security")
     wanted = attrs.evolve(mode.wanted(controllers=1, brokers=1), metadata_version=32)

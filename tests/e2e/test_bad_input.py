@@ -192,6 +192,7 @@ def _flip(path: pathlib.Path, position: int) -> None:
     path.write_bytes(content)
 
 
+@pytest.mark.slow
 def test_a_node_refuses_a_flipped_log_bit_and_names_file_byte_and_offset(
     left: KilledNodeDirectory, refused: Refusing
 ) -> None:

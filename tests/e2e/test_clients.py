@@ -15,6 +15,7 @@ from tests.rigs.secured import Secured
 pytestmark = pytest.mark.e2e
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("where", ["bootstrap", "bootstrap_controllers"])
 @pytest.mark.parametrize("client", ["confluent", "kafka_python", "aio"])
 def test_each_client_library_administers_topics_with_the_same_results(

@@ -117,6 +117,7 @@ async def test_a_paused_leader_becomes_a_follower_when_it_resumes(make_cluster: 
         await _check_nothing_is_lost(cluster, writer)
 
 
+@pytest.mark.slow
 async def test_a_leader_hands_over_at_sigterm(make_cluster: MakeCluster) -> None:
     async with make_cluster() as cluster:
         await create_topics(cluster.files)

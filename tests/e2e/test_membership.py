@@ -139,6 +139,7 @@ async def test_unregister_controller_accepts_only_a_stopped_non_voter(
             assert again["controllers"][0]["error"]["code"] == "CONTROLLER_ID_NOT_REGISTERED"
 
 
+@pytest.mark.slow
 async def test_remove_controller_refuses_to_leave_no_running_majority(make_cluster: MakeCluster) -> None:
     async with make_cluster(controllers=3, brokers=0) as cluster:
         dead = cluster.node(1)

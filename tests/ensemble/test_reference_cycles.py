@@ -165,6 +165,7 @@ ENDINGS = [
 ]  # fmt: skip
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("has_tls", [False, True])
 @pytest.mark.parametrize("has_sasl", [False, True])
 async def test_an_ended_connection_leaves_no_cycle(tmp_path, has_tls, has_sasl):

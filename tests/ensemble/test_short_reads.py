@@ -74,6 +74,7 @@ def _never_cached(*_):
     yield from ()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "limits",
     [

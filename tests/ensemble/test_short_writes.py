@@ -86,6 +86,7 @@ def _only_in_steps():
         yield
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("seed", range(12))
 def test_the_short_way_gives_what_the_way_in_steps_gives(seed):
     with _only_in_steps():

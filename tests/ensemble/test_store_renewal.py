@@ -75,6 +75,7 @@ async def presented(request, tmp_path, monkeypatch):
     return presented
 
 
+@pytest.mark.sampled(1)
 async def test_a_store_and_its_password_are_renewed_in_either_order(presented, tmp_path):
     write_store(tmp_path, "second")
     assert presented() == "first"
@@ -87,6 +88,7 @@ async def test_a_store_and_its_password_are_renewed_in_either_order(presented, t
     await until(lambda: presented() == "third", every_s=0.1)
 
 
+@pytest.mark.sampled(1)
 async def test_a_store_is_renewed_with_the_last_password_if_its_file_was_removed(presented, tmp_path):
     write_store(tmp_path, "second")
     (tmp_path / "password").write_text("of-second\n")
@@ -117,6 +119,7 @@ def test_files_that_stay_silent_count_as_a_refused_renewal(tmp_path):
     assert (refused, contexts.has_refused_renewal) == ([False, False, True], False)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("name", ["password", "store.p12", "trusted.pem"])
 async def test_a_file_that_is_missing_or_silent_holds_up_no_connection(presented, tmp_path, name):
     (tmp_path / name).unlink()

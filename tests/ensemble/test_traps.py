@@ -241,6 +241,7 @@ BUGS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("test", BUGS, ids=lambda test: test.__name__)
 def test_planted_bug_fails_its_test(test) -> None:
     with mutated(*BUGS[test]), pytest.raises((AssertionError, InvariantViolated)):

@@ -22,6 +22,7 @@ def false_captions(step, seed, **options):
     return found
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
 def test_captions_agree_with_the_run(step):
     assert false_captions(step, step.seed) == []

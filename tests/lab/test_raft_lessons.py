@@ -61,6 +61,7 @@ def test_the_first_step_introduces_the_words_of_the_raft_paper_one_at_a_time():
     ]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("number", range(1, 8))
 def test_pre_votes_and_their_roles_appear_only_in_the_last_step(number):
     step = raft.LESSON.steps[number - 1]

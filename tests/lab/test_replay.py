@@ -34,6 +34,7 @@ def test_a_replay_matches_the_run_of_its_script(lesson):
             assert run["lines"] == [attrs.asdict(line) for line in step.play().model.lines]
 
 
+@pytest.mark.sampled(2)
 @each_lesson
 def test_any_offered_click_can_be_applied(lesson):
     for number, step in enumerate(lesson.steps * size(1, full=20)):
@@ -66,6 +67,7 @@ def test_a_click_keeps_the_past_and_ends_the_script():
     assert ("X", "committed") in [(entry["text"], entry["state"]) for entry in changed["entries"]]
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("place", "clicks", "first", "last"),
     [

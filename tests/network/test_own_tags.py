@@ -68,6 +68,7 @@ def call_of(request, *, own_tags, client_id="tester"):
     return Call(sink, frame, received_ms=0, own_tags=own_tags, **who), sink
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_every_response_for_other_clients_has_only_kafkas_fields(api):
     for version in range(api.first, api.last + 1):

@@ -220,6 +220,7 @@ ENDINGS = [
 ]  # fmt: skip
 
 
+@pytest.mark.sampled(11)
 @pytest.mark.parametrize("ending", ENDINGS)
 @pytest.mark.parametrize(
     ("protocol", "uses_poller"),

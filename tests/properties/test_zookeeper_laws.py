@@ -261,6 +261,7 @@ def as_apache_logs_it(state: State, step: Any) -> Iterator[apache_format.Transac
         yield apache_format.Transaction(one.zxid, one.time_ms, tuple(map(translated, one.changes)))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("first_seed", range(0, size(300, full=1500), 100))
 def test_apaches_fuzzy_snapshot_and_its_log_give_the_tree(first_seed: int) -> None:
     for seed in range(first_seed, first_seed + 100):

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from types import SimpleNamespace
 
+import pytest
 import trio.testing
 
 PROGRAM = pathlib.Path(__file__).parents[2] / "examples" / "replicated_counter.py"
@@ -20,6 +21,7 @@ def story(crashed):
     ]
 
 
+@pytest.mark.slow
 def test_counter_survives_a_failover_and_reaches_a_new_node_by_snapshot():
     done = subprocess.run(
         [sys.executable, "-W", "error", PROGRAM], capture_output=True, text=True, timeout=100, check=False

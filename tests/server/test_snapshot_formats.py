@@ -112,6 +112,7 @@ def test_voters_at_a_level_that_only_kafka_runs_need_no_registration(level, olde
     assert nodes_without_packed_format(image_of([attrs.evolve(LEVEL, feature_level=level)]), (1,)) == older
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_recorded_registration_of_each_release_is_quorates(release, tmp_path):
     with tarfile.open(archive("release", release)) as files:

@@ -23,6 +23,7 @@ EXPECTED = (
 )
 
 
+@pytest.mark.slow
 def test_simulations_cover_committed_rejected_and_undone_voter_changes() -> None:
     marks: Counter[str] = Counter()
     for seed in (2, 14, 17, 397):

@@ -75,6 +75,7 @@ def test_the_voters_elect_a_leader_while_one_still_receives_the_response_of_a_pa
     world.run_while(lambda: world.leader() in (None, leader), 5_000, "election")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(size(6, full=60)))
 def test_the_invariants_hold_on_narrow_links(seed):
     assert World(seed, generate_narrow(seed)).run().violation is None

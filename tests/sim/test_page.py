@@ -32,6 +32,7 @@ def data_of(text: str) -> dict[str, Any]:
     return data
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("kind", "seed"), [("bare", 7), ("whole", 4), ("changing", 3), ("steady", 2)])
 def test_the_trace_has_a_line_for_each_event(kind: str, seed: int) -> None:
     _, _, outcome, lines = recorded(seed, KINDS[kind](seed), 400)

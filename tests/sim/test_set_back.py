@@ -109,6 +109,7 @@ def forked(lost: int, new: int, *, snapshot: bool = False, running: bool = False
     return run
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("running", [False, True], ids=["started", "running"])
 @pytest.mark.parametrize("snapshot", [False, True], ids=["log", "snapshot"])
 @pytest.mark.parametrize("new", [2, 5, 9], ids=["ahead", "level", "behind"])
@@ -237,6 +238,7 @@ def test_no_drawn_set_back_leaves_a_node_running_on_another_state():
     assert {"log", "were", "leader"} <= reasons.keys()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(size(8, full=400)))
 def test_the_voter_with_the_last_copy_keeps_it_and_does_not_stop_the_majority(seed):
     rng, run = random.Random(seed), SetBack(seed)
@@ -267,6 +269,7 @@ def test_the_voter_with_the_last_copy_keeps_it_and_does_not_stop_the_majority(se
     assert survivor.disk.log.read(0, end, 2**30) == batches
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(size(4, full=200)))
 def test_a_voter_that_returns_during_the_election_does_not_stop_the_majority(seed):
     rng, run = random.Random(seed), SetBack(seed)

@@ -78,7 +78,8 @@ def test_every_kept_seed_has_a_kind_and_a_description() -> None:
     assert all(len(words) == 3 and words[1] in KINDS for words in lines)
 
 
-@pytest.mark.parametrize(("seed", "kind"), [*((seed, "any") for seed in SEEDS), *KEPT])
+@pytest.mark.sampled(2)
+@pytest.mark.parametrize(("seed", "kind"), [*KEPT, *((seed, "any") for seed in SEEDS)])
 def test_a_simulated_cluster_stays_safe_and_recovers_after_healing(seed: int, kind: str) -> None:
     outcome = World(seed, KINDS[kind](seed)).run()
 

@@ -20,6 +20,7 @@ def time_to_active_leader_ms(world):
     raise AssertionError("no leader was elected")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("slow_voters", [1, 2])
 def test_a_bare_majority_elects_a_stable_leader_while_each_fsync_takes_a_second(

@@ -267,6 +267,7 @@ def sequences_in_containers(connect: Connect) -> None:
     assert a.get_children("/", include_data=True)[1].numChildren == 2
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     "recipe",
     [

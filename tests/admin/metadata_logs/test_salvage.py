@@ -99,6 +99,7 @@ def test_an_intact_directory_is_read_as_its_node_reads_it(node):
     assert digest_of(found) == verify_directory(node).digest
 
 
+@pytest.mark.sampled(1)
 def test_damage_in_files_that_are_not_needed_is_named_and_costs_nothing(node):
     whole = verify_directory(node)
     damaged = damage_all_that_is_not_needed(node)
@@ -111,6 +112,7 @@ def test_damage_in_files_that_are_not_needed_is_named_and_costs_nothing(node):
     assert contents(node) == before
 
 
+@pytest.mark.slow
 @only("controller", "kafka")
 def test_no_byte_of_the_batch_before_the_snapshot_matters(node):
     whole, first = salvage(node), pieces_after_snapshot(node)[0]
@@ -124,6 +126,7 @@ def test_no_byte_of_the_batch_before_the_snapshot_matters(node):
         assert found.known_epoch == whole.known_epoch
 
 
+@pytest.mark.sampled(1)
 def test_the_log_replaces_a_damaged_newest_snapshot(node):
     snapshot = newest_snapshot(node)
     content = snapshot.read_bytes()
@@ -157,6 +160,7 @@ def test_a_torn_write_is_neither_damage_nor_a_loss(node):
     assert found.info.log.torn.offset == found.info.log.end.offset == last.batch.base_offset
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("byte", [7, 13, 40], ids=["offset of Kafka", "epoch of Kafka", "checksummed"])
 def test_damage_after_the_snapshot_cuts_the_log_short_and_prevents_a_backup(node, byte, tmp_path):
     whole = salvage(node)
@@ -187,6 +191,7 @@ def test_a_log_that_a_fetched_snapshot_has_replaced_is_not_replayed(tmp_path):
     assert (list(found.built().image().topics.names()), found.cut_short) == (["committed"], None)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("content", [b"", b"\0\xff" * 50, b"cluster.id=x\nnode.", b"quorate.format=zook"])
 def test_a_garbled_identity_counts_as_lost(node, content):
     whole = salvage(node)

@@ -96,6 +96,7 @@ def ask_to_shut_down(controller, seconds, others=(2, 3)):
     return controller.responses[token].should_shut_down
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_absent", [False, True])
 def test_an_unclean_leader_stays_offline_until_the_operator_elects(either_site, is_absent):
     controller = recovered(either_site, is_absent=is_absent)
@@ -116,6 +117,7 @@ def test_an_unclean_leader_stays_offline_until_the_operator_elects(either_site, 
     assert controller.image.former_isrs == NO_FORMER_ISRS
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("is_absent", [False, True])
 @pytest.mark.parametrize("returns", [False, True])
 def test_a_sole_member_is_held_because_another_replica_may_have_caught_up(either_site, is_absent, returns):
@@ -276,6 +278,7 @@ def test_cancelling_a_reassignment_does_not_replace_a_lone_leader_uncleanly(eith
     assert leaders(controller) == {2}
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("adding", "running", "replicas"), [(3, (1, 2), (1, 2)), (3, (1, 3), (1, 3, 2)), (2, (1, 3), (1, 3, 2))]
 )
@@ -291,6 +294,7 @@ def test_cancelling_a_held_reassignment_deletes_no_member_or_running_replica(
     assert held_partitions(controller.image) == ALL_HELD
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("was_held", [False, True])
 def test_a_second_recovery_from_the_brokers_logs_keeps_the_protection(either_site, was_held):
     controller = recovered(either_site)
@@ -306,6 +310,7 @@ def test_a_second_recovery_from_the_brokers_logs_keeps_the_protection(either_sit
     assert set(held_partitions(controller.image)["t", 0]) == {1, 2, 3}
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("change", ["reordered", "fenced", "absent"])
 def test_a_second_recovery_protects_a_partition_that_has_changed_since_the_first(either_site, change):
     controller = recovered(either_site, is_absent=change == "absent")

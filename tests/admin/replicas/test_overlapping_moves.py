@@ -106,6 +106,7 @@ PAIRS = [
 ]
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(("rates", "ending"), [*PAIRS, ({"a": 900, "b": 2000, "c": 3000}, "complete")])
 async def test_moves_in_one_directory_restore_the_original_rates(tmp_path, rates, ending):
     for order in orders(rates):
@@ -117,6 +118,7 @@ async def test_moves_in_one_directory_restore_the_original_rates(tmp_path, rates
         assert not any("configs alter" in str(command.warnings) for command in commands.values())
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(("rates", "ending"), PAIRS)
 async def test_moves_on_different_machines_print_the_command_that_restores_the_rates(tmp_path, rates, ending):
     for order in orders(rates):
@@ -143,6 +145,7 @@ async def test_moves_that_start_and_end_simultaneously_take_turns(tmp_path):
     assert cluster.configs() == before
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("order", ["ab", "ba"])
 async def test_the_second_move_may_be_killed_after_any_request(tmp_path, order):
     rates = {"a": 2000, "b": 900}

@@ -58,6 +58,7 @@ async def http_status(port, path):
         return int((await stream.receive_some()).split()[1])
 
 
+@pytest.mark.slow
 async def test_a_secured_quorum_waits_for_every_voter_and_a_wiped_one_returns_as_an_observer(
     tmp_path, security
 ):

@@ -526,6 +526,7 @@ def test_an_isr_that_changes_between_two_slices_is_checked_again():
     assert cluster.fenced == [1]
 
 
+@pytest.mark.slow
 def test_the_isr_check_reads_a_million_partitions_in_slices(monkeypatch):
     cluster = running(4)
     cluster.create("many", *[(1, 2, 3)] * (PAGE_ROWS - 1))

@@ -70,6 +70,7 @@ def _shown(verification: Verification) -> list[tuple[str, str, str]]:
 # ---- equal
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", REAL)
 def test_real_tree_and_its_copy_are_equal(name: str) -> None:
     verification = _verify(real(name), _image(_records(real(name))))

@@ -20,6 +20,7 @@ _MET_IN_THE_FIRST_TEST = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "first", [pytest.param(one, marks=[pytest.mark.slow] * (one > 0)) for one in SEEDS[::_PER_TEST]]
 )
@@ -73,6 +74,7 @@ def fails(seed, **options):
     return False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", BUGS)
 def test_a_planted_bug_fails_a_history(name):
     with BUGS[name].planted():

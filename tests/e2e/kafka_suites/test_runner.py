@@ -41,6 +41,7 @@ def run(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.
     return run
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     ("pattern", "expected", "code", "text"),
     [

@@ -66,6 +66,7 @@ def events_ignore_acls(monkeypatch):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("plant", "rule"),
     [

@@ -75,6 +75,7 @@ def check_former_release_is_right_or_refuses(disk: Files) -> None:
         } == OLD
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(6))
 def test_a_conversion_survives_a_power_failure_at_every_step_and_another_one_later(seed: int) -> None:
     rng = random.Random(seed)

@@ -74,6 +74,7 @@ def log_files(disk, directory):
     return {name: read_whole(disk, directory / name) for name in names}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(2))
 def test_after_a_power_failure_a_member_has_the_old_log_or_the_new_one_or_refuses(seed: int) -> None:
     rng, state, outcomes = random.Random(seed), state_after(), set()

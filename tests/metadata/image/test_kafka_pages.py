@@ -112,6 +112,7 @@ def check_agreement(batches):
     return None
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("version", [0, 1, 2])
 @pytest.mark.parametrize("seed", range(4))
 def test_a_drawn_cluster_is_read_by_the_shortcut_alone(seed, version, monkeypatch):
@@ -148,6 +149,7 @@ def test_a_topic_has_no_more_partitions_than_replay_allows(monkeypatch):
     assert check_agreement(in_batches([TOPIC, *partitions(31)], size=20)) is None
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("mask", [0x01, 0x80])
 def test_any_changed_byte_under_a_valid_crc_has_the_plain_result(mask, monkeypatch):
     monkeypatch.setattr(kafka_pages, "_ROWS_BEFORE_A_LAYOUT", 1)

@@ -34,6 +34,7 @@ def plainly_in_kafkas_form(image):
         offset += len(values)
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("metadata_version", [14, 21, 25], ids=["v0", "v1", "v2"])
 @pytest.mark.parametrize("seed", range(8))
 def test_a_converted_snapshot_has_the_bytes_of_the_general_encoder(seed, metadata_version):

@@ -179,6 +179,7 @@ def no_cached_copies():
         cache.clear()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(size(10, full=250)))
 def test_the_table_has_the_partitions_of_the_model_and_earlier_images_stay(seed, monkeypatch):
     if seed % 4 == 3:  # equal patterns are then seldom one object

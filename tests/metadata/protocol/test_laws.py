@@ -40,6 +40,7 @@ def written(value: Any, version: int, *, is_request: bool) -> bytes:
     return bytes(out)
 
 
+@pytest.mark.sampled(31)
 @EVERY_MESSAGE
 @settings(max_examples=size(4, full=8), deadline=None)
 @given(data=st.data())
@@ -127,6 +128,7 @@ REQUESTS = [(api, version) for api, version, is_request in MESSAGES if is_reques
 REQUEST_IDS = [f"{api.name}-v{version}" for api, version in REQUESTS]
 
 
+@pytest.mark.sampled(17)
 @pytest.mark.parametrize(("api", "version"), REQUESTS, ids=REQUEST_IDS)
 @settings(max_examples=size(3, full=5), deadline=None)
 @given(data=st.data())
@@ -160,6 +162,7 @@ def test_random_bytes_decode_or_raise_a_protocol_error(key: int, version: int, r
         decode_request(frame)
 
 
+@pytest.mark.sampled(17)
 @pytest.mark.parametrize(("api", "version"), REQUESTS, ids=REQUEST_IDS)
 @settings(max_examples=size(3, full=5), deadline=None)
 @given(data=st.data())

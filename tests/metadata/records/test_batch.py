@@ -81,6 +81,7 @@ def test_decode_batches_reads_consecutive_batches() -> None:
     assert list(decode_batches(b"")) == []
 
 
+@pytest.mark.sampled(25)
 @pytest.mark.parametrize("bit", range(8 * len(SMALL.data)))
 def test_decode_detects_every_flipped_bit(bit: int) -> None:
     data = bytearray(SMALL.data)

@@ -51,6 +51,7 @@ def start(directory, rng, reported_ids, *, as_voter=True, name="cluster"):
         return running_report(opened.meta, VoterHistory.of(opened.log.summary().control), "C")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("was_formatted", [False, True])
 def test_after_a_power_loss_at_any_step_the_voter_has_the_id_that_it_reported(rng, was_formatted):
     for step in itertools.count(1):

@@ -187,6 +187,7 @@ def fail_handovers(rig, count):
     return [(later - earlier) // 1000 for earlier, later in pairwise(times)]
 
 
+@pytest.mark.sampled(1)
 @every_reason
 def test_handovers_to_a_voter_that_never_wins_back_off(reason):
     first, *later = fail_handovers(voter_with(reason), 7)

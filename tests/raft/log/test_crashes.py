@@ -65,6 +65,7 @@ def check_the_vote(files: FaultyFiles, known: Expected) -> None:
     assert found.voted == ReplicaKey(NodeId(found.epoch % 5))
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("seed", range(20))
 def test_recovery_succeeds_after_a_crash_during_recovery(seed: int) -> None:
     """The first crash is followed by one at every operation of the recovery."""

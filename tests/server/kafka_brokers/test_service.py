@@ -276,6 +276,7 @@ async def test_a_malformed_batch_fails_only_the_fetch_that_asks_for_it(tmp_path:
     assert second.answer.error_code is ErrorCode.unknown_server_error
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("brokers", [1, 30])
 async def test_brokers_keep_up_with_a_leader_whose_turns_are_long(
     tmp_path: Any, monkeypatch: pytest.MonkeyPatch, brokers: int

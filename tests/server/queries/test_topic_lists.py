@@ -53,6 +53,7 @@ def check_twins(monkeypatch):
     return check
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("version", range(APIS[METADATA].last + 1))
 @pytest.mark.parametrize("seed", range(3))
 def test_metadata_is_the_same_in_every_version(check_twins, seed, version):

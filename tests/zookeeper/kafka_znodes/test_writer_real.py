@@ -80,6 +80,7 @@ def test_written_znodes_have_the_json_that_kafka_wrote(name: str) -> None:
     assert len(ours) > 30
 
 
+@pytest.mark.slow
 def test_a_topic_of_very_many_partitions_takes_several_multis() -> None:
     image = real_image("large")
 

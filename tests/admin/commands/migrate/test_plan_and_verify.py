@@ -282,6 +282,7 @@ def _controller_directory(cluster):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.e2e
 def test_verify_reads_the_log_of_a_running_quorum(run, tmp_path):
     with dev_cluster(tmp_path / "cluster", ClusterSpec(controllers=1, brokers=1)) as ready:

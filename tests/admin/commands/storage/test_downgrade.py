@@ -35,6 +35,7 @@ def packed(tmp_path, request):
     return node_with(tmp_path / "packed", request.param)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("words", ["log dump FILE", "log export DIRECTORY", "log verify DIRECTORY"])
 def test_a_command_prints_the_same_for_both_formats(run, plain, packed, words):
     printed = []

@@ -65,6 +65,7 @@ def broker(id, *features):
     )
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("role", ["leader", "candidate", "follower"])
 @pytest.mark.parametrize("recording", [STATIC, "log-4.3.1", DYNAMIC])
 def test_a_round_trip_keeps_the_log_the_vote_and_the_identity(tmp_path, recording, role):

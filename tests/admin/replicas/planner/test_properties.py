@@ -42,6 +42,7 @@ def test_a_rebalance_is_as_good_as_the_best_of_all_assignments():
         assert score(view, applied(view, plan_rebalance(view)).assignments) == best_score(view), seed
 
 
+@pytest.mark.slow
 def test_levelling_alone_matches_the_exact_racks_and_totals_with_a_tenth_more_copies_at_most(monkeypatch):
     views = [random_view(seed, sizes=[1, 1, 2, 3, 6, 12, 50] * 3) for seed in range(25)]
     exact = [score(view, applied(view, plan_rebalance(view)).assignments) for view in views]
@@ -65,6 +66,7 @@ def test_a_rebalance_uses_every_rack_that_it_can_and_a_second_one_moves_nothing(
         assert plan_rebalance(after) == [], seed
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.usefixtures("_both_ways")
 @pytest.mark.parametrize("racks", ["-------", "abcabc", "aaabbb"])
 def test_equal_racks_leave_replicas_and_leaders_within_one_in_total_and_in_each_topic(racks):
@@ -76,6 +78,7 @@ def test_equal_racks_leave_replicas_and_leaders_within_one_in_total_and_in_each_
             assert spread(counts(after, topic, leaders=True)) <= 1, seed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", [[1] * 2000, [2000], [50] * 40], ids=["single", "one topic", "medium"])
 def test_a_large_rebalance_copies_at_most_a_tenth_more_than_a_lower_bound(sizes):
     for seed in range(size(1, full=3)):
@@ -96,6 +99,7 @@ def test_a_rebalance_of_one_topic_evens_out_that_topic_and_moves_no_other():
         assert plan_rebalance(after, ["t0"]) == [], seed
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.usefixtures("_both_ways")
 @pytest.mark.parametrize("state", ["fenced", "cordoned"])
 def test_a_rebalance_neither_fills_nor_empties_a_broker_that_cannot_take_replicas(state):
