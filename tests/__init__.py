@@ -1,10 +1,6 @@
 """The tests. README.md lists the folders and says where a new test goes."""
 
-import functools
-import io
-import os
 import pathlib
-import tarfile
 from typing import Final
 
 ROOT: Final = pathlib.Path(__file__).parents[1]
@@ -13,34 +9,3 @@ SOURCE: Final = ROOT / "quorate"
 """The package. Each module is below it, some through links."""
 PACKAGES: Final = ("raft", "metadata", "controller", "broker", "quorate")
 """The real source folders. `rglob` follows no links, so it finds each file in them once."""
-
-
-def unpack(archive: pathlib.Path, into: pathlib.Path) -> None:
-    """Extracts an archive of `artefacts/`."""
-    trimmed, sizes = _without_trailing_zeros(archive)
-    with tarfile.open(fileobj=io.BytesIO(trimmed)) as opened:
-        if hasattr(tarfile, "data_filter"):  # Python 3.11 has it since 3.11.4, and later ones ask for it
-            opened.extractall(into, filter="data")
-        else:
-            opened.extractall(into)
-    for member, size in sizes.items():
-        os.truncate(into / member.name, size)
-        os.utime(into / member.name, (member.mtime, member.mtime))
-
-
-@functools.cache
-def _without_trailing_zeros(archive: pathlib.Path) -> tuple[bytes, dict[tarfile.TarInfo, int]]:
-    """An uncompressed archive, and the real size of each shortened file. Logs are mostly preallocated space."""
-    trimmed, sizes, zeros = io.BytesIO(), {}, bytes(1 << 16)
-    with tarfile.open(archive) as source, tarfile.open(fileobj=trimmed, mode="w") as target:
-        for member in source:
-            pieces = []
-            if member.isfile():
-                read = functools.partial(source.extractfile(member).read, len(zeros))
-                pieces = [zeros if piece == zeros else piece for piece in iter(read, b"")]
-                member.type, member.pax_headers = tarfile.REGTYPE, {}
-            while pieces and zeros.startswith(pieces[-1]):
-                sizes.setdefault(member, member.size)
-                member.size -= len(pieces.pop())
-            target.addfile(member, io.BytesIO(b"".join(pieces)))
-    return trimmed.getvalue(), sizes

@@ -42,6 +42,7 @@ print(json.dumps(list(sys.modules)))
 """
 
 
+@pytest.mark.slow
 def test_importing_the_operations_loads_no_command_line():
     ran = subprocess.run(
         [sys.executable, "-P", "-c", _IMPORT_ALL, *_OPERATIONS],

@@ -11,12 +11,12 @@ from typing import Any, Final
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from tests import unpack
 from tests.admin.command import dev_cluster
 from tests.admin.commands.zookeeper.server_process import server
 from tests.compatibility.printed import Run, without_new_members
 from tests.compatibility.record_directories import SETTINGS
 from tests.compatibility.releases import archive, since
+from tests.rigs.archives import unpack
 from tests.rigs.ports import PORTS
 
 

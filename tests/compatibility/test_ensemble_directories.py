@@ -8,11 +8,11 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.admin.metadata_logs.member_log import read_state
 from quorate.zookeeper.znodes import CONTAINER, MAX_TTL_MS, ErrorCode
-from tests import unpack
 from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION_TIMEOUT_MS
 from tests.compatibility.releases import archive, since
 from tests.ensemble.cluster import members
 from tests.ensemble.storage.artefacts import LOGIN, of_clients, picture
+from tests.rigs.archives import unpack
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import create, digest
 

@@ -14,11 +14,11 @@ from quorate.controller.handlers.roll_call import roll_call_brokers
 from quorate.metadata.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.raft.log.successors import MetSuccessors
-from tests import unpack
 from tests.admin.command import dev_cluster
 from tests.compatibility.printed import without_new_members
 from tests.compatibility.record_interrupted import MOVES, PARTITIONS
 from tests.compatibility.releases import archive, since
+from tests.rigs.archives import unpack
 from tests.rigs.ports import PORTS
 
 

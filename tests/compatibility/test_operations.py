@@ -12,7 +12,6 @@ import pytest
 import quorate
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.metadata_logs.offline_log import LogFiles
-from tests import unpack
 from tests.admin.command import dev_cluster
 from tests.admin.standby_directories import append, copy_to, topic
 from tests.compatibility.printed import without_new_members
@@ -20,6 +19,7 @@ from tests.compatibility.record_operations import DRAIN_FILE, PARTITIONS
 from tests.compatibility.releases import archive, check_out, command_of, since
 from tests.controller.recorded_kafka import RecordedKafka, fetches
 from tests.e2e.conftest import needs
+from tests.rigs.archives import unpack
 from tests.rigs.ports import PORTS
 
 pytestmark = pytest.mark.parametrize("release", since("0.4.0"))

@@ -21,11 +21,12 @@ from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.metadata_logs import earlier_releases
 from quorate.admin.ports import HeldPorts
-from tests import ROOT, unpack
+from tests import ROOT
 from tests.admin.commands.documented_json import EXAMPLES, documents_in
 from tests.admin.commands.zookeeper.server_process import json_of, server
 from tests.compatibility.record import keys, members, metrics
 from tests.compatibility.releases import COMMITS, RELEASES, archive
+from tests.rigs.archives import unpack
 from tests.rigs.commands import quorate
 
 PROMISED: Final = {

@@ -15,11 +15,11 @@ from quorate.raft.bootstrap.storage import BootstrapDirectory
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.discarded import DiscardedRecords
 from quorate.raft.log.layout import FLUSHED, unpack_high_watermark
-from tests import unpack
 from tests.admin.command import dev_cluster
 from tests.compatibility.printed import without_new_members
 from tests.compatibility.record_voters import FORMER_ISRS
 from tests.compatibility.releases import archive, since
+from tests.rigs.archives import unpack
 from tests.rigs.ports import PORTS
 
 

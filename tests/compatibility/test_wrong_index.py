@@ -7,8 +7,9 @@ import trio
 
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.metadata.image.invariants import check_state
-from tests import ROOT, unpack
+from tests import ROOT
 from tests.compatibility.record_wrong_index import controller
+from tests.rigs.archives import unpack
 from tests.rigs.commands import quorate
 
 

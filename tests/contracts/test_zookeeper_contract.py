@@ -30,7 +30,11 @@ from quorate.zookeeper.znodes import (
 from tests.contracts.zookeepers import Embedded, Ensemble, ThroughKazoo, members_in_a_thread, ours
 from tests.rigs.zookeeper_servers import real_zookeeper
 
-KINDS: Final = ("embedded", "ours", "three members", pytest.param("real", marks=pytest.mark.slow))
+KINDS: Final = (
+    "embedded",
+    "ours",
+    *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("three members", "real")),
+)
 _PATIENCE_S: Final = 30.0
 """Timeout for events and state changes."""
 

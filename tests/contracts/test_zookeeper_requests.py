@@ -59,7 +59,7 @@ from tests.rigs.zookeeper_requests import (
 from tests.rigs.zookeeper_servers import real_zookeeper
 
 CREATED, DELETED, CHANGED, CHILDREN = EventType
-KINDS: Final = ("one", "three", pytest.param("apache", marks=pytest.mark.slow))
+KINDS: Final = ("one", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("three", "apache")))
 USERS: Final = {"kafka": "secret", "super": "key"}
 SUPER_DIGEST: Final = make_digest_acl_credential("root", "key")
 ALICES: Final = [make_digest_acl("alice", "a", all=True)]

@@ -9,9 +9,10 @@ import pytest
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import HeldPorts
-from tests import ROOT, unpack
+from tests import ROOT
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
+from tests.rigs.archives import unpack
 from tests.rigs.commands import quorate_async
 from tests.rigs.secured import Secured
 

@@ -24,7 +24,7 @@ from quorate.network.addresses import Address, parse_servers
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.texts import check_golden
 
-pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.usefixtures("in_the_clear")]
 
 _OPTIONS = RequestOptions(timeout_ms=10_000)
 

@@ -38,7 +38,7 @@ from quorate.raft.log.layout import (
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.texts import check_golden, last_text, log_lines
 
-pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.usefixtures("in_the_clear")]
 
 _TORN = b"\xf1Qb1 the beginning of a batch that was never flushed"
 _KILLS = 10
@@ -192,7 +192,6 @@ def _flip(path: pathlib.Path, position: int) -> None:
     path.write_bytes(content)
 
 
-@pytest.mark.slow
 def test_a_node_refuses_a_flipped_log_bit_and_names_file_byte_and_offset(
     left: KilledNodeDirectory, refused: Refusing
 ) -> None:

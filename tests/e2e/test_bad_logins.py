@@ -21,7 +21,7 @@ from tests.e2e.conftest import WITHIN_S, started
 from tests.rigs.commands import quorate
 from tests.rigs.secured import ADMIN, PASSWORD, Certificates, Secured, secured
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _METADATA: Final = MetadataRequest(topics=None)
 

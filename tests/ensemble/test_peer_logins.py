@@ -232,6 +232,7 @@ async def test_no_password_crosses_the_wire_or_appears_in_conf(tmp_path, monkeyp
 # ---- ensembles ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("has_tls", [False, True])
 async def test_members_that_log_in_replicate_and_forward(tmp_path, has_tls):
     async with members(tmp_path) as m:

@@ -10,6 +10,7 @@ from tests.fuzz import findings
 from tests.fuzz.target import NAMES, load
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_every_parser_accepts_its_seeds(name: str, tmp_path: Path) -> None:
     for parser in load(name).parsers:

@@ -29,6 +29,7 @@ def test_the_manual_lists_every_lesson():
     assert [lesson.name for lesson in lessons() if f"| `{lesson.name}` |" not in MANUAL] == []
 
 
+@pytest.mark.slow
 def test_the_menu_loads_without_importing_the_controller():
     program = "import sys, quorate.lab.lessons.menu as menu; menu.lessons(); print(*sys.modules)"
 

@@ -59,6 +59,7 @@ def file(tmp_path):
         yield opened
 
 
+@pytest.mark.slow
 def test_no_other_module_has_a_call_that_differs_between_systems():
     found = {
         str(path.relative_to(ROOT)): match[0]

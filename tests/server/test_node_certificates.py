@@ -339,6 +339,7 @@ async def until_expiry_is(metrics, listener, days):
             await trio.sleep(0.1)
 
 
+@pytest.mark.slow
 async def test_running_controllers_and_brokers_renew_their_certificates(tmp_path, keystore):
     place, tls = formatted(tmp_path), TLS | {"ssl.keystore.location": str(keystore)}
     of_controller = ControllerConfig.of({**place.controller().static, **tls})

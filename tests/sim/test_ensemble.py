@@ -53,6 +53,7 @@ def test_the_same_seed_gives_the_same_trace():
     assert hashes[0] == hashes[1]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_clients_of_other_members_keep_their_connections_when_the_leader_dies(seed):
     world = calm(seed, think_ms=200, zookeeper_timeout_ms=(4000, 4000))

@@ -85,6 +85,7 @@ def test_a_low_leader_pauses_its_writes_for_followers_that_never_catch_up():
     assert world.leader() not in (None, leader)
 
 
+@pytest.mark.slow
 def test_handovers_back_off_if_the_voter_with_space_keeps_resigning():
     world = started()
     spacious, *others = voters(world)

@@ -151,6 +151,7 @@ def test_the_help_of_a_bare_command_has_no_reading_hint():
     assert "read more" not in call_main().output
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("closing", "command", "code"), [(">&-", "random-uuid", 0), ("<&- >&- 2>&-", "nothing", 2)]
 )

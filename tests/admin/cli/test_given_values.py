@@ -57,8 +57,9 @@ def is_refused_as_empty(*args):
     return re.search("why: the value (is empty|has only commas)", refusal(*args)) is not None
 
 
-def options():
-    """Returns each option that takes a value, with its command and all its spellings."""
+@pytest.fixture(params=[True, pytest.param(False, marks=pytest.mark.slow)], ids=["acls", "other groups"])
+def options(request):
+    """Each option that takes a value, with its command and all its spellings."""
     rows = []
     for path, command in walk(ROOT):
         own = options_by_name(command)
@@ -69,11 +70,11 @@ def options():
             if not option.is_flag:
                 rows.append((path, option, [*option.opts, *aliases]))
     assert len(rows) > 500
-    return rows
+    return [row for row in rows if (row[0][:1] == ("acls",)) == request.param]
 
 
-def test_every_option_rejects_an_empty_value():
-    for path, option, names in options():
+def test_every_option_rejects_an_empty_value(options):
+    for path, option, names in options:
         for name in names:
             assert is_refused_as_empty(*path, name, "")
             assert is_refused_as_empty(*path, f"{name}=")
@@ -85,15 +86,15 @@ def test_every_option_rejects_an_empty_value():
         )
 
 
-def test_every_option_rejects_blanks_and_a_list_without_entries():
-    for (path, _, (name, *_)), value in itertools.product(options(), BLANK + COMMAS):
+def test_every_option_rejects_blanks_and_a_list_without_entries(options):
+    for (path, _, (name, *_)), value in itertools.product(options, BLANK + COMMAS):
         is_text = name in ("--password", "--identifier") and value in COMMAS
         is_literal = is_text or name in TAKE_BLANK_NAMES.get(path, ())
         assert is_refused_as_empty(*path, name, value) != is_literal, (path, name, value)
 
 
-def test_no_option_takes_the_next_option_as_its_value():
-    for path, _, names in options():
+def test_no_option_takes_the_next_option_as_its_value(options):
+    for path, _, names in options:
         for name in names:
             assert f"the value is missing before {names[0]}" in refusal(*path, name, names[0]), (path, name)
         assert refusal(*path, f"{names[0]}={names[0]}") == ""
@@ -115,8 +116,8 @@ def test_every_argument_rejects_an_empty_value():
             assert is_refused_as_empty(*path, *separator, *args), (path, args)
 
 
-def test_every_single_valued_option_rejects_two_different_values():
-    for path, option, names in options():
+def test_every_single_valued_option_rejects_two_different_values(options):
+    for path, option, names in options:
         may_repeat = option.multiple or names[0] in LAST_VALUE_WINS
         assert refusal(*path, names[0], "1", names[-1], "1") == ""
         for name in names:

@@ -21,8 +21,9 @@ from quorate.raft.log.directory import open_directory
 from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.layout import snapshot_name
 from quorate.raft.log.segments import LogConfig
-from tests import ROOT, unpack
+from tests import ROOT
 from tests.admin.disks import BATCHES, CLUSTER, Disk, topic
+from tests.rigs.archives import unpack
 
 ARTEFACTS = ROOT / "tests/artefacts"
 

@@ -15,8 +15,8 @@ from quorate.admin.offline_migration.conversion import ConversionRequest
 from quorate.admin.offline_migration.convert import converted
 from quorate.admin.offline_migration.formats import read_manifest
 from quorate.zookeeper.tree_dump import load_lines
-from tests import unpack
 from tests.admin.offline_migration.hosts import FIRST, Host
+from tests.rigs.archives import unpack
 
 ARCHIVE = pathlib.Path(__file__).parents[2] / "artefacts" / "quorate" / "offline-0.2.0.tar.xz"
 

@@ -32,6 +32,7 @@ def _codes(tree: Any, **options: Any) -> list[tuple[str, str]]:
     return [(issue.severity.value, issue.code) for issue in found.issues if issue.code != "reassigning"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", REAL)
 def test_plan_of_a_real_tree_has_no_blockers_or_warnings(name: str) -> None:
     found = plan(with_lightweight_brokers(real(name)), OPTIONS)

@@ -11,6 +11,7 @@ from kazoo.client import KazooClient
 
 import tests
 from quorate.zookeeper.state import ServerState
+from tests.rigs import archives
 
 DIRECTORY: Final = tests.ROOT / "tests" / "artefacts" / "ensemble"
 RELEASES: Final = ("0491d6f", "2c718cc")
@@ -24,7 +25,7 @@ Picture = dict[str, list[Any]]
 
 def unpack(name: str, target: Path) -> dict[str, Any]:
     """The directory is `target`/data. Returns served.json, with `tree` and `session`."""
-    tests.unpack(DIRECTORY / f"{name}.tar.xz", target)
+    archives.unpack(DIRECTORY / f"{name}.tar.xz", target)
     return json.loads((target / "served.json").read_text())
 
 

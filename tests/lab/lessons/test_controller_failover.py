@@ -23,6 +23,7 @@ def test_takeover_work_grows_with_partitions_only_in_zookeeper_mode(partitions: 
     assert 0 < kraft.bytes_read == kraft_with_few.bytes_read < few.bytes_read
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("round_trip_ms", [10, 40])
 def test_the_tables_match_a_takeover_with_the_same_round_trip(round_trip_ms: int) -> None:
     tables = GROWTH.tables(1, {"largest": 1000, "round_trip_ms": round_trip_ms})

@@ -23,6 +23,7 @@ def test_paxos_and_raft_need_one_round_trip_and_raft_sends_more_messages() -> No
     assert 6 <= paxos_messages < raft_messages
 
 
+@pytest.mark.slow
 def test_paxos_and_raft_wait_for_a_silent_leader_and_only_raft_detects_a_crash() -> None:
     (silence,), ((paxos, raft),) = figures(SILENCE), figures(CRASH)
 

@@ -73,6 +73,7 @@ async def left_with_a_stranger(nursery, tmp_path, writes):
         yield zookeeper, session, own
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("zxid_is_higher", [False, True])
 async def test_a_session_outlasts_a_restart_beside_a_stranger(nursery, tmp_path, caplog, zxid_is_higher):
     async with left_with_a_stranger(nursery, tmp_path, 40 * zxid_is_higher) as (zookeeper, session, own):

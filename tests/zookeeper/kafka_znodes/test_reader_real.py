@@ -54,6 +54,7 @@ ODD = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", REAL)
 def test_real_tree_has_only_the_expected_notes(name: str) -> None:
     reading = _read(name)

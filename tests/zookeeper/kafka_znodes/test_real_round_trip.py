@@ -63,6 +63,7 @@ def _acls(path: str, data: bytes | None) -> bytes | None:
     return security.encode_acls(entry.acl for entry in security.decode_acls(node, data) if entry.acl)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", REAL)
 def test_real_znodes_survive_a_round_trip(name: str) -> None:
     checked: Counter[str] = Counter()

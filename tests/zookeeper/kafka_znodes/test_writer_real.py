@@ -107,6 +107,7 @@ def test_deleting_all_metadata_leaves_the_znodes_of_a_new_cluster(name: str) -> 
         ] == []
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", REAL)
 def test_image_read_from_zookeeper_has_nothing_unwritable(name: str) -> None:
     assert unwritable(real_image(name), with_secret=True) == ()

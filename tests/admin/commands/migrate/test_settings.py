@@ -17,8 +17,9 @@ from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.zookeeper.kafka_znodes.nodes import decode_broker, encode_broker
 from quorate.zookeeper.tree_dump import Dump, dump_lines
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
-from tests.rigs.commands import call_main, quorate
+from tests.rigs.commands import call_main, quorate, quorate_async
 from tests.rigs.ports import PORTS
+from tests.rigs.waiting import until
 from tests.zookeeper.faulty import FaultyServer
 from tests.zookeeper.kafka_znodes.trees import SECRET, real, with_lightweight_brokers
 
@@ -115,6 +116,10 @@ async def test_run_copies_nothing_while_any_voter_loses_a_protection_that_is_not
     nodes = controllers(tmp_path, 2, PROTECTED | {DELETION: "true"})
     run = ("migrate", "run", "--force", "-o", "json", "--timeout", "60", "--bootstrap", str(nodes[0].address))
 
+    async def are_registered():
+        ran = await quorate_async("migrate", "status", *run[3:])
+        return ran.json().get("state") == "WAIT_FOR_BROKERS"
+
     @contextlib.asynccontextmanager
     async def session():
         with contextlib.closing(server.connect()) as connected:
@@ -124,6 +129,7 @@ async def test_run_copies_nothing_while_any_voter_loses_a_protection_that_is_not
         for node in nodes:
             config, _ = ControllerConfig.load(node.config, {})
             await nursery.start(partial(run_controller, config, stop=trio.Event(), zookeeper=session))
+        await until(are_registered)
         refused = await trio.to_thread.run_sync(quorate, *run)
         accepted = await trio.to_thread.run_sync(quorate, *run, "--accept", DELETION)
         nursery.cancel_scope.cancel()

@@ -54,6 +54,7 @@ def test_levelling_alone_matches_the_exact_racks_and_totals_with_a_tenth_more_co
         assert found[3] <= 1.1 * copied, seed
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.usefixtures("_both_ways")
 def test_a_rebalance_uses_every_rack_that_it_can_and_a_second_one_moves_nothing():
     for seed in range(100):
