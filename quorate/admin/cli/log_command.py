@@ -14,11 +14,13 @@ from typing import Any, Concatenate, ParamSpec
 
 import trio
 
+from quorate.admin.backups.log_source import BackupSource
 from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import DirectoryOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.running_note import note_running
+from quorate.admin.metadata_logs.backup_file import is_backup
 from quorate.admin.metadata_logs.log_source import ClusterSource, DirectorySource, LogSource
 
 P = ParamSpec("P")
@@ -44,8 +46,10 @@ def log_command(
     return make_command(function, (("directory", DirectoryOption, None), *CLUSTER_OPTIONS), run, supplied=2)
 
 
-def directory_source(path: pathlib.Path) -> DirectorySource:
+def directory_source(path: pathlib.Path) -> LogSource:
     """Opens the log of a directory or a file, and prints a note if its node is running."""
+    if is_backup(path):
+        return BackupSource(path)
     source = DirectorySource(path)
     note_running(path)
     return source

@@ -203,6 +203,8 @@ class LogFiles:
                 remedy="`quorate zookeeper ls --directory` and `quorate log dump` read it;\n"
                 "`quorate snapshot verify` checks it",
             )
+        elif is_backup(path):
+            why = "it is a backup, which `quorate snapshot verify` checks and `quorate image` reads"
         else:
             why = "it is neither a log segment (20 digits and .log) nor a snapshot (.checkpoint)"
         raise Refused(
