@@ -78,7 +78,7 @@ async def test_returning_majority_stands_down_and_the_check_fails_until_all_have
     async with members(tmp_path) as m:
         lines = {**m.lines([1, 2, 3], [4]), **PATIENT}
         await found(m, lines, 1, 2, 3)
-        assert "never recovered" in await problems_at(m, 2)
+        assert "never recovered" in await problems_at(m, 2, "--wait")
         await m.kill(1, 2, 3)
         await succeed(m, how, lines)
         await m.start_all(lines, 1)

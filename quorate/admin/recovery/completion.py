@@ -101,6 +101,11 @@ def _had_running_brokers(image: MetadataImage) -> bool:
     return image.recovery_state is not None and bool(image.recovery_state.running_brokers)
 
 
+def was_never_recovered(image: MetadataImage) -> bool:
+    """Tells whether the metadata rules out a recovery, including one that was exported to Kafka controllers."""
+    return not image.recoveries and image.offset >= 0 and image.provenance.epoch < EPOCHS_SKIPPED
+
+
 def _was_exported(view: QuorumView, image: MetadataImage) -> bool:
     """Detects a recovery that was exported to Kafka controllers, which keep its raised counters but no record of
     it.

@@ -21,6 +21,7 @@ from quorate.admin.recovery.completion import (
     remaining_risks,
     removed_messages,
     unfinished_steps,
+    was_never_recovered,
 )
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.known_addresses import address_warnings
@@ -37,6 +38,7 @@ from quorate.metadata.protocol.offsets import EARLIEST, LATEST, offsets_request
 from quorate.network.addresses import Address, parse_server
 from quorate.network.cluster_client import CONTROLLERS
 from quorate.network.connection import Failure, FailureKind
+from quorate.zookeeper.lineage import is_successor
 
 _PARTITIONS_PER_REQUEST: Final = 5_000
 _SILENT_HOST: Final = (
@@ -57,6 +59,8 @@ class Verdict:
     warnings: list[str] = attrs.Factory(list)
     needs_election: bool = False
     """Whether partitions stay offline until the operator has compared their logs."""
+    never_recovered: bool = False
+    """Whether the quorum is certainly not the result of a recovery, so that waiting cannot help."""
 
 
 async def evaluate_recovery(
@@ -73,7 +77,10 @@ async def evaluate_recovery(
     if view.leader_id is None or len(view.quorums) > 1:
         return Verdict(problems)
     if view.is_ensemble:
-        return Verdict(problems + await ensemble_problems(session, view, voters))
+        problems += await ensemble_problems(session, view, voters)
+        return Verdict(
+            problems, never_recovered=view.cluster_id is not None and not is_successor(view.cluster_id)
+        )
     image = await committed_image(session)
     old = await ask_old_voters(view, image, ignored_voters, session.request_options)
     problems += [*old.problems, *unfinished_steps(view, image, voters)]
@@ -83,7 +90,13 @@ async def evaluate_recovery(
         missing, removed = await compare_offsets(image, disks, at_brokers)
         problems += missing
         warnings += removed
-    return Verdict(problems, accepted, warnings, needs_election=bool(former_isr.held_partitions(image)))
+    return Verdict(
+        problems,
+        accepted,
+        warnings,
+        needs_election=bool(former_isr.held_partitions(image)),
+        never_recovered=was_never_recovered(image),
+    )
 
 
 async def ask_old_voters(

@@ -8,6 +8,7 @@ from quorate.admin.commands.quorum import check_recovery
 from quorate.admin.commands.quorum.check_recovery import last_result
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.recovery.completion_check import Verdict
+from tests.rigs.commands import call_main
 
 LAGGING = Verdict(["a replica lags"])
 
@@ -25,6 +26,16 @@ def checks(*outcomes):
         return None, outcome
 
     return check
+
+
+@pytest.mark.e2e
+def test_there_is_no_wait_for_a_quorum_that_was_never_recovered(bootstrap):
+    ran = call_main("quorum", "check-recovery", "--wait", "--timeout=60", "--bootstrap", bootstrap).checked(
+        10
+    )
+
+    assert "never recovered" in ran.err
+    assert "Waiting: This quorum" not in ran.err
 
 
 @pytest.mark.parametrize("last", [Verdict([]), Verdict(["offline"], needs_election=True)])

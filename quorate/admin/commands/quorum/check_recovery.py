@@ -129,7 +129,7 @@ def _with_timeouts(session: CommandSession, *, waits: bool) -> CommandSession:
 async def last_result(
     check: Callable[[], Awaitable[_Result]], limit_s: float | None, *, waits: bool
 ) -> _Result:
-    """Runs the check once or, with `waits`, until it passes, needs an election or times out.
+    """Runs the check once or, with `waits`, until it passes, needs a decision or times out.
 
     Returns the last result. If the last check ended with an error instead, raises that error.
     """
@@ -147,7 +147,7 @@ async def last_result(
             else:
                 _, verdict = outcome
                 problems = verdict.problems
-                if not problems or verdict.needs_election:
+                if not problems or verdict.needs_election or verdict.never_recovered:
                     break
             for problem in problems:
                 if problem not in announced:
