@@ -12,6 +12,7 @@ from typing import Final
 import trio
 
 from quorate.admin.cli import connection
+from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.session import Session, open_session
 from quorate.library.reporting import CollectedWarnings, ignore
 from quorate.metadata.configs.codes import ResourceType
@@ -63,8 +64,7 @@ async def topics(session: Session) -> list[str]:
 
 
 async def brokers(session: Session) -> list[str]:
-    response, _ = await session.brokers()
-    return [str(broker.broker_id) for broker in response.brokers]
+    return [str(broker_id) for broker_id in (await read_brokers(session)).by_id]
 
 
 async def _query_cluster(query: _Query, values: Mapping[str, str]) -> list[str]:

@@ -73,6 +73,7 @@ def test_names_come_from_the_cluster_on_the_command_line(complete, cluster, monk
         "configs alter --profile live --entity-type topics --entity-name tab.b": "tab.b",
         "guardrails set --profile live protect.topic.tab.b": "protect.topic.tab.b",
         "brokers drain --profile live -i 101": "101",
+        f"brokers drain --bootstrap {cluster['bootstrap_controllers']} ": "101 102",
         "brokers drain --profile live --to 9,101": "9,101",
         "topics create --profile live --replica-assignment 9:101": "101",
         "topics create --profile live tab": "",
