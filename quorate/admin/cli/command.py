@@ -25,6 +25,7 @@ from quorate.admin.cli.make_command import OUTPUT, Common, make_command
 from quorate.admin.cli.output import Printer, warn
 from quorate.admin.cli.target import PROFILE_VARIABLE
 from quorate.admin.client.session import Session, open_session
+from quorate.admin.errors import TimedOut
 from quorate.admin.timeouts import timeout_ms
 from quorate.library.cluster.access import ClientSettings
 from quorate.network.cluster_client import NoResponse
@@ -70,7 +71,8 @@ def cluster_command(
         async def main() -> None:
             async with command_session(printer, common) as session:
                 if command_line.is_destructive():
-                    profile = connection.target_of(common).profile
+                    # With --bootstrap, the cluster need not be that of the profile.
+                    profile = None if common["bootstrap"] else connection.target_of(common).profile
                     session.client.on_first_contact = functools.partial(
                         connection.name_cluster, profile=profile
                     )
@@ -114,9 +116,8 @@ async def command_session(
             yield CommandSession(
                 **attrs.asdict(session, recurse=False), printer=printer, given_timeout_s=common["timeout"]
             )
-        except (NoResponse, CallFailed):
-            if "profile" in common:
-                warn(connection.unused_profile_warnings(target))
+        except (NoResponse, CallFailed, TimedOut):
+            warn(connection.forgotten_profile_warnings(common))
             raise
 
 

@@ -66,7 +66,7 @@ class Line:
         if kind == "--zookeeper":
             return {kind: given.get(kind, os.environ.get("QUORATE_ZOOKEEPER"))}
         typed = Target(given.get("--bootstrap"), given.get("--profile"))
-        target = choose_target(typed, has_command_config="--command-config" in given) or Target()
+        target = choose_target(typed) or Target()
         return {"--bootstrap": target.bootstrap, "--profile": target.profile}
 
     def settings_option(self, servers: str) -> str:
@@ -106,6 +106,12 @@ def is_destructive() -> bool:
     """Tells whether the running command has --dry-run, as all destructive ones do. `topics create` is the exception."""
     line = _RUNNING.get(_Running()).line
     return line is not None and line.accepts("--dry-run") and line.path != ("topics", "create")
+
+
+def has_secret() -> bool:
+    """Tells whether a value on the running command line may be a secret."""
+    line = _RUNNING.get(_Running()).line
+    return line is not None and any(secret_marks(line.command, line.tokens))
 
 
 def corrected(*added: object, without: Collection[str] = ()) -> str:

@@ -22,8 +22,9 @@ class NoClusterGiven(WrongUsage):
 
 def target_of(common: Mapping[str, Any]) -> Target:
     """Returns the address and the profile for these option values. Raises `WrongUsage` if the variables conflict."""
-    typed = Target(common["bootstrap"], common.get("profile"))
-    target = choose_target(typed, has_command_config=common["command_config"] is not None)
+    if "profile" not in common:  # the command has found the address itself, as in a manifest
+        return Target(common["bootstrap"])
+    target = choose_target(Target(common["bootstrap"], common["profile"]))
     if target is None:
         raise WrongUsage(
             f"Both {PROFILE_VARIABLE} and {BOOTSTRAP_VARIABLE} are set.",
@@ -51,7 +52,6 @@ def resolve(
         with option_value("--bootstrap", remedy="give HOST:PORT of each server, comma-separated"):
             return parse_servers(target.bootstrap) or (parse_server(target.bootstrap),), settings
     if settings.servers is None:
-        warn(unused_profile_warnings(target))
         raise NoClusterGiven(
             "No cluster given.",
             why=f"none of --bootstrap, --profile and {BOOTSTRAP_VARIABLE} is given",
@@ -77,11 +77,13 @@ def name_cluster(cluster_id: str | None, address: Address | None = None, profile
     announce(f"Cluster: {', '.join(str(part) for part in parts if part)}")
 
 
-def unused_profile_warnings(target: Target) -> list[str]:
-    """Explains a failure to connect, if the user may have counted on the profile in the environment."""
-    if target.profile is not None or not os.environ.get(PROFILE_VARIABLE):
+def forgotten_profile_warnings(common: Mapping[str, Any]) -> list[str]:
+    """Explains a failure to connect, if the profile in the environment may be meant for another cluster."""
+    target = target_of(common)
+    if not all(target) or common["profile"] or common["command_config"]:
         return []
-    return [f"{PROFILE_VARIABLE} is ignored with --bootstrap or --command-config; to use both, add --profile"]
+    remedy = f"for another cluster, unset {PROFILE_VARIABLE}"
+    return [f"the settings of the profile {target.profile} were used for --bootstrap; {remedy}"]
 
 
 def _with_profile(
@@ -90,7 +92,12 @@ def _with_profile(
     """Returns a profile's settings, or its servers with the settings of --command-config."""
     from quorate.admin.client import profiles  # slow, as in `settings_in`
 
-    profile = profiles.read(name)
+    try:
+        profile = profiles.read(name)
+    except WrongUsage:
+        if name == os.environ.get(PROFILE_VARIABLE):
+            warn([f"{PROFILE_VARIABLE} does not name a profile; correct it, or unset it"])
+        raise
     settings = profile.client_settings(warn)
     if bootstrap is not None:
         return override or settings
@@ -98,11 +105,11 @@ def _with_profile(
         raise WrongUsage(
             f"The profile {name} has no address.",
             where=str(profile.path),
-            remedy="set bootstrap.servers in it, or give both --profile and --bootstrap",
+            remedy="set bootstrap.servers in it, or add --bootstrap",
         )
     if override is not None and override.servers and set(override.servers).isdisjoint(settings.servers):
         raise WrongUsage(
             f"The profile {name} and --command-config name different servers.",
-            remedy="omit one of them, or choose the servers with --bootstrap",
+            remedy=f"choose the servers with --bootstrap, or use the file without --profile and {PROFILE_VARIABLE}",
         )
     return attrs.evolve(override or settings, servers=settings.servers)

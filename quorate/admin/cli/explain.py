@@ -4,7 +4,7 @@ from typing import Any
 
 import typer
 
-from quorate.admin.cli.command_line import with_target
+from quorate.admin.cli.command_line import has_secret, with_target
 from quorate.admin.cli.tokens import UsageError
 from quorate.admin.error_translation import as_explained, first_cause
 from quorate.admin.errors import Interrupted, WrongUsage
@@ -40,5 +40,9 @@ def _usage(error: Any) -> ExplainedError:
     message = error.format_message().replace(
         ": Value error, ", ": ", 1
     )  # pydantic's prefix, in recent typers
+    if message.startswith("Got unexpected extra argument") and has_secret():
+        message = (
+            "Unexpected argument; it is not shown, because it may be a secret. Check the quotation marks."
+        )
     path = error.ctx.command_path if error.ctx is not None else "quorate"
     return WrongUsage(message, remedy=f"see `{path} --help`")

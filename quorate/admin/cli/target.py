@@ -1,7 +1,7 @@
 """Decides whether the options or the environment choose a command's cluster.
 
-An address and a profile are combined only if both are on the command line. Otherwise a forgotten variable could
-redirect a command, or send one cluster's credentials to another.
+QUORATE_PROFILE acts like --profile. Only a typed address overrides that of a profile, because a forgotten
+QUORATE_BOOTSTRAP would redirect the command.
 """
 
 import os
@@ -18,11 +18,9 @@ class Target(NamedTuple):
     profile: str | None = None
 
 
-def choose_target(typed: Target, *, has_command_config: bool) -> Target | None:
-    """Returns the typed options if there are any, or else the variables. Returns None if those conflict."""
-    if any(typed):
-        return typed
+def choose_target(typed: Target) -> Target | None:
+    """Completes the typed options with the variables. Returns None if those conflict."""
     bootstrap, profile = (os.environ.get(name) or None for name in (BOOTSTRAP_VARIABLE, PROFILE_VARIABLE))
-    if bootstrap and profile:
-        return None
-    return Target(bootstrap, None if has_command_config else profile)
+    if any(typed):
+        return Target(typed.bootstrap, typed.profile or profile)
+    return None if bootstrap and profile else Target(bootstrap, profile)

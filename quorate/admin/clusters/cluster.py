@@ -86,6 +86,11 @@ class Node(Protocol):
         ...
 
 
+def isolated_environment() -> dict[str, str]:
+    """Returns the environment without QUORATE_* variables, which are meant for the user's own nodes and clusters."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
+
+
 class QuorateProcess(ChildProcess[AnyFiles]):
     """A child process that runs this installation of Quorate. It exits with its launcher, because its stdin is a
     pipe.
@@ -95,8 +100,7 @@ class QuorateProcess(ChildProcess[AnyFiles]):
     _stdin = subprocess.PIPE
 
     def _environment(self) -> dict[str, str]:
-        """Returns the environment without QUORATE_* variables, which would override the same key on every node."""
-        return {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
+        return isolated_environment()
 
     async def start(self) -> None:
         if not self.running:

@@ -22,6 +22,7 @@ import attrs
 import trio
 
 from quorate.admin.clusters import kafka_distribution
+from quorate.admin.clusters.cluster import isolated_environment
 from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_last_lines, java_command
 from quorate.admin.clusters.server_process import (
     ZOOKEEPER_CLASS,
@@ -210,6 +211,7 @@ async def output_of(command: Sequence[str], name: str, directory: pathlib.Path) 
         capture_stdout=True,
         stderr=subprocess.STDOUT,
         cwd=directory,
+        env=isolated_environment(),
         check=False,
         start_new_session=True,
     )

@@ -2,6 +2,7 @@
 mode.
 """
 
+import os
 import pathlib
 import random
 import shlex
@@ -17,6 +18,7 @@ import typer
 from quorate.admin.cli.help_text import App
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, announce
+from quorate.admin.cli.target import PROFILE_VARIABLE
 from quorate.admin.clusters import zookeeper_cluster
 from quorate.admin.clusters.cluster import Cluster, exit_error, report_exits, running, stop_on_signals
 from quorate.admin.clusters.cluster_files import (
@@ -203,11 +205,17 @@ def ready_document(
     }
 
 
+def _invitation() -> Iterator[str]:
+    yield "Try, in another terminal:"
+    if os.environ.get(PROFILE_VARIABLE):
+        yield f"  unset {PROFILE_VARIABLE}"
+
+
 def _first_steps(files: ClusterFiles) -> Iterator[str]:
     security, auth_option = files.security, ""
     if security is not None:
         yield f"  users        {ADMIN} (super user), {APP} (needs ACLs); client files in {security.directory}"
-    yield "Try, in another terminal:"
+    yield from _invitation()
     yield f"  export QUORATE_BOOTSTRAP={files.bootstrap.partition(',')[0]}"
     if files.client_config is not None:
         yield f"  ADMIN={shlex.quote(str(files.client_config))}"
@@ -228,7 +236,7 @@ def _ready_text(files: ClusterFiles, readiness: Readiness, took_s: float, zookee
                 f"  clients      {files.bootstrap}",
                 f"  ZooKeeper    {zookeeper}",
                 f"  files        {files.directory} (logs: *.log)",
-                "Try, in another terminal:",
+                *_invitation(),
                 f"  export QUORATE_BOOTSTRAP={first} QUORATE_ZOOKEEPER={zookeeper}",
                 "  quorate topics create --topic orders --partitions 6",
                 "  quorate zookeeper get /controller",

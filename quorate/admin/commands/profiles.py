@@ -59,7 +59,9 @@ def create_profile(
     Other commands use them with --profile NAME or QUORATE_PROFILE. Only you can read the file. Certificates are not
     copied: the profile has their absolute paths. See docs/command-line.md#profiles-for-several-clusters.
     """
-    if not all("=" in pair for pair in pairs or ()):  # the text may be a password, so it is not shown
+    if not all(
+        pair.strip().find("=") > 0 for pair in pairs or ()
+    ):  # it may be a password, so it is not shown
         raise WrongUsage("Invalid --set.", remedy="write KEY=VALUE")
     given = {key: Text(value, "--set") for key, value in parsing.one_pair_each("--set", pairs or ()).items()}
     if bootstrap is not None:

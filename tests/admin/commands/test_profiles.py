@@ -1,12 +1,14 @@
 """Profiles: their files, which cluster and credentials a command uses, and how it names that cluster."""
 
 import os
+import socket
 import stat
 
 import pytest
 
 from quorate.admin.cli import connection
 from quorate.admin.client import profiles
+from quorate.admin.clusters.migrating_kafka import output_of
 from quorate.admin.errors import WrongUsage
 from quorate.library.reporting import ignore
 from tests.admin.commands.documented_json import check_documented
@@ -90,6 +92,24 @@ def test_no_output_shows_a_secret(line, folder):
         assert "hunter2" not in run(f"profiles {command}").output
 
 
+@pytest.mark.parametrize(
+    "args",
+    [
+        f"--set sasl.jaas.config={_LOGIN}",
+        "--set ssl.key.password hunter2",
+        "ssl.key.password=hunter2",
+        "--set =hunter2",
+    ],
+)
+def test_a_mistyped_setting_is_not_shown(args):
+    assert "hunter2" not in run(f"profiles create new {args} --json").checked(2).output
+
+
+def test_an_unknown_profile_is_traced_to_the_variable(monkeypatch):
+    monkeypatch.setenv("QUORATE_PROFILE", "gone")
+    assert "QUORATE_PROFILE" in run("topics list").checked(2).err
+
+
 @pytest.mark.parametrize(("mode", "code"), [(0o640, 0), (0o606, 1)])
 def test_a_file_that_is_too_open_is_reported(mode, code, folder):
     assert run("profiles describe prod").err == ""
@@ -119,9 +139,9 @@ def test_relative_paths_work_from_any_directory(folder, tmp_path):
         ("QUORATE_PROFILE= QUORATE_BOOTSTRAP=b:2", "b:2 quorate"),
         ("QUORATE_PROFILE=prod QUORATE_BOOTSTRAP=b:2", "Both"),
         ("QUORATE_PROFILE=gone QUORATE_BOOTSTRAP=b:2 profile=prod", "127.0.0.1:1 prod"),
-        ("QUORATE_PROFILE=prod bootstrap=b:2", "b:2 quorate"),
-        ("QUORATE_PROFILE=prod file=bootstrap.servers=c:3", "c:3 file"),
-        ("QUORATE_PROFILE=prod file=", "No cluster"),
+        ("QUORATE_PROFILE=prod bootstrap=b:2", "b:2 prod"),
+        ("QUORATE_PROFILE=prod file=bootstrap.servers=c:3", "The profile prod and"),
+        ("QUORATE_PROFILE=prod file=", "127.0.0.1:1 file"),
         ("QUORATE_BOOTSTRAP=b:2 file=bootstrap.servers=c:3", "b:2 file"),
         ("profile=prod bootstrap=b:2", "b:2 prod"),
         ("profile=prod file=", "127.0.0.1:1 file"),
@@ -135,7 +155,7 @@ def test_options_and_variables_choose_the_address_and_the_settings(given, expect
     if file := tmp_path / "file" if "file" in values else None:
         file.write_text(f"client.id=file\n{values['file']}")
     try:
-        target = connection.target_of({"bootstrap": None, "command_config": file, **values})
+        target = connection.target_of({"bootstrap": None, "profile": None, **values})
         (server,), settings = connection.resolve(target, file, ignore)
         outcome = f"{server} {settings.client_id}"
     except WrongUsage as error:
@@ -147,7 +167,7 @@ def test_options_and_variables_choose_the_address_and_the_settings(given, expect
     ("variable", "line", "hint"),
     [
         ("QUORATE_PROFILE", "topics lsit", "topics list --profile x"),
-        ("QUORATE_PROFILE", "topics lsit --bootstrap a:1", "topics list --bootstrap a:1"),
+        ("QUORATE_PROFILE", "topics lsit --bootstrap a:1", "topics list --bootstrap a:1 --profile x"),
         ("QUORATE_BOOTSTRAP", "--profile prod topics lsit", "topics list --profile prod"),
         ("QUORATE_BOOTSTRAP", "profiles craete new", "profiles create new"),
     ],
@@ -155,6 +175,22 @@ def test_options_and_variables_choose_the_address_and_the_settings(given, expect
 def test_a_hint_names_the_same_cluster(variable, line, hint, monkeypatch):
     monkeypatch.setenv(variable, "x")
     assert f"`quorate {hint}`" in run(line).err
+
+
+@pytest.mark.parametrize("command", ["topics list", "quorum status"])
+def test_a_failure_at_another_address_names_the_variable(command, monkeypatch):
+    monkeypatch.setenv("QUORATE_PROFILE", "prod")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        line = f"{command} --bootstrap 127.0.0.1:{closed.getsockname()[1]} --timeout 0.1"
+        assert "unset QUORATE_PROFILE" in run(line).err
+        assert "QUORATE_PROFILE" not in run(f"{line} --profile prod").err
+
+
+async def test_demos_and_addresses_from_a_manifest_get_no_profile(monkeypatch, tmp_path):
+    monkeypatch.setenv("QUORATE_PROFILE", "prod")
+    assert connection.target_of({"bootstrap": "a:1"}).profile is None
+    assert await output_of(["sh", "-c", "echo ${QUORATE_PROFILE-unset}"], "sh", tmp_path) == "unset\n"
 
 
 def test_every_command_that_connects_takes_a_profile():
@@ -176,7 +212,8 @@ def test_destructive_commands_name_their_cluster_first(bootstrap):
     identity = f"{address}, id {run('cluster id --profile live').out.strip()}"
     created = run("--profile live topics create named -p 2 -r 1 --dry-run --json").checked()
     assert (created.err, created.json()["topics"][0]["partitions"]) == ("", 2)
-    assert run(f"topics delete absent --if-exists --bootstrap {address}").err == f"Cluster: {identity}\n"
+    redirected = run(f"topics delete absent --if-exists --profile live --bootstrap {address}")
+    assert redirected.err == f"Cluster: {identity}\n"
     assert "`quorate topics list --profile live`" in run("topics describe absent --profile live").err
     for line in (
         "topics delete absent", "brokers drain 999", "quorum remove-controller 99", "acls remove --topic absent",
