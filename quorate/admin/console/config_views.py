@@ -3,21 +3,26 @@
 import functools
 import importlib.resources
 import json
+import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
 from quorate.admin.console.query import Document, Query
+from quorate.admin.console.state import MIN_ISR
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.configs.effective import (
+    ConfigSynonym,
     EffectiveConfig,
     NodeConfigs,
     effective_broker_configs,
     effective_topic_configs,
 )
 from quorate.metadata.configs.keys import GUARDRAIL_PREFIX, TOPIC_KEYS, TOPIC_KEYS_3_9, base_name
+from quorate.metadata.configs.releases import KAFKA_3_9
 from quorate.metadata.configs.validation import is_dynamic_broker_key
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records.features import ELR_VERSION
 
 _SOURCES: Final = {
     ConfigSource.TOPIC: "this topic",
@@ -27,6 +32,12 @@ _SOURCES: Final = {
 }
 _TLS_PROTOCOLS: Final = (1, 3)
 """The ids of the security protocols SSL and SASL_SSL."""
+
+# `KAFKA_3_9` differs from Kafka 4 only in the broker keys that topics inherit. These are the other differences.
+_DEFAULTS_OF_3_9: Final = {"metric.reporters": "", "num.recovery.threads.per.data.dir": "1"}
+_DYNAMIC_SINCE_4: Final = re.compile(
+    r"(config|cordoned|errors|follower\.fetch|group|share|remote\.list|remote\.log\.reader)\.|remote\..*pool\.size"
+)
 
 
 @functools.cache
@@ -42,19 +53,31 @@ def description(key: str) -> str:
     return _descriptions().get(base_name(key), "")
 
 
+def _default(image: MetadataImage, name: str, declared: str | None) -> str | None:
+    """Returns the default in effect: `log.retention.ms` declares none, and falls back to a key in hours."""
+    if name in _DEFAULTS_OF_3_9 and image.cluster.kafka_release is KAFKA_3_9:
+        return _DEFAULTS_OF_3_9[name]
+    if declared is not None:
+        return declared
+    heirs = (key for key in TOPIC_KEYS.values() if key.synonyms and key.synonyms[0].name == name)
+    return next((key.default for key in heirs), None)
+
+
 def topic_configs(image: MetadataImage, name: str) -> list[Document]:
     own = dict(image.configs.of(TOPIC, name))
-    return [_row(config, own) for config in effective_topic_configs(own, _node(image, None))]
+    return [_row(image, config, own) for config in effective_topic_configs(own, _node(image, None))]
 
 
 def broker_configs(image: MetadataImage, id: int | None) -> list[Document]:
     """Returns the dynamic configs of one broker, or of all. The log knows nothing about the static ones."""
     node = _node(image, id)
     written = {**node.cluster_dynamic, **node.broker_dynamic}
+    settable = set(_broker_keys(image, id))
     return [
-        _row(config, written)
+        _row(image, config, written)
         for config in effective_broker_configs(node)
-        if (config.name in written or not config.read_only) and not config.name.startswith(GUARDRAIL_PREFIX)
+        if (config.name in written or config.name in settable)
+        and not config.name.startswith(GUARDRAIL_PREFIX)
     ]
 
 
@@ -74,7 +97,7 @@ def editable_keys(query: Query) -> Document:
             {
                 "key": name,
                 "description": description(name),
-                "default": key.default,
+                "default": _default(image, name, key.default),
                 "allowed": key.allowed,
                 "current": current.get(name),
             }
@@ -93,6 +116,10 @@ def _broker_keys(image: MetadataImage, id: int | None) -> Iterator[str]:
         if listener.security_protocol in _TLS_PROTOCOLS
     ]
     for name in release.broker_keys:
+        if release is KAFKA_3_9 and _DYNAMIC_SINCE_4.match(name):
+            continue
+        if name == MIN_ISR and id is not None and image.features.level(ELR_VERSION) > 0:
+            continue  # eligible leader replicas need one value for all brokers
         if is_dynamic_broker_key(name, per_broker=id is not None, release=release):
             yield name
         elif name.startswith(("ssl.keystore.", "ssl.truststore.")):
@@ -107,16 +134,20 @@ def _node(image: MetadataImage, id: int | None) -> NodeConfigs:
     )
 
 
-def _row(config: EffectiveConfig, written: Mapping[str, str]) -> Document:
+def _row(image: MetadataImage, config: EffectiveConfig, written: Mapping[str, str]) -> Document:
+    def text(entry: EffectiveConfig | ConfigSynonym) -> str | None:
+        is_default = entry.source is ConfigSource.DEFAULT
+        return _default(image, entry.name, entry.value) if is_default else entry.value
+
     overridden = (
-        f"{synonym.name}={synonym.value} ({_SOURCES[synonym.source]})"
+        f"{synonym.name}={text(synonym)} ({_SOURCES[synonym.source]})"
         for synonym in config.synonyms[1:]
         if synonym.source is not config.source and not config.sensitive
     )
     return {
         "key": config.name,
         "description": description(config.name),
-        "value": written.get(config.name, config.value),
+        "value": written.get(config.name, text(config)),
         "source": _SOURCES[config.source],
         "is_default": config.is_default,
         "is_sensitive": config.sensitive,

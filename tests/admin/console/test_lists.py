@@ -1,5 +1,6 @@
 """The console's lists of partitions, topics and config keys: what they select, and in which order."""
 
+import pathlib
 import random
 import tracemalloc
 
@@ -8,8 +9,10 @@ import pytest
 from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth
 from quorate.admin.console import config_views, partition_list, state_views
 from quorate.admin.console.query import Query
+from quorate.admin.console.sources import StoredSource
 from quorate.admin.console.state import Health
 from quorate.admin.errors import WrongUsage
+from quorate.metadata import records as r
 from quorate.metadata.configs.codes import Scope
 from quorate.metadata.configs.releases import KAFKA_3_9, KAFKA_4
 from quorate.metadata.image.configs import BROKER
@@ -133,6 +136,37 @@ def test_the_editor_suggests_only_keys_that_it_can_set_on_the_resource(window):
     ):
         suggested = config_views.editable_keys(Query(window, resource))["keys"]
         assert keys & {entry["key"] for entry in suggested} == expected
+
+
+def test_a_broker_key_without_its_own_default_shows_the_one_in_effect(window):
+    query = Query(window, {"broker": "101"})
+    suggested = {entry["key"]: entry["default"] for entry in config_views.editable_keys(query)["keys"]}
+    shown = {row["key"]: row["value"] for row in state_views.broker(query)["configs"]}
+    for key, default in {
+        "log.retention.ms": "604800000",
+        "log.roll.jitter.ms": "0",
+        "ssl.provider": None,
+    }.items():
+        assert suggested[key] == shown[key] == default
+    assert shown.keys() - suggested.keys() == {"sasl.jaas.config"}  # a secret, which has no Edit button
+
+
+@pytest.mark.parametrize(("level", "broker", "offered"), [(0, "101", True), (1, "101", False), (1, "", True)])
+def test_eligible_leader_replicas_leave_min_isr_to_all_brokers(level, broker, offered):
+    log = Log()
+    log.write(r.FeatureLevelRecord(name="eligible.leader.replicas.version", feature_level=level))
+    keys = config_views.editable_keys(Query(log.history().window(), {"broker": broker}))["keys"]
+    assert (MIN_ISR in {entry["key"] for entry in keys}) == offered
+
+
+@pytest.mark.parametrize(("release", "recovery", "readers"), [("3.9.2", "1", None), ("4.3.1", "2", "10")])
+async def test_the_editor_has_the_keys_and_defaults_of_the_brokers_release(release, recovery, readers):
+    source = StoredSource(pathlib.Path(__file__).parents[2] / f"artefacts/kafka/log-{release}", 1 << 24)
+    await source.run()
+    keys = config_views.editable_keys(Query(source.history.window(), {"broker": "1"}))["keys"]
+    defaults = {entry["key"]: entry["default"] for entry in keys}
+    assert defaults["num.recovery.threads.per.data.dir"] == recovery
+    assert defaults.get("remote.log.reader.threads") == readers
 
 
 @pytest.mark.parametrize("release", [KAFKA_3_9, KAFKA_4])

@@ -304,6 +304,21 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     expect(content).to_contain_text("This topic does not exist")
 
 
+def test_a_broker_config_is_edited_where_it_is_set(page, live):
+    row = page.locator("[data-table=configs] tr", has_text="log.roll.ms")
+    page.goto(live.entry_url("view=broker&broker=101"))
+    preview(page, "Set broker config", Broker="", Key="log.roll.ms", Value="3600000")
+    expect(page.locator(".key-help")).to_contain_text("604800000 (7 days)")
+    apply(page, "broker")
+    row.get_by_role("button", name="Edit for all").click()
+    expect(page.get_by_label("empty for all")).to_have_value("")
+    expect(page.locator(".key-help")).to_contain_text("3600000 (1 hour), set on all brokers")
+    page.get_by_label("empty for all").fill("101")
+    page.get_by_role("button", name="Preview").click()
+    apply(page, "101")
+    expect(row).to_contain_text("this broker")
+
+
 @pytest.mark.parametrize(
     ("confirmation", "outcome"), [("slow", "Deleted topic slow"), ("", "Nothing was changed")]
 )

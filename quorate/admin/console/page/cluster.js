@@ -168,6 +168,10 @@ export async function brokerView(query, status) {
     await Promise.all([get("broker", query), partitionsView(query, status)]);
   const { broker } = facts;
   const fact = (title, content) => content && [el("dt", {}, title), el("dd", {}, content)];
+  // An inherited value is edited where it is set: on this broker, removing it would change nothing.
+  const editButton = (config, source) => source === "all brokers"
+    ? actionButton("brokerConfig", config, "Edit for all")
+    : actionButton("brokerConfig", { broker, ...config }, "Edit");
   const count = (role, label, value, tone) => tile({ view: "broker", broker, role }, label, value, tone);
   return [
     el("div", { class: "two" },
@@ -184,7 +188,7 @@ export async function brokerView(query, status) {
         count("out_of_sync", "replicas out of sync", facts["out of sync"], facts["out of sync"] !== "0" && "warn"))),
     partitions,
     configsCard(configs, query.defaults,
-      status.canChange && ((config) => actionButton("brokerConfig", { broker, ...config }, "Edit")), null,
+      status.canChange && editButton, null,
       status.canChange && actionButton("brokerConfig", { broker })),
     card("Latest changes",
       [link({ view: "compare", broker }, "Compare two moments"), link({ view: "history", broker }, "Whole history")],
@@ -223,7 +227,7 @@ function configsCard(configs, withDefaults, editButton, note, addButton) {
   const rows = configs.filter((config) => withDefaults || !config.is_default)
     .map(({ key, description, value, source, overrides, is_sensitive }) => ({
       key, description, value, "comes from": source, overrides,
-      actions: editButton && !is_sensitive && editButton({ key, value }),
+      actions: editButton && !is_sensitive && editButton({ key, value }, source),
     }));
   return card("Configs",
     [link({ defaults: withDefaults ? null : 1 }, withDefaults ? "Hide defaults" : "Show defaults"), addButton],
