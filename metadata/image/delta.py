@@ -168,6 +168,11 @@ class MetadataDelta:
         return {} if self._topics is None else self._topics.changed()
 
     @property
+    def changed_topic_names(self) -> set[str]:
+        """The names of the created, changed and deleted topics. No partition is decoded for them."""
+        return set() if self._topics is None else self._topics.changed_names()
+
+    @property
     def unclean_elections(self) -> Sequence[UncleanElection]:
         return () if self._topics is None else self._topics.unclean
 

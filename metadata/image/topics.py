@@ -163,7 +163,7 @@ class TopicImage:
             if NO_ROW in (row, other_row):
                 if row != other_row:
                     yield index
-            elif _state(self._table, row) != _state(other._table, other_row):
+            elif _differ(self._table, row, other._table, other_row):
                 yield index
 
     def _rows_to_compare(self, other: "TopicImage") -> Iterator[tuple[int, int, int]]:
@@ -205,9 +205,16 @@ class TopicImage:
         return f"TopicImage(name={self.name!r}, id={self.id!r}, partition_count={self.partition_count})"
 
 
-def _state(table: Table, row: int) -> object:
-    """Returns the fields of a row that describe its partition, without those that name it."""
-    return table.pages[row // PAGE_ROWS].flat(row % PAGE_ROWS)[REPLICAS:]
+def _differ(table: Table, row: int, other_table: Table, other_row: int) -> bool:
+    """Compares the fields of two rows that describe their partitions, without those that name them."""
+    page, slot = table.pages[row // PAGE_ROWS], row % PAGE_ROWS
+    other, other_slot = other_table.pages[other_row // PAGE_ROWS], other_row % PAGE_ROWS
+    if page.epochs[2 * slot : 2 * slot + 2] != other.epochs[2 * other_slot : 2 * other_slot + 2]:
+        return True
+    # Pages share all columns of the assignment, or none.
+    if slot == other_slot and page.brokers is other.brokers and page.patterns[slot] is other.patterns[slot]:
+        return False
+    return page.flat(slot)[REPLICAS:] != other.flat(other_slot)[REPLICAS:]
 
 
 @value_class(eq=False, unsafe_hash=False)
@@ -357,6 +364,18 @@ class TopicsDelta:
                 slot = row % PAGE_ROWS
                 by_topic.setdefault(page.topic_ids[slot], {})[page.indexes[slot]] = partition
         return {uuid_from_bytes(key): dict(sorted(written.items())) for key, written in by_topic.items()}
+
+    def changed_names(self) -> set[str]:
+        """Returns the names of the topics that were created or deleted, or have a written partition."""
+        image = self.apply()
+        pages = image.table.pages
+        keys: set[bytes] = set()
+        for row in self._written_rows:
+            number, slot = divmod(row, PAGE_ROWS)
+            if number < len(pages) and slot < len(pages[number].topic_ids):  # its topic may be gone
+                keys.add(pages[number].topic_ids[slot])
+        written = (topic.name for key in keys if (topic := image.by_key.get(key)))
+        return {*written, *self._created_keys, *(name for name, _ in self._deleted)}
 
     def apply(self) -> TopicsImage:
         """Returns the image after the records so far."""

@@ -115,7 +115,7 @@ def _health_tone(before: State, after: State, topic: str) -> str:
 
 def _partitions_change(before: State, after: State, name: str) -> Change | None:
     old, new = before.image.topics.by_name(name), after.image.topics.by_name(name)
-    if old is None or new is None or old.id != new.id or old == new:
+    if old is None or new is None or old.key != new.key or next(new.differences(old), None) is None:
         return None
     brokers: set[int] = set()
     verb, tone = "changed", _health_tone(before, after, name)

@@ -21,15 +21,17 @@ from quorate.admin.text.record_text import time_text
 from quorate.metadata import records as r
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.image import Provenance
+from quorate.metadata.image.layout import INDEX, TOPIC_ID
+from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.image.runs import Run, records_and_runs
 from quorate.metadata.image.transactions import TransactionReader
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.declare import REDACTED
 from quorate.metadata.records.redaction import without_secrets
-from quorate.server.snapshot_formats import in_small_batches
 
-_Run = Sequence[tuple[int, r.AnyRecord]]
-"""Records with their offsets."""
+_Records = Sequence[tuple[int, r.AnyRecord | Run]]
+"""Records with their offsets. A run of partition records has the offset of its first."""
 
 _STEP_BYTES: Final = 300
 """The size of a `Step` without its state and its changes."""
@@ -112,7 +114,7 @@ class History:
         self._state = state
         self._steps = [Step(first=offset, last=offset, time_ms=time_ms, state=state)]
         self._transactions = TransactionReader()
-        self._pending_records: list[tuple[int, r.AnyRecord]] = []
+        self._pending_records: list[tuple[int, r.AnyRecord | Run]] = []
         self._size = 0
         self.end_offset, self._end_ms = offset, time_ms
         self.trimmed = False
@@ -137,19 +139,24 @@ class History:
         return self._steps[-1].last
 
     def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
-        """Discards the history, and restarts it from a snapshot."""
-        image, quorum, time_ms = MetadataImage.EMPTY, Quorum(epoch=id.epoch), 0
-        for batch in in_small_batches(batches):
-            delta = MetadataDelta(image)
+        """Discards the history, and restarts it from a snapshot. Raises `CannotReplay` if that is damaged."""
+        loader, quorum = SnapshotLoad(id, _redacted), Quorum(epoch=id.epoch)
+        control: list[RecordBatch] = []
+
+        def keeping_control() -> Iterator[RecordBatch]:
+            for batch in batches:
+                if batch.is_control:
+                    control.append(batch)
+                yield batch
+
+        for _ in loader.steps(keeping_control()):
+            pass
+        for batch in control:
             for record in batch.records():
-                if isinstance(record, r.SnapshotHeaderRecord):
-                    time_ms = record.last_contained_log_timestamp
-                elif batch.is_control:
-                    quorum = _after_control(quorum, record, id.epoch)
-                else:
-                    delta.replay(without_secrets(record))
-            image = delta.apply(Provenance(offset=id.offset - 1, epoch=id.epoch, append_time_ms=time_ms))
-        self._restart(advance(State(quorum=quorum), image, image.topics.names()), id.offset - 1, time_ms)
+                quorum = _after_control(quorum, record, id.epoch)
+        image = loader.image()
+        state = advance(State(quorum=quorum), image, image.topics.names())
+        self._restart(state, id.offset - 1, image.provenance.append_time_ms)
 
     def add(self, batch: RecordBatch) -> None:
         """Replays the next batch.
@@ -157,57 +164,58 @@ class History:
         Raises:
             ReplayError, MalformedRecord: the history stays readable up to this batch.
         """
-        records = [
-            _with_offset_for_secrets(record, offset)
-            for offset, record in enumerate(batch.records(), batch.base_offset)
-        ]
         if batch.is_control:
+            records = batch.records()
             quorum = self._state.quorum
             for record in records:
                 quorum = _after_control(quorum, record, batch.epoch)
             numbered = list(enumerate(records, batch.base_offset))
             self._append(batch, numbered, attrs.evolve(self._state, quorum=quorum), [("quorum", "")])
         else:
-            for run in _split_at_overwrites(self._visible_records(batch, records)):
-                self._replay(batch, run)
+            for part in _split_at_overwrites(self._visible_records(batch)):
+                self._replay(batch, part)
         self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
 
-    def _visible_records(self, batch: RecordBatch, records: Sequence[r.AnyRecord]) -> _Run:
+    def _visible_records(self, batch: RecordBatch) -> _Records:
         """Returns the records that take effect with this batch. A transaction's records wait until it ends."""
-        visible: list[tuple[int, r.AnyRecord]] = []
-        for part, first, _, run in self._transactions.split(batch.base_offset, records):
-            self._pending_records += enumerate(run, first)
+        visible: list[tuple[int, r.AnyRecord | Run]] = []
+        for part, first, _, records in self._transactions.split(batch.base_offset, records_and_runs(batch)):
+            self._pending_records += _numbered(records, first)
             if part in ("visible", "end"):
                 visible += self._pending_records
             if part != "held":
                 self._pending_records = []
         return visible
 
-    def _replay(self, batch: RecordBatch, run: _Run) -> None:
+    def _replay(self, batch: RecordBatch, records: _Records) -> None:
         delta = MetadataDelta(self._state.image)
-        for offset, record in run:
+        for offset, record in records:
             delta.replay(record, offset)
         image = delta.apply(
-            Provenance(offset=run[-1][0], epoch=batch.epoch, append_time_ms=batch.append_time_ms)
+            Provenance(offset=_last_offset(records), epoch=batch.epoch, append_time_ms=batch.append_time_ms)
         )
-        subjects = set(_subjects(delta, image))
+        subjects = set(_subjects(delta))
         topics = {name for subject in subjects if (name := topic_of(*subject))}
-        self._append(batch, run, advance(self._state, image, topics), subjects)
+        self._append(batch, records, advance(self._state, image, topics), subjects)
 
-    def _append(self, batch: RecordBatch, run: _Run, state: State, subjects: Iterable[Subject]) -> None:
+    def _append(
+        self, batch: RecordBatch, records: _Records, state: State, subjects: Iterable[Subject]
+    ) -> None:
         before, self._state = self._state, state
         changes = changes_between(before, state, subjects)
         if not changes:
             return
         previous, time_ms = self._steps[-1], batch.append_time_ms
         step = Step(
-            first=max(run[0][0], self.last_change + 1),  # a transaction may span an election
-            last=max(run[-1][0], self.last_change + 1),
+            first=max(records[0][0], self.last_change + 1),  # a transaction may span an election
+            last=max(_last_offset(records), self.last_change + 1),
             time_ms=time_ms,
             state=state,
             changes=changes,
             size=_STEP_BYTES + unshared_bytes((previous.state, previous.changes), (state, changes)),
-            election=next((record for _, record in run if isinstance(record, r.LeaderChangeRecord)), None),
+            election=next(
+                (record for _, record in records if isinstance(record, r.LeaderChangeRecord)), None
+            ),
             silence_ms=max(0, time_ms - (self._end_ms or time_ms)),
         )
         self._steps.append(step)
@@ -216,6 +224,26 @@ class History:
             del self._steps[0]
             self._size -= self._steps[0].size
             self.trimmed = True
+
+
+def _redacted(records: Sequence[r.AnyRecord | Run]) -> list[r.AnyRecord | Run]:
+    return [record if isinstance(record, Run) else without_secrets(record) for record in records]
+
+
+def _numbered(records: Iterable[r.AnyRecord | Run], offset: int) -> Iterator[tuple[int, r.AnyRecord | Run]]:
+    """Yields each record with its offset, and without its secrets."""
+    for record in records:
+        if isinstance(record, Run):
+            yield offset, record
+            offset += len(record.flats)
+        else:
+            yield offset, _with_offset_for_secrets(record, offset)
+            offset += 1
+
+
+def _last_offset(records: _Records) -> int:
+    offset, record = records[-1]
+    return offset + len(record.flats) - 1 if isinstance(record, Run) else offset
 
 
 def _with_offset_for_secrets(record: r.AnyRecord, offset: int) -> r.AnyRecord:
@@ -233,26 +261,36 @@ def _after_control(quorum: Quorum, record: r.AnyRecord, epoch: int) -> Quorum:
     return quorum
 
 
-def _split_at_overwrites(records: _Run) -> Iterator[_Run]:
+def _split_at_overwrites(records: _Records) -> Iterator[_Records]:
     """Splits a batch where it writes a value for the second time: one step would hide the first value."""
-    run: dict[Hashable, tuple[int, r.AnyRecord]] = {}
-    for offset, record in records:
-        if isinstance(record, r.NoOpRecord):
-            continue
-        target = _written_key(record)
-        if target in run:
-            yield list(run.values())
-            run = {}
-        run[target] = offset, record
-    if run:
-        yield list(run.values())
+    part: list[tuple[int, r.AnyRecord | Run]] = []
+    written: set[Hashable] = set()
+    for first, item in records:
+        if isinstance(item, Run):
+            keys = {(flat[TOPIC_ID], flat[INDEX]) for flat in item.flats}
+            if len(keys) == len(item.flats) and written.isdisjoint(keys):
+                part.append((first, item))
+                written.update(keys)
+                continue
+        singles: Iterable[r.AnyRecord] = item.records() if isinstance(item, Run) else [item]
+        for offset, record in enumerate(singles, first):
+            if isinstance(record, r.NoOpRecord):
+                continue
+            key = _written_key(record)
+            if key in written:
+                yield part
+                part, written = [], set()
+            part.append((offset, record))
+            written.add(key)
+    if part:
+        yield part
 
 
 def _written_key(record: r.AnyRecord) -> Hashable:
     """Returns a key for the value that a record writes, such as a partition or a config."""
     match record:
         case r.PartitionRecord() | r.PartitionChangeRecord():
-            return record.topic_id, record.partition_id
+            return record.topic_id.bytes, record.partition_id
         case r.TopicRecord() | r.RemoveTopicRecord():
             return record.topic_id
         case r.ConfigRecord():
@@ -271,11 +309,9 @@ def _written_key(record: r.AnyRecord) -> Hashable:
             return None
 
 
-def _subjects(delta: MetadataDelta, image: MetadataImage) -> Iterator[Subject]:
+def _subjects(delta: MetadataDelta) -> Iterator[Subject]:
     written = delta.changes()
-    for topic in (*written.deleted_topics.values(), *map(image.topics.by_id, written.changed_topics)):
-        if topic is not None:
-            yield from (("topic", topic.name), ("partition", topic.name))
+    yield from ((kind, name) for name in delta.changed_topic_names for kind in ("topic", "partition"))
     yield from (("broker", id) for id in written.changed_brokers)
     yield from (("controller", id) for id in written.changed_controllers)
     yield from (("config", resource) for resource in written.changed_configs)

@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from quorate.admin.console.query import Document, Query
-from quorate.admin.console.state import Health, State, min_isr, pattern_health
+from quorate.admin.console.state import Health, State, members, min_isr, pattern_health
 from quorate.admin.console.subjects import partition_fields
 from quorate.metadata.image.patterns import Pattern, Trait
-from quorate.metadata.image.table import BROKER_BYTES, NO_ROW, PAGE_ROWS, Page, Table
+from quorate.metadata.image.table import NO_ROW, PAGE_ROWS, Page, Table
 from quorate.metadata.image.topics import Topic
 
 _Key = tuple[int, ...]
@@ -33,19 +33,14 @@ _ROLES: Final[Mapping[str, Callable[[Pattern, int], bool]]] = {
 }
 
 
-def _members(page: Page, slot: int) -> _Key:
-    pattern = page.patterns[slot]
-    return pattern.read_replicas(page.brokers, BROKER_BYTES * page.starts[slot]) + pattern.others
-
-
 def _broker_list(number: int) -> Callable[[Page, int], _Key]:
-    return lambda page, slot: page.patterns[slot].pickers[number](_members(page, slot))
+    return lambda page, slot: page.patterns[slot].pickers[number](members(page, slot))
 
 
 _COLUMNS: Final[Mapping[str, Callable[[Page, int], _Key]]] = {
     "partition": lambda page, slot: divmod(page.indexes[slot], _SORTED_AT_ONCE),
-    "leader": lambda page, slot: (_members(page, slot)[page.patterns[slot].leader],),
-    "replicas": lambda page, slot: _members(page, slot)[: page.patterns[slot].size],
+    "leader": lambda page, slot: (members(page, slot)[page.patterns[slot].leader],),
+    "replicas": lambda page, slot: members(page, slot)[: page.patterns[slot].size],
     "recovery": lambda page, slot: (page.patterns[slot].positions.recovery,),
     **{
         title: _broker_list(number)
@@ -67,12 +62,14 @@ def partitions_of(query: Query, topics: Sequence[Topic]) -> Document:
     """Returns one page of these topics' partitions. By default, the least healthy come first."""
     state = query.state
     table = state.image.topics.table
-    rows = array("i", filter(_selector(query), itertools.chain.from_iterable(topic.rows for topic in topics)))
-    ranks = _health_ranks(state, rows)
     if condition := query.choice("health", Health._fields):
+        topics = [topic for topic in topics if getattr(state.health_of(topic.name), condition)]
+    rows = array("i", filter(_selector(query), itertools.chain.from_iterable(topic.rows for topic in topics)))
+    column, descending = query.order(("topic", "health", *_COLUMNS)) or ("health", True)
+    ranks = _health_ranks(state, rows if condition or column == "health" else ())
+    if condition:
         matches = [getattr(health, condition) for health in _HEALTHS]
         rows = array("i", (row for row in rows if matches[ranks[row]]))
-    column, descending = query.order(("topic", "health", *_COLUMNS)) or ("health", True)
     _, page = query.page(rows, 25)
     start, stop = page["start"], page["start"] + page["size"]
 
@@ -85,7 +82,7 @@ def partitions_of(query: Query, topics: Sequence[Topic]) -> Document:
         shown = list((rows[::-1] if descending else rows)[start:stop])
     else:
         shown = list(_sorted_slice(rows, key, start, stop, descending=descending))
-    return {"rows": [_document(state, row, _HEALTHS[ranks[row]]) for row in shown], "page": page}
+    return {"rows": [_document(state, row) for row in shown], "page": page}
 
 
 def _byte_per_row(table: Table) -> bytearray:
@@ -152,12 +149,13 @@ def _sorted_slice(
         start, stop = max(0, start - len(group)), max(0, stop - len(group))
 
 
-def _document(state: State, row: int, health: Health) -> Document:
+def _document(state: State, row: int) -> Document:
     topics = state.image.topics
     page, slot = topics.table.pages[row // PAGE_ROWS], row % PAGE_ROWS
+    name = topics.by_key[page.topic_ids[slot]].name
     return {
-        "topic": topics.by_key[page.topic_ids[slot]].name,
+        "topic": name,
         "partition": page.indexes[slot],
-        "health": health,
+        "health": pattern_health(page.patterns[slot], min_isr(state.image, name)),
         **partition_fields(page.partition(slot)),
     }

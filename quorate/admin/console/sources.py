@@ -25,6 +25,7 @@ from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.reporting import Warn, ignore
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.errors import CannotReplay
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
@@ -103,12 +104,13 @@ class Source(abc.ABC):
                     self.history.load_snapshot(piece.id, self._counted(piece.batches))
                 else:
                     self.history.add(*self._counted([piece]))
-        except (MalformedRecord, ReplayError) as error:
+        except (MalformedRecord, ReplayError, CannotReplay) as error:
+            cause = error.__cause__ if isinstance(error, CannotReplay) else error
             raise Refused(
                 f"The log cannot be read beyond offset {self.history.end_offset}.",
                 # The text about a malformed record may quote a secret.
-                why=str(error)
-                if isinstance(error, ReplayError)
+                why=str(cause)
+                if isinstance(cause, ReplayError)
                 else "a record is damaged, or of a newer release",
                 remedy="run `quorate log verify` on a node's directory",
             ) from error

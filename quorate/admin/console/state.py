@@ -1,5 +1,5 @@
 """Holds the web console's cluster state at one offset: the metadata image, the quorum, and incrementally updated
-counts of unhealthy partitions and of each broker's leaders and replicas (pure).
+counts of unhealthy partitions and of each broker's leaderships (pure).
 """
 
 import functools
@@ -15,6 +15,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patch import patched
 from quorate.metadata.image.patterns import WHOLE_PARTITION, Pattern, Trait
+from quorate.metadata.image.table import BROKER_BYTES, NO_ROW, PAGE_ROWS, Page
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
 
@@ -66,8 +67,8 @@ class State:
     health: Health = HEALTHY
     unhealthy: Map[str, Health] = attrs.field(factory=Map)
     """The health of each unhealthy topic, by name."""
-    load: Map[tuple[int, str], int] = attrs.field(factory=Map)
-    """Partition counts by broker id and category: "leaders", "replicas" or "in sync"."""
+    leaders: Map[int, int] = attrs.field(factory=Map)
+    """How many partitions each broker leads."""
     topic_set: TopicSet = attrs.field(factory=TopicSet)
     """States that share this object have the same topic names."""
 
@@ -86,6 +87,7 @@ def partition_health(partition: PartitionRegistration, required: int) -> Health:
     return _health(*sizes, required, leaderless=partition.leader < 0, reassigning=partition.is_reassigning)
 
 
+@functools.lru_cache(maxsize=256)
 def pattern_health(pattern: Pattern, required: int) -> Health:
     """Returns the health of every partition that has this pattern."""
     sizes = len(pattern.isr), pattern.size, len(pattern.positions.adding)
@@ -122,7 +124,7 @@ def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:
     """Returns the state for a later image. `topics` names all topics whose partitions or configs have changed."""
     if min_isr(state.image, "") != min_isr(image, ""):
         topics = {*topics, *state.unhealthy}
-    load: Counter[tuple[int, str]] = Counter()
+    leaders: Counter[int] = Counter()
     unhealthy: dict[str, Health | None] = {}
     total, topic_set = state.health, state.topic_set
     for name in topics:
@@ -130,31 +132,39 @@ def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:
         if (old is None) != (new is None):
             topic_set = TopicSet()
         health, required = state.health_of(name), min_isr(image, name)
-        for _, before, after in changed_partitions(old, new):
-            for partition, sign in ((before, -1), (after, 1)):
-                if partition is not None:
-                    health = health.plus(partition_health(partition, required), sign)
-                    _count_load(load, partition, sign)
-        if required != min_isr(state.image, name) and name in state.unhealthy:
+        for side, rows, sign in zip((state.image, image), _changed_rows(old, new), (-1, 1), strict=True):
+            pages = side.topics.table.pages
+            for row in filter(NO_ROW.__ne__, rows):
+                page, slot = pages[row // PAGE_ROWS], row % PAGE_ROWS
+                pattern = page.patterns[slot]
+                health = health.plus(pattern_health(pattern, required), sign)
+                leaders[members(page, slot)[pattern.leader]] += sign
+        if name in state.unhealthy and required != min_isr(state.image, name):
             health = HEALTHY
             for pattern, count in Counter(new.patterns() if new else ()).items():
                 health = health.plus(pattern_health(pattern, required), count)
         total = total.plus(health).plus(state.health_of(name), -1)
         unhealthy[name] = health if any(health) else None
-    counts = {key: state.load.get(key, 0) + more or None for key, more in load.items() if more}
+    counts = {key: state.leaders.get(key, 0) + more or None for key, more in leaders.items() if more}
     return State(
         image,
         state.quorum,
         total,
         patched(state.unhealthy, unhealthy),
-        patched(state.load, counts),
+        patched(state.leaders, counts),
         topic_set,
     )
 
 
-def _count_load(load: Counter[tuple[int, str]], partition: PartitionRegistration, sign: int) -> None:
-    load[partition.leader, "leaders"] += sign
-    for broker in partition.replicas:
-        load[broker, "replicas"] += sign
-    for broker in partition.isr:
-        load[broker, "in sync"] += sign
+def _changed_rows(old: TopicImage | None, new: TopicImage | None) -> tuple[Iterable[int], Iterable[int]]:
+    """Returns the table rows of the changed partitions, before and after."""
+    if old and new:
+        indexes = list(new.differences(old))
+        return map(old.row, indexes), map(new.row, indexes)
+    return old.rows if old else (), new.rows if new else ()
+
+
+def members(page: Page, slot: int) -> tuple[int, ...]:
+    """Returns the brokers to which the positions of a row's pattern refer."""
+    pattern = page.patterns[slot]
+    return pattern.read_replicas(page.brokers, BROKER_BYTES * page.starts[slot]) + pattern.others

@@ -26,6 +26,7 @@ from quorate.admin.text.broker_state import NOT_REGISTERED
 from quorate.admin.text.guardrails import guardrail_rows
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.guardrails import BROKER_KINDS
+from quorate.metadata.image.patterns import Trait
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records.control import KRAFT_VERSION
 
@@ -183,17 +184,15 @@ def _brokers(state: State) -> Iterator[Fields]:
 
 
 def _broker_row(state: State, id: int) -> Fields:
-    leaders, replicas, in_sync = (
-        state.load.get((id, count), 0) for count in ("leaders", "replicas", "in sync")
-    )
+    table = state.image.topics.table
     guardrails = state.image.configs.guardrails
     return {
         "broker": str(id),
         "state": NOT_REGISTERED,
         "marks": listed(kind for kind in BROKER_KINDS if str(id) in guardrails.subjects(kind)),
-        "leaders": f"{leaders:,}",
-        "replicas": f"{replicas:,}",
-        "out of sync": f"{replicas - in_sync:,}",
+        "leaders": f"{state.leaders.get(id, 0):,}",
+        "replicas": f"{table.count(Trait.REPLICA, id):,}",
+        "out of sync": f"{table.count(Trait.OUT_OF_SYNC, id):,}",
         **FIELDS["broker"](state, id),
     }
 

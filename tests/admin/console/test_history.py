@@ -6,6 +6,7 @@ import random
 import struct
 import tracemalloc
 
+import attrs
 import pytest
 
 from quorate.admin.console import history_views, state_views
@@ -14,10 +15,13 @@ from quorate.admin.console.query import Query
 from quorate.admin.console.state import Health, State, advance
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.image import ImageBuilder
+from quorate.admin.metadata_logs.new_directory import sealed
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.configs import BROKER
+from quorate.metadata.image.runs import Run, records_and_runs
 from tests.admin.console.logs import MIN_ISR, Log, config
 
 
@@ -63,7 +67,11 @@ def test_every_state_of_the_history_equals_a_replay_from_the_start(log):
         state, fresh = window.steps[index].state, advance(State(), image, image.topics.names())
         assert window.index_at(f"t{batch.append_time_ms}") == index
         assert state.image.same_metadata(image)
-        assert (state.health, state.unhealthy, state.load) == (fresh.health, fresh.unhealthy, fresh.load)
+        assert (state.health, state.unhealthy, state.leaders) == (
+            fresh.health,
+            fresh.unhealthy,
+            fresh.leaders,
+        )
 
 
 def test_the_worst_topics_and_partitions_come_first(log):
@@ -85,6 +93,35 @@ def test_a_value_that_lasts_for_part_of_a_batch_is_shown(log):
     fields = [one["lines"][0]["fields"] for one in changes(log, kind="config")]
     assert fields == [[("retention.ms", "1", "")], [("retention.ms", "", "1")]]
     assert ask(history_views.compare, log, **{"from": before})["changes"] == []
+
+
+@pytest.mark.parametrize("between", [[], [r.NoOpRecord()]])
+def test_a_run_of_partition_changes_is_split_where_it_overwrites_one(log, between):
+    lost, back = (
+        [attrs.evolve(log.change("orders", index, leader=leader), version=2) for index in range(3)]
+        for leader in (-1, 103)
+    )
+    first, last = log.end, log.write(*lost, *between, *back)
+    assert isinstance(records_and_runs(log.batches[-1])[0], Run)
+    steps = log.history().window().steps[-2:]
+    assert [(step.first, step.last) for step in steps] == [(first, first + 2), (last - 2, last)]
+    assert [(step.state.health.leaderless, step.state.leaders.get(103)) for step in steps] == [
+        (3, None),
+        (0, 3),
+    ]
+
+
+def test_a_snapshot_gives_the_same_counts_and_no_secret(log):
+    log.fence(101)
+    log.write(config("", "ssl.key.password", "hunter2", BROKER))
+    builder, history, id = ImageBuilder(), History(1 << 20), OffsetAndEpoch(log.end, log.epoch)
+    for batch in log.batches:
+        builder.add(batch)
+    history.load_snapshot(id, sealed(id, builder.image(), None))
+    (step,) = history.window().steps
+    assert (step.last, step.time_ms) == (log.end - 1, log.time_ms)
+    assert (step.state.health, step.state.leaders[102]) == (Health(under_replicated=4), 3)
+    assert "hunter2" not in step.state.image.configs.of(BROKER, "")["ssl.key.password"]
 
 
 def test_only_a_finished_transaction_is_shown(log):

@@ -91,10 +91,13 @@ const drawTimeline = painter("timeline", async ({ source, at, topic }) => {
   return data && timeline(data, at ? time : null);
 });
 
+/** The partitions of a snapshot are counted after its last byte, and a full bar would look stuck. */
 function progressCard() {
-  return card("Reading the metadata log", null,
-    el("progress", { value: status.progress || null, "aria-label": "Progress" }),
-    hint(`${(status.bytes_read / 2 ** 20).toFixed(1)} MB read`));
+  const isRead = status.progress >= 1;
+  return card(isRead ? "Checking the partitions" : "Reading the metadata log", null,
+    el("progress", { value: isRead ? null : status.progress || null, "aria-label": "Progress" }),
+    hint(`${(status.bytes_read / 2 ** 20).toFixed(1)} MB read`,
+      status.end.time > 0 && `, up to ${dateTime(status.end.time)}`));
 }
 
 function drawStatus() {
