@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from quorate.metadata.acls.permissions import Operation
+from quorate.metadata.errors import RequestRejected
 from quorate.metadata.protocol.cluster import AUTHORIZED_OPERATIONS_OMITTED, DescribeClusterRequest
-from quorate.network.cluster_client import NeedsBroker
 
 
 def lacks(authorized: int, operation: Operation) -> bool:
@@ -18,8 +18,13 @@ def lacks(authorized: int, operation: Operation) -> bool:
 
 async def may_describe_configs(send: Callable[[Any], Awaitable[Any]]) -> bool:
     """Returns False if the principal is known to lack DESCRIBE or DESCRIBE_CONFIGS on the cluster."""
+    return await is_allowed_on_cluster(send, Operation.DESCRIBE_CONFIGS)
+
+
+async def is_allowed_on_cluster(send: Callable[[Any], Awaitable[Any]], operation: Operation) -> bool:
+    """Returns False if the principal is known to lack DESCRIBE or this operation on the cluster."""
     try:
         cluster = await send(DescribeClusterRequest(include_cluster_authorized_operations=True))
-    except NeedsBroker:
+    except RequestRejected:  # by a Kafka controller, or a broker before 2.8
         return True
-    return not lacks(cluster.cluster_authorized_operations, Operation.DESCRIBE_CONFIGS)
+    return not lacks(cluster.cluster_authorized_operations, operation)

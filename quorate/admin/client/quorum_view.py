@@ -75,6 +75,10 @@ IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=F
 """A request that every node except a Kafka controller responds to, in any state."""
 
 
+class InZooKeeperMode(Refused):
+    """The cluster has no quorum, because its metadata is in ZooKeeper."""
+
+
 async def describe_quorum(
     session: Session, timeout_ms: int
 ) -> tuple[DescribeQuorumResponse, DescribeQuorumResponsePartitionData]:
@@ -82,7 +86,7 @@ async def describe_quorum(
     try:
         return await ask_leader(session, timeout_ms)
     except NoQuorum as error:
-        raise Refused.like(error) from None
+        raise InZooKeeperMode.like(error) from None
 
 
 async def quorum_view(session: Session) -> QuorumView:

@@ -4,6 +4,7 @@ The partitions are read in pages, so neither the memory nor the time of one requ
 moves and configs are read only if a partition is degraded, which means that it lacks a leader or an in-sync replica.
 """
 
+import contextlib
 import enum
 import uuid
 from collections.abc import Callable, Sequence
@@ -13,9 +14,12 @@ import attrs
 
 from quorate.admin.client import min_isr
 from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
+from quorate.admin.client.authorized_operations import is_allowed_on_cluster
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused
+from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
@@ -87,13 +91,20 @@ class TopicScan:
     _defaults: min_isr.BrokerDefaults | None = None
 
     async def run(
-        self, report: Callable[[TopicHealth], None], is_wanted: Callable[[str], bool] = lambda name: True
+        self,
+        report: Callable[[TopicHealth], None],
+        is_wanted: Callable[[str], bool] = lambda name: True,
+        *,
+        with_health: bool = True,
     ) -> None:
         """Reports each wanted topic, in the order of the names."""
         cursor: Cursor | None = None
         unfinished: dict[str, TopicHealth] = {}
+        is_restricted = await _is_restricted(self._session)
+        if is_restricted:
+            self._adding = self._adding or {}
         while True:
-            page, cursor = await _read_page(self._session, cursor)
+            page, cursor = await _read_page(self._session, cursor, is_restricted=is_restricted)
             topics = [topic for topic in page if is_wanted(topic.name) and _exists(topic)]
             for topic in topics:
                 if topic.name not in unfinished:
@@ -104,7 +115,8 @@ class TopicScan:
                         replication_factor=_first_replica_count(topic),
                     )
                 unfinished[topic.name].partitions += len(topic.partitions)
-            await self._count_degraded(topics, unfinished)
+            if with_health:
+                await self._count_degraded(topics, unfinished)
             for name in sorted(unfinished):
                 if cursor is None or name != cursor.topic_name:
                     report(unfinished.pop(name))
@@ -115,7 +127,7 @@ class TopicScan:
         degraded = [(topic.name, part) for topic in topics for part in topic.partitions if _is_degraded(part)]
         if not degraded:
             return
-        self._brokers = self._brokers or await read_brokers(self._session)
+        self._brokers = self._brokers or await try_read_brokers(self._session)
         self._defaults = self._defaults or await min_isr.read_defaults(self._session, self._brokers)
         if self._adding is None:
             self._adding = await try_read_adding_replicas(self._session)
@@ -151,12 +163,20 @@ class TopicScan:
         }
 
 
+async def try_read_brokers(session: Session) -> BrokerList:
+    """Returns no brokers if the node rejects the requests, as Kafka does before 3.7. It still describes topics."""
+    with contextlib.suppress(RequestRejected, Refused):
+        return await read_brokers(session)
+    return BrokerList(by_id={}, has_fenced=False)
+
+
 async def read_topic_names(session: Session, *, only_degraded: bool) -> list[str]:
     """Returns the sorted names of all topics, or of those with a degraded partition."""
     names: set[str] = set()
     cursor: Cursor | None = None
+    is_restricted = await _is_restricted(session)
     while True:
-        page, cursor = await _read_page(session, cursor)
+        page, cursor = await _read_page(session, cursor, is_restricted=is_restricted)
         names.update(
             topic.name
             for topic in page
@@ -166,19 +186,32 @@ async def read_topic_names(session: Session, *, only_degraded: bool) -> list[str
             return sorted(names)
 
 
-async def _read_page(session: Session, cursor: Cursor | None) -> tuple[Sequence[Any], Cursor | None]:
-    """Returns the topics of a page, and the next cursor.
+async def _is_restricted(session: Session) -> bool:
+    return not await is_allowed_on_cluster(session.read, Operation.DESCRIBE)
 
-    Metadata supplies the rest at once if the broker has no pages, as in ZooKeeper mode. It also confirms an empty
-    page, which is the only way for DescribeTopicPartitions to report that a listing has failed.
-    """
+
+async def try_read_page(session: Session, request: DescribeTopicPartitionsRequest) -> Any:
+    """Returns the response, or None if the broker has no pages, as in ZooKeeper mode."""
     try:
-        page = await session.read(DescribeTopicPartitionsRequest(topics=(), cursor=cursor))
+        return await session.read(request)
     except RequestRejected as error:
         if error.code is not ErrorCode.unsupported_version:
             raise
-    else:
-        if page.topics:
+        return None
+
+
+async def _read_page(
+    session: Session, cursor: Cursor | None, *, is_restricted: bool
+) -> tuple[Sequence[Any], Cursor | None]:
+    """Returns the topics of a page, and the next cursor.
+
+    Metadata supplies the rest at once if the broker has no pages. It also confirms an empty page, which is the only
+    way for DescribeTopicPartitions to report that a listing has failed. A restricted principal always uses Metadata,
+    because Kafka logs a denial for each topic that it omits from a page.
+    """
+    if not is_restricted:
+        page = await try_read_page(session, DescribeTopicPartitionsRequest(topics=(), cursor=cursor))
+        if page and page.topics:
             return page.topics, page.next_cursor
     response = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
     start = ("", 0) if cursor is None else (cursor.topic_name, cursor.partition_index)

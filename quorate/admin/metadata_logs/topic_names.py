@@ -41,8 +41,15 @@ class TopicNames:
         self._searches.append(search)
 
     def note(self, batch: RecordBatch) -> None:
-        """Remembers the topics that a batch creates."""
-        self._names.update(names_in_batches([batch]))
+        """Remembers the topics that a batch creates, and forgets those that were deleted long ago."""
+        with contextlib.suppress(*_UNREADABLE):
+            for record in records_and_runs(batch):
+                if isinstance(record, TopicRecord):
+                    self._names[record.topic_id.bytes] = record.name
+                elif isinstance(record, RemoveTopicRecord):
+                    self._deleted.append(record.topic_id.bytes)
+        while len(self._deleted) > _MAX_DELETED:
+            self._names.pop(self._deleted.popleft(), None)
 
     def of(self, record: AnyRecord) -> str | None:
         """Returns the name of the topic whose id the record has, or None."""
@@ -52,10 +59,6 @@ class TopicNames:
         key = topic_id.bytes
         if isinstance(record, TopicRecord):
             self._names[key] = record.name
-        if isinstance(record, RemoveTopicRecord):
-            self._deleted.append(key)
-            if len(self._deleted) > _MAX_DELETED:
-                self._names.pop(self._deleted.popleft(), None)
         for search in self._searches:
             while key not in self._names and (entry := next(search, None)):
                 self._names[entry[0]] = entry[1]

@@ -8,6 +8,8 @@ from typing import Final, TextIO
 
 _MIN_WIDTH: Final = 20
 _COMMAND_LINE: Final = re.compile(r" *(\$|export|cp|scp|mv|rm|cat|kubectl|docker|helm|systemctl|\S+\.sh) ")
+_SETTING_LINE: Final = re.compile(r" *[\w.-]+(=| = )(\S+ required |[\"\[{]|\S+$)")
+"""A line for a configuration file, which a line break would make invalid."""
 _WORD: Final = re.compile(r"( *)((?:quorate [a-z]|kafka-[\w.-]+ --)[^`]*$|(?:`[^`]*`|[^ ])+)")
 """Spaces and a word. A word includes any text in backticks, and a command without them runs to the line's end."""
 _LABEL: Final = re.compile(r" *(warning|note|where|why|what to do|read more): | *- ")
@@ -27,7 +29,7 @@ def wrapped(text: str, width: int) -> str:
 
 
 def _wrapped_line(line: str, width: int) -> Iterator[str]:
-    if len(line) <= width or _COMMAND_LINE.match(line):
+    if len(line) <= width or _COMMAND_LINE.match(line) or _SETTING_LINE.match(line):
         yield line
         return
     indent = " " * (len(line) - len(line.lstrip(" ")) + (2 if _LABEL.match(line) else 0))

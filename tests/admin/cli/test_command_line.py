@@ -209,7 +209,7 @@ def test_a_corrected_dry_run_succeeds_on_the_same_cluster_and_changes_nothing(li
         ("partitions rebalance --topic test.* --dry-run", ""),
         ("brokers drain 999 --dry-run", "101"),
         ("image cat /absent", "topics"),
-        ("health", "leads epoch"),
+        ("health", "in sync"),
     ],
 )
 def test_a_next_step_reaches_the_cluster_that_a_variable_named_once(line, expected, target, monkeypatch):

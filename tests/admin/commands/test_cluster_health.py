@@ -14,7 +14,9 @@ from quorate.admin.commands.cluster import report
 from quorate.admin.commands.cluster.survey import PartitionTotals, Survey
 from quorate.admin.text.wrapping import wrapped
 from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
+from quorate.network.cluster_client import ClusterView
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import dev_cluster
 
@@ -31,7 +33,7 @@ def bootstrap(tmp_path):
 
 
 @pytest.mark.slow
-def test_what_is_hidden_from_the_principal_is_not_called_healthy(ask):
+def test_what_is_hidden_from_the_principal_is_not_called_healthy(ask, monkeypatch):
     assert ask("topics create --topic secret.plans")[0] == 0
     code, document = ask("cluster health")
     assert (code, document["not_checked"]) == (0, []), document
@@ -46,6 +48,22 @@ def test_what_is_hidden_from_the_principal_is_not_called_healthy(ask):
     code, document = ask("cluster health")
     assert (code, document["voters"], document["moves"]) == (1, None, None)
     assert "voters: this principal lacks DESCRIBE on the cluster" in document["not_checked"]
+
+    # Kafka would log a denial for each hidden topic.
+    _fail_pages(monkeypatch, AssertionError("a restricted principal has asked for a page"))
+    assert ask("topics create --topic open")[0] == 0
+    assert [topic["name"] for topic in ask("topics list")[1]["topics"]] == ["open"]
+
+
+def _fail_pages(monkeypatch, error):
+    read = Session.read
+
+    async def without_pages(session, request):
+        if isinstance(request, DescribeTopicPartitionsRequest):
+            raise error
+        return await read(session, request)
+
+    monkeypatch.setattr(Session, "read", without_pages)
 
 
 @pytest.mark.slow
@@ -68,6 +86,50 @@ def test_topics_span_pages_and_a_failed_page_loses_none(ask, run, bootstrap, mon
     assert run("kafka-topics.sh", "--list", "--bootstrap-server", bootstrap).out == "a\nb\nc\n"
     assert ask("topics delete --topic b")[0] == 0
     assert ask("log tail -n 1 --type REMOVE_TOPIC_RECORD")[1]["topic"] == "b"
+
+    described = ask("topics describe")
+    assert [topic["name"] for topic in described[1]["topics"]] == ["a", "c"]
+    table = run("topics", "describe", "--bootstrap", bootstrap).out
+    _fail_pages(monkeypatch, RequestRejected(ErrorCode.unsupported_version, "as in ZooKeeper mode"))
+    assert run("topics", "describe", "--bootstrap", bootstrap).out == table
+
+
+@pytest.mark.parametrize(
+    ("survey", "expected"),
+    [
+        (Survey(is_fenced={1: False}), []),
+        (Survey(is_fenced={}), ["No broker is registered"]),
+        (Survey(is_fenced={1: False, 2: True}), ["Broker 2 is fenced"]),
+        (
+            Survey(is_fenced={1: False}, totals=PartitionTotals(out_of_sync={1, 2})),
+            ["Broker 2 is assigned replicas, but not listed"],
+        ),
+        (
+            Survey(zookeeper_mode=ClusterView(cluster_id="c", controller_id=-1, nodes=())),
+            ["No broker is the controller"],
+        ),
+    ],
+)
+def test_a_missing_broker_is_a_problem(survey, expected):
+    assert [problem.text.split(".")[0] for problem in report.problems_of(survey)] == expected
+
+
+@pytest.mark.parametrize(
+    ("partition", "expected"),
+    [
+        (Degraded(False, (1,), (1,), 0, None), "leaderless under_min_isr"),
+        (Degraded(True, (1, 2, 3), (1,), 0, 2), "under_min_isr under_replicated"),
+        (Degraded(True, (1, 2, 3), (1, 2), 0, 2), "under_replicated"),
+        (Degraded(True, (1, 2, 3), (1, 2), 1, 2), ""),
+        (Degraded(True, (1, 2, 3), (1, 2), 1, None), "unknown"),
+    ],
+)
+def test_the_conditions_of_a_partition(partition, expected):
+    topic = TopicHealth(name="t", id=uuid.UUID(int=1))
+    topic.add(partition)
+    assert [condition.key for condition in topic.counts] + [
+        "unknown"
+    ] * topic.lacks_min_isr == expected.split()
 
 
 @pytest.mark.parametrize(
@@ -93,7 +155,9 @@ def test_any_damage_fits_one_screen():
     quorum = QuorumView(
         cluster_id="c", leader_id=1, leader_epoch=1, high_watermark=1, replicas=(), remarks=remarks
     )
-    survey = Survey("c", quorum, dict.fromkeys(range(500), True), totals, 1_000, {"partitions": "why " * 100})
+    survey = Survey(
+        "c", quorum, None, dict.fromkeys(range(500), True), totals, 1_000, {"partitions": "why " * 100}
+    )
 
     screen = wrapped("\n".join(report.lines(survey, report.problems_of(survey))), 80).splitlines()
 

@@ -1,22 +1,18 @@
-"""Displays of records name the topic, wherever its TopicRecord is."""
+"""A followed log keeps a bounded number of names of deleted topics."""
 
-import pytest
+import uuid
 
-from quorate.metadata.records import NoOpRecord, RemoveTopicRecord
-from tests.admin.disks import BATCHES, Disk, topic
+from quorate.admin.metadata_logs import topic_names
+from quorate.metadata.records import RemoveTopicRecord, TopicRecord
+from quorate.metadata.records.batch import RecordBatch
 
 
-@pytest.mark.parametrize("command", ["tail -n 4 --directory", "tail --from 7 --directory", "dump --from 7"])
-def test_deleted_topics_are_named_from_the_log_and_from_any_snapshot(tmp_path, run, command):
-    disk = Disk(tmp_path / "node", batches=(*BATCHES, [NoOpRecord()]))
-    with disk.opened() as log:
-        disk.snapshot(log, 6, [*BATCHES[0], topic("older")])
-        disk.snapshot(log, 7, [*BATCHES[0], topic("newer")])
-    disk.write(
-        [RemoveTopicRecord(topic_id=topic(name).topic_id) for name in ("newer", "a", "older", "unknown")]
-    )
+def test_deleted_topics_are_forgotten_even_if_a_filter_hides_their_records(monkeypatch):
+    monkeypatch.setattr(topic_names, "_MAX_DELETED", 2)
+    names = topic_names.TopicNames()
+    removals = [RemoveTopicRecord(topic_id=uuid.UUID(int=number)) for number in (7, 8, 9)]
+    for name, removal in zip("abc", removals, strict=True):
+        records = (TopicRecord(name=name, topic_id=removal.topic_id), removal)
+        names.note(RecordBatch.seal(records, base_offset=0, epoch=1, append_time_ms=0, is_control=False))
 
-    lines = run("log", *command.split(), str(disk.path)).checked().out.splitlines()[-4:]
-
-    fields = [line.partition("v0  ")[2].partition("topicId")[0] for line in lines]
-    assert fields == ["topic=newer ", "topic=a ", "topic=older ", ""]
+    assert [names.of(removal) for removal in removals] == [None, "b", "c"]

@@ -28,6 +28,8 @@ _LONG = "The active controller has not responded for a long time."
         ),
         ("  quorate topics list --bootstrap host:9092", None),
         ("  $ java -cp libs/* kafka.Kafka server.properties", None),
+        ('  sasl.jaas.config=a.PlainLoginModule required username="a" password="b";', None),
+        ('listeners = "CONTROLLER://controller-1.example:9093"', None),
         ("short\n\n  lines  stay\n", None),
     ],
 )

@@ -14,6 +14,7 @@ from quorate.zookeeper.kafka_znodes.configs import decode_config
 from tests.e2e.conftest import WITHIN_S, full, needs
 from tests.e2e.progress import progress
 from tests.e2e.zookeeper.clusters import ZooKeeperCluster, zookeeper_cluster
+from tests.rigs.commands import call_main
 
 pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
 
@@ -27,6 +28,10 @@ async def test_acknowledged_writes_survive_killed_controllers_in_zookeeper_mode(
     async with zookeeper_cluster(tmp_path) as cluster:
         await create_topics(cluster.brokers.files)
         await _walk(cluster, "kafka_python")
+        at = f"127.0.0.1:{cluster.brokers.files.nodes[0].port}"
+        ran = await trio.to_thread.run_sync(call_main, "cluster", "health", "--json", "--bootstrap", at)
+        health = json.loads(ran.out)
+        assert (health["voters"], health["not_checked"], health["brokers"]["total"]) == (None, [], 3)
         async with Writer.writing(cluster.brokers.files) as writer:
             writer.go()
             for _ in range(KILLS):

@@ -34,6 +34,9 @@ def problems_of(survey: Survey) -> list[Problem]:
 
 
 def _quorum_problem(survey: Survey) -> Iterator[Problem]:
+    if survey.zookeeper_mode and survey.lacks_controller:
+        text = "No broker is the controller. Check that the brokers reach ZooKeeper."
+        yield Problem("quorum", text, related("brokers", "list"))
     if survey.quorum and (texts := survey.quorum.problems()):
         yield Problem(
             "quorum", _sentence("; ".join(text.rstrip(".") for text in texts)), related("quorum", "status")
@@ -51,6 +54,8 @@ def _broker_problem(survey: Survey) -> Iterator[Problem]:
         )
         if ids
     ]
+    if survey.is_fenced == {} and "brokers" not in survey.unchecked:
+        texts.insert(0, "no broker is registered")
     if texts:
         command = ("image", "cat", "/cluster/brokers") if survey.is_from_log else ("brokers", "list")
         yield Problem("brokers", _sentence("; ".join(texts)), related(*command))
@@ -115,6 +120,8 @@ def _shortened(text: str) -> str:
 
 def _summaries(survey: Survey) -> dict[str, str | None]:
     summaries: dict[str, str | None] = dict.fromkeys(("voters", "brokers", "partitions", "moves"))
+    if survey.zookeeper_mode:
+        summaries["voters"] = "none: the metadata is in ZooKeeper, which is not checked"
     if voters := _voters(survey):
         summaries["voters"] = (
             "no active controller"

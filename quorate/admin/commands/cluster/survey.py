@@ -16,7 +16,7 @@ from quorate.admin.client.adding_replicas import AddingReplicas, adding_replicas
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.impact import denied_topic_warnings, hidden_topic_warnings
 from quorate.admin.client.quorum_health import QuorumView
-from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.quorum_view import InZooKeeperMode, quorum_view
 from quorate.admin.client.results import check_response
 from quorate.admin.client.running_brokers import with_broker_findings
 from quorate.admin.client.session import Session
@@ -27,7 +27,7 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.network.addresses import Address
-from quorate.network.cluster_client import NeedsBroker
+from quorate.network.cluster_client import ClusterView, NeedsBroker
 
 if TYPE_CHECKING:
     from quorate.metadata.image.image import MetadataImage
@@ -72,6 +72,8 @@ class Survey:
 
     cluster_id: str | None = None
     quorum: QuorumView | None = None
+    zookeeper_mode: ClusterView | None = None
+    """A broker's description of the cluster, if it has no quorum."""
     is_fenced: dict[int, bool] | None = None
     """The state of each listed broker."""
     totals: PartitionTotals | None = None
@@ -81,6 +83,12 @@ class Survey:
     is_from_log: bool = False
     has_topic_apis: bool = True
     """Whether `quorate topics` works with the same addresses."""
+
+    @property
+    def lacks_controller(self) -> bool:
+        if self.zookeeper_mode:
+            return self.zookeeper_mode.controller is None
+        return self.quorum is not None and self.quorum.leader_id is None
 
     @contextlib.contextmanager
     def checking(self, *checks: str, needs: str) -> Iterator[None]:
@@ -102,6 +110,8 @@ async def survey_cluster(session: Session) -> Survey:
     survey = Survey()
     try:
         survey.quorum = await with_broker_findings(session, await quorum_view(session))
+    except InZooKeeperMode:
+        survey.zookeeper_mode = await session.client.describe(session.timeout_ms)
     except (RequestRejected, Refused) as error:
         survey.unchecked["voters"] = _reason(error, "DESCRIBE on the cluster")
     survey.cluster_id = survey.quorum.cluster_id if survey.quorum else await session.cluster_id()
@@ -110,7 +120,7 @@ async def survey_cluster(session: Session) -> Survey:
             "These servers are a ZooKeeper ensemble, which has no brokers or partitions.",
             remedy="run `quorate quorum status`",
         )
-    if survey.quorum and survey.quorum.leader_id is None:
+    if survey.lacks_controller:
         why = "without an active controller, the metadata does not show failures"
         survey.unchecked |= dict.fromkeys(_METADATA_CHECKS, why)
         return survey
@@ -128,7 +138,7 @@ async def _read_metadata(session: Session, survey: Survey) -> None:
         survey.has_topic_apis = False
         await _read_log(session, survey)
         return
-    if not brokers.has_fenced:
+    if not brokers.has_fenced and not survey.zookeeper_mode:  # ZooKeeper mode has no fencing
         if survey.quorum and any(voter.leads and voter.kind for voter in survey.quorum.voters):
             with contextlib.suppress(ExplainedError):  # the leader is reachable, but may deny the fetch
                 await _read_log(session, survey)

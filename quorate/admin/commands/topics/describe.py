@@ -3,7 +3,7 @@ kafka-topics, such as for under-replicated partitions.
 """
 
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Annotated, Any
 
 import attrs
@@ -12,11 +12,10 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expand_patterns
 from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
-from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.min_isr import UNKNOWN_MIN_ISR, BrokerDefaults, Setting, read_defaults, settings_in
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.client.topic_health import read_topic_names
+from quorate.admin.client.topic_health import read_topic_names, try_read_brokers, try_read_page
 from quorate.admin.errors import Refused, option_value
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
@@ -28,6 +27,7 @@ from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTo
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.topics import (
     DescribeTopicPartitionsRequest,
+    DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
     TopicRequest,
@@ -90,7 +90,7 @@ async def describe_topics(
     )
     adding = await try_read_adding_replicas(session) if under_replicated else {}
     needs_min_isr = under_min_isr or at_min_isr
-    defaults = await read_defaults(session, await read_brokers(session)) if needs_min_isr else None
+    defaults = await read_defaults(session, await try_read_brokers(session)) if needs_min_isr else None
     partition_filter = _filters(
         adding,
         defaults,
@@ -100,17 +100,21 @@ async def describe_topics(
         at_min_isr=at_min_isr,
     )
     candidates = _filters(adding, None, under_replicated=under_replicated, unavailable=unavailable)
-    described = [
-        description
-        for names in in_parts(topic_names)
-        for description in await _describe(session, names, candidates)
-        if not (exclude_internal and description.topic.is_internal)
-        and not (topics_with_overrides and not description.configs)
-        and not (if_exists and description.topic.error_code in ABSENT)
-    ]
-    if defaults and any(_lacks_min_isr(entry, defaults) for entry in described):
-        session.printer.warn([UNKNOWN_MIN_ISR])
-    _print_described(session, described, partition_filter)
+    shown: list[_TopicDescription] = []
+    warnings = set()
+    for names in in_parts(topic_names):
+        described = [
+            description
+            for description in await _describe(session, names, candidates)
+            if not (exclude_internal and description.topic.is_internal)
+            and not (topics_with_overrides and not description.configs)
+            and not (if_exists and description.topic.error_code in ABSENT)
+        ]
+        if defaults and any(_lacks_min_isr(entry, defaults) for entry in described):
+            warnings.add(UNKNOWN_MIN_ISR)
+        shown += _matching(described, partition_filter) if partition_filter else described
+    session.printer.warn(warnings)
+    _print_described(session, shown, "partitions" if partition_filter else "topics")
 
 
 def _lacks_min_isr(description: _TopicDescription, defaults: BrokerDefaults) -> bool:
@@ -118,29 +122,19 @@ def _lacks_min_isr(description: _TopicDescription, defaults: BrokerDefaults) -> 
     return any(defaults.effective(description.min_isr, leader) is None for leader in leaders)
 
 
-def _print_described(
-    session: CommandSession,
-    described: Sequence[_TopicDescription],
-    partition_filter: "_PartitionFilter | None",
-) -> None:
-    """Prints the topics. With a filter, it prints only matching partitions, and omits topics without one."""
-    shown = list(described)
-    if partition_filter is not None:
-        filtered = [
-            attrs.evolve(
-                description,
-                partitions=[part for part in description.partitions if partition_filter(description, part)],
-            )
-            for description in described
-        ]
-        shown = [
-            description
-            for description in filtered
-            if description.partitions or description.topic.error_code is not ErrorCode.none
-        ]
+def _matching(
+    described: Sequence[_TopicDescription], partition_filter: "_PartitionFilter"
+) -> Iterator[_TopicDescription]:
+    """Yields the topics that have an error or matching partitions, with only those partitions."""
+    for description in described:
+        partitions = [part for part in description.partitions if partition_filter(description, part)]
+        if partitions or description.topic.error_code is not ErrorCode.none:
+            yield attrs.evolve(description, partitions=partitions)
+
+
+def _print_described(session: CommandSession, shown: Sequence[_TopicDescription], subject: str) -> None:
     good = [description for description in shown if description.topic.error_code is ErrorCode.none]
-    nothing = "No matching topics." if partition_filter is None else "No matching partitions."
-    parts = _described_parts(good) or ([] if shown else [nothing])
+    parts = _described_parts(good) or ([] if shown else [f"No matching {subject}."])
     session.printer.show({"topics": [_described_document(description) for description in shown]}, *parts)
     errors = [
         ItemError(item=f"topic {description.name}", code=description.topic.error_code, message=None)
@@ -193,7 +187,7 @@ async def _describe(
     request = DescribeTopicPartitionsRequest(topics=tuple(TopicRequest(name=name) for name in names))
     topics: dict[str, DescribeTopicPartitionsResponseTopic] = {}
     while True:
-        page = await session.read(request)
+        page = await try_read_page(session, request) or await _page_from_metadata(session, names)
         for topic in page.topics:
             before = topics.get(topic.name)
             partitions = (*before.partitions, *topic.partitions) if before else topic.partitions
@@ -210,6 +204,23 @@ async def _describe(
         described[name] = attrs.evolve(described[name], configs=configs, min_isr=min_isr)
     kept = {*shown, *(name for name, topic in topics.items() if topic.error_code is not ErrorCode.none)}
     return [described[name] for name in names if name in kept]
+
+
+async def _page_from_metadata(
+    session: CommandSession, names: Sequence[str]
+) -> DescribeTopicPartitionsResponse:
+    """Describes the topics without eligible leader replicas, which a broker in ZooKeeper mode does not have."""
+    requested = tuple(MetadataRequestTopic(name=name) for name in names)
+    response = await session.read(MetadataRequest(topics=requested, allow_auto_topic_creation=False))
+    topics = []
+    for topic in response.topics:
+        partitions = tuple(
+            DescribeTopicPartitionsResponsePartition(**attrs.asdict(part, recurse=False))
+            for part in sorted(topic.partitions, key=lambda part: part.partition_index)
+        )
+        fields = attrs.asdict(topic, recurse=False) | {"partitions": partitions}
+        topics.append(DescribeTopicPartitionsResponseTopic(**fields))
+    return DescribeTopicPartitionsResponse(topics=tuple(topics))
 
 
 def _has_any(topic: _TopicDescription, partition_filter: "_PartitionFilter | None") -> bool:

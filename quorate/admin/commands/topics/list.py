@@ -31,6 +31,7 @@ async def list_topics(
     documents: list[dict[str, Any]] = []
     rows: list[tuple[object, ...]] = []
     warnings: set[str] = set()
+    names_only = names_only and session.printer.is_text
 
     def add(health: TopicHealth) -> None:
         if exclude_internal and health.is_internal:
@@ -43,13 +44,15 @@ async def list_topics(
             documents.append(_document(health))
 
     await TopicScan(session).run(
-        add, lambda name: not patterns or any(matches(text, name) for text in patterns)
+        add,
+        lambda name: not patterns or any(matches(text, name) for text in patterns),
+        with_health=not names_only,
     )
     if not rows and not documents:
         session.printer.warn(
             f"--topic is read as a regular expression: {hint}" for hint in glob_hints(patterns)
         )
-    if names_only and session.printer.is_text:
+    if names_only:
         session.printer.show({}, *(str(name) for name, *_ in rows))
         return
     session.printer.show(
