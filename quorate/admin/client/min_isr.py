@@ -55,8 +55,9 @@ class BrokerDefaults:
 
 async def read_defaults(session: Session, brokers: BrokerList) -> BrokerDefaults:
     """Asks the unfenced brokers for their defaults, if the principal may."""
-    addresses = brokers.running if await may_describe_configs(session.read) else {}
-    return BrokerDefaults(await ask_brokers(session, addresses), at_controller=brokers.is_complete)
+    may_ask = brokers.running and await may_describe_configs(session.read)
+    at_controller = brokers.is_complete or not brokers.by_id  # a broker would list itself
+    return BrokerDefaults(await ask_brokers(session, brokers.running) if may_ask else {}, at_controller)
 
 
 async def ask_brokers(session: Session, addresses: Mapping[int, Address]) -> dict[int, int]:

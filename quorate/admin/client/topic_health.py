@@ -19,6 +19,7 @@ from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
+from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
@@ -164,7 +165,7 @@ class TopicScan:
 
 
 async def try_read_brokers(session: Session) -> BrokerList:
-    """Returns no brokers if the node rejects the requests, as Kafka does before 3.7. It still describes topics."""
+    """Returns no brokers if the node rejects the requests. A controller requires ALTER, and a broker Kafka 3.7."""
     with contextlib.suppress(RequestRejected, Refused):
         return await read_brokers(session)
     return BrokerList(by_id={}, has_fenced=False)
@@ -187,6 +188,10 @@ async def read_topic_names(session: Session, *, only_degraded: bool) -> list[str
 
 
 async def _is_restricted(session: Session) -> bool:
+    """Tells whether a broker reports that the principal lacks DESCRIBE on the cluster."""
+    versions = await session.read(API_VERSIONS)
+    if versions.replica_id >= 0:  # a controller, which would deny the question to a principal without ALTER
+        return False
     return not await is_allowed_on_cluster(session.read, Operation.DESCRIBE)
 
 

@@ -1,6 +1,7 @@
 """`cluster health` and `topics list` with pages, missing permissions and large damage. See also tests/e2e."""
 
 import uuid
+from types import SimpleNamespace
 
 import attrs
 import pytest
@@ -8,13 +9,19 @@ import pytest
 from quorate.admin.client.min_isr import BrokerDefaults, Setting
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session
-from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth
+from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth, TopicScan
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.commands.cluster import report
 from quorate.admin.commands.cluster.survey import PartitionTotals, Survey
 from quorate.admin.text.wrapping import wrapped
+from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.protocol.cluster import (
+    DescribeClusterRequest,
+    MetadataResponsePartition,
+    MetadataResponseTopic,
+)
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
 from quorate.network.cluster_client import ClusterView
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
@@ -33,7 +40,7 @@ def bootstrap(tmp_path):
 
 
 @pytest.mark.slow
-def test_what_is_hidden_from_the_principal_is_not_called_healthy(ask, monkeypatch):
+def test_what_is_hidden_from_the_principal_is_not_called_healthy(ask):
     assert ask("topics create --topic secret.plans")[0] == 0
     code, document = ask("cluster health")
     assert (code, document["not_checked"]) == (0, []), document
@@ -48,11 +55,44 @@ def test_what_is_hidden_from_the_principal_is_not_called_healthy(ask, monkeypatc
     code, document = ask("cluster health")
     assert (code, document["voters"], document["moves"]) == (1, None, None)
     assert "voters: this principal lacks DESCRIBE on the cluster" in document["not_checked"]
+    assert document["not_checked"][1].startswith("brokers: this principal lacks ALTER")
 
-    # Kafka would log a denial for each hidden topic.
-    _fail_pages(monkeypatch, AssertionError("a restricted principal has asked for a page"))
     assert ask("topics create --topic open")[0] == 0
     assert [topic["name"] for topic in ask("topics list")[1]["topics"]] == ["open"]
+    assert ask("topics describe --under-min-isr-partitions") == (0, {"topics": []})
+
+
+class _Node:
+    """The session of a principal that may only describe one under-replicated topic."""
+
+    timeout_ms = 1
+
+    def __init__(self, is_controller):
+        self.client, self.is_controller = self, is_controller
+
+    async def call_controller(self, request, timeout_ms):
+        return SimpleNamespace(topics=())
+
+    async def brokers(self):
+        return SimpleNamespace(error_code=ErrorCode.cluster_authorization_failed, error_message=None), True
+
+    async def read(self, request):
+        if request is API_VERSIONS:
+            return SimpleNamespace(replica_id=1 if self.is_controller else -1)
+        denied = DescribeClusterRequest if self.is_controller else DescribeTopicPartitionsRequest
+        assert not isinstance(request, denied), "the authorizer would log a denial"
+        part = MetadataResponsePartition(partition_index=0, leader_id=1, replica_nodes=(1, 2), isr_nodes=(1,))
+        topics = (MetadataResponseTopic(name="t", partitions=(part,)),)
+        return SimpleNamespace(topics=topics, next_cursor=None, results=(), cluster_authorized_operations=0)
+
+
+@pytest.mark.parametrize("is_controller", [False, True])
+async def test_degraded_topics_are_listed_without_permissions_on_the_cluster(is_controller):
+    topics = []
+    await TopicScan(_Node(is_controller)).run(topics.append)
+    assert [(topic.counts, topic.lacks_min_isr) for topic in topics] == [
+        ({Condition.UNDER_REPLICATED: 1}, True)
+    ]
 
 
 def _fail_pages(monkeypatch, error):

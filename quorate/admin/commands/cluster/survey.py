@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 MAX_EXAMPLES: Final = 10
 _MAX_LISTENERS: Final = 5
 _METADATA_CHECKS: Final = ("brokers", "partitions", "moves")
+_AT_CONTROLLERS: Final = ", which this controller requires; name a broker with --bootstrap"
 _OMITS_FENCED: Final = (
     "this Kafka release does not list fenced brokers; name a controller with --bootstrap, "
     "as a principal with CLUSTER_ACTION"
@@ -124,7 +125,7 @@ async def survey_cluster(session: Session) -> Survey:
         why = "without an active controller, the metadata does not show failures"
         survey.unchecked |= dict.fromkeys(_METADATA_CHECKS, why)
         return survey
-    with survey.checking(*_METADATA_CHECKS, needs="CLUSTER_ACTION; name a broker with --bootstrap"):
+    with survey.checking(*_METADATA_CHECKS, needs=f"ALTER{_AT_CONTROLLERS}"):
         await _read_metadata(session, survey)
     if survey.totals and survey.totals.lacks_min_isr:
         survey.unchecked.setdefault("partitions", min_isr.UNKNOWN_MIN_ISR)
@@ -136,7 +137,8 @@ async def _read_metadata(session: Session, survey: Survey) -> None:
         brokers = await read_brokers(session)
     except NeedsBroker:
         survey.has_topic_apis = False
-        await _read_log(session, survey)
+        with survey.checking(*_METADATA_CHECKS, needs=f"CLUSTER_ACTION{_AT_CONTROLLERS}"):
+            await _read_log(session, survey)
         return
     if not brokers.has_fenced and not survey.zookeeper_mode:  # ZooKeeper mode has no fencing
         if survey.quorum and any(voter.leads and voter.kind for voter in survey.quorum.voters):
