@@ -132,10 +132,7 @@ def pytest_collection_modifyitems(
 
 
 def _also_slow(items: list[pytest.Item]) -> Iterator[pytest.Item]:
-    """Tests that use the browser, and the cases outside a sample.
-
-    A sample is evenly spaced and has the last case, which is the newest release or version.
-    """
+    """Tests that use the browser, and the cases outside a sample."""
     sampled = collections.defaultdict(list)
     for item in items:
         markers = {marker.name: marker for marker in item.iter_markers()}
@@ -144,8 +141,23 @@ def _also_slow(items: list[pytest.Item]) -> Iterator[pytest.Item]:
         elif "sampled" in markers and not markers.keys() & {"slow", "full"}:
             sampled[item.parent, item.originalname, markers["sampled"].args[0]].append(item)
     for (_, _, count), cases in sampled.items():
-        sample = {cases[-1 - number * len(cases) // count] for number in range(count)}
-        yield from (case for case in cases if case not in sample)
+        sample = _sample([case.name for case in cases], count)
+        yield from (case for case in cases if case.name not in sample)
+
+
+def _sample(names: list[str], count: int) -> list[str]:
+    """The last case, which is the newest release or version, and one from each other equal part of the list.
+
+    Each has as many new parameter values as possible, because a fixed step can meet the same value every time.
+    """
+    names, count = names[::-1], min(count, len(names))
+    values = {name: set(enumerate(name.split("-"))) for name in names}
+    sample, seen = [names[0]], set()
+    for number in range(1, count):
+        seen.update(values[sample[-1]])
+        part = names[number * len(names) // count : (number + 1) * len(names) // count]
+        sample.append(min(part, key=lambda name: len(values[name] & seen)))
+    return sample
 
 
 def _is_selected(item: pytest.Item, named: list[pathlib.Path]) -> bool:

@@ -21,20 +21,21 @@ def test_slow(): ...
 @pytest.mark.full
 def test_full(): ...
 @pytest.mark.sampled(2)
-@pytest.mark.parametrize("seed", [1, 2, 3, 4, pytest.param(5, marks=pytest.mark.full)])
-def test_s(seed): ...
+@pytest.mark.parametrize("kind", "ab")
+@pytest.mark.parametrize("seed", [1, 2, pytest.param(3, marks=pytest.mark.full)])
+def test_s(seed, kind): ...
 """
 
 
 @pytest.mark.parametrize(
     ("words", "full", "expected"),
     [
-        ("", "", "quick s[2] s[4]"),
-        ("suite", "", "quick s[2] s[4]"),
-        ("-m slow", "", "page slow s[1] s[3]"),
-        ("suite/part", "", "quick page slow s[1] s[2] s[3] s[4]"),
+        ("", "", "quick s[1-a] s[2-b]"),
+        ("suite", "", "quick s[1-a] s[2-b]"),
+        ("-m slow", "", "page slow s[1-b] s[2-a]"),
+        ("suite/part", "", "quick page slow s[1-a] s[1-b] s[2-a] s[2-b]"),
         ("suite/part/test_samples.py::test_slow", "", "slow"),
-        ("", "1", "quick page slow full s[1] s[2] s[3] s[4] s[5]"),
+        ("", "1", "quick page slow full s[1-a] s[1-b] s[2-a] s[2-b] s[3-a] s[3-b]"),
     ],
 )
 def test_a_command_line_selects_slow_tests_only_on_request(

@@ -15,7 +15,7 @@ import trio
 import typer
 
 from quorate import __version__
-from quorate.admin.app import root
+from quorate.admin import app
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
@@ -45,8 +45,13 @@ def stored(request: pytest.FixtureRequest, tmp_path: pathlib.Path) -> pathlib.Pa
     return tmp_path / request.param
 
 
-def _each(kind: str) -> list[tuple[str, str]]:
-    return [(release, name) for release in RELEASES for name in PROMISED[release][kind]]
+def _each(kind: str) -> list[Any]:
+    """The newest release has the promises of the earlier ones, so the default run checks only that one."""
+    return [
+        pytest.param(release, name, marks=() if release == RELEASES[-1] else pytest.mark.slow)
+        for release in RELEASES
+        for name in PROMISED[release][kind]
+    ]
 
 
 def _options(command: Any, words: list[str]) -> set[str]:
@@ -56,13 +61,11 @@ def _options(command: Any, words: list[str]) -> set[str]:
     return {name for one in command.params for name in (*one.opts, *one.secondary_opts)} | {"--help", "-h"}
 
 
-@pytest.mark.sampled(50)
 @pytest.mark.parametrize(("release", "command"), _each("commands"))
 def test_a_released_command_still_takes_its_options(release: str, command: str) -> None:
-    assert set(PROMISED[release]["commands"][command]) <= _options(root(), command.split())
+    assert set(PROMISED[release]["commands"][command]) <= _options(app.root(), command.split())
 
 
-@pytest.mark.sampled(50)
 @pytest.mark.parametrize(("release", "command"), _each("documents"))
 def test_a_released_json_document_keeps_its_members(release: str, command: str) -> None:
     assert set(PROMISED[release]["documents"][command]) <= members(documents_in(EXAMPLES[command])[0])

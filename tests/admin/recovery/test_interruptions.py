@@ -35,7 +35,7 @@ def command_for(site, case):
     return [*recover, "--config", config, *([site.directory] if case == "target as a source" else [])]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("case", ["new directory", "target as a source", "old directory", "restore"])
 def test_a_command_can_be_repeated_after_each_of_its_steps(site, case):
     site.cluster.add_topic("orders", [1])

@@ -58,7 +58,6 @@ def contents(directory):
     return {name: (directory / name).read_bytes() for name in occupants(RealFiles().names(directory))}
 
 
-@pytest.mark.sampled(1)
 @pytest.mark.parametrize("make_args", [recover_args, restore_args])
 def test_a_command_can_be_repeated_after_two_interruptions_at_each_step(old, tmp_path, make_args):
     new = tmp_path / "new"

@@ -104,7 +104,7 @@ async def test_a_drain_empties_the_broker_and_leaves_the_configs_as_they_were(
     assert not [*cluster.state_file.parent.iterdir()]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("cancel", [False, True])
 @pytest.mark.parametrize("hook", ["before_request", "after_request"])
 async def test_a_drain_that_is_killed_at_any_request_is_resumed_or_cancelled(

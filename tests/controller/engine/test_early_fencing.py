@@ -526,15 +526,15 @@ def test_an_isr_that_changes_between_two_slices_is_checked_again():
     assert cluster.fenced == [1]
 
 
-@pytest.mark.slow
-def test_the_isr_check_reads_a_million_partitions_in_slices(monkeypatch):
+@pytest.mark.parametrize("count", [50_000, pytest.param(1_000_000, marks=pytest.mark.slow)])
+def test_the_isr_check_reads_partitions_in_slices(monkeypatch, count):
     cluster = running(4)
     cluster.create("many", *[(1, 2, 3)] * (PAGE_ROWS - 1))
     cluster.create("last", (1, 4, 2))
     cluster.set_isr("last", (1, 4))
     small = cluster.node.controller.newest_image.topics.table
     full_page, last_page = small.pages
-    table = attrs.evolve(small, pages=[full_page] * (1_000_000 // PAGE_ROWS + 1) + [last_page])
+    table = attrs.evolve(small, pages=[full_page] * (count // PAGE_ROWS + 1) + [last_page])
     rows_read, replicas_on = [0], Page.replicas_on
 
     def counted(page, broker_id):

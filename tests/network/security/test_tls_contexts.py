@@ -79,7 +79,7 @@ REFUSED_KEYSTORES = {
 }
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(len(REFUSED_KEYSTORES))
 @pytest.mark.parametrize("use", [FOR_CLIENTS, BETWEEN_PEERS], ids=lambda use: use.name)
 @pytest.mark.parametrize("why", REFUSED_KEYSTORES)
 def test_unusable_keystore_is_rejected_and_the_next_one_adopted(tmp_path, use, why):
