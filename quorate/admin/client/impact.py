@@ -251,6 +251,14 @@ async def password_change_impact(
                 targets.append(f"delete {item}")
             else:
                 missing.append(ItemError(item=item, code=ErrorCode.resource_not_found, message=None))
+        if added and not present:
+            warnings.append(f"user {result.user} does not exist yet, so this creates it")
+        if present.intersection(added):
+            warnings += [
+                f"user {result.user} keeps the old password for {SCRAM_MECHANISMS[mechanism]}"
+                for mechanism in SCRAM_MECHANISMS
+                if mechanism in present.difference(added, lost)
+            ]
         if present and present <= lost and not added:
             warnings.append(
                 f"user {result.user} loses the last password, and can no longer authenticate with SCRAM"

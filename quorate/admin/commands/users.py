@@ -169,7 +169,7 @@ async def alter_users(
     ] = None,
     dry_run: DryRunOption = False,
 ) -> None:
-    """Sets and removes passwords.
+    """Sets and removes passwords. Prompts for a new password if no change is given.
 
     Only salted hashes of the passwords are sent.
     """
@@ -178,10 +178,12 @@ async def alter_users(
     added = _added(password, add_config, from_file)
     removed = [mechanism_number("--delete-config", name) for name in parsing.names(delete_config or ())]
     if not added and not removed:
-        raise WrongUsage(
-            "No change given.",
-            remedy="add --add-config 'SCRAM-SHA-256=[password=secret]' or --delete-config SCRAM-SHA-256",
-        )
+        if not sys.stdin.isatty():
+            raise WrongUsage(
+                "No change given.",
+                remedy="add --password TEXT, --add-config-file FILE or --delete-config SCRAM-SHA-256",
+            )
+        added = _every_mechanism(_prompt_for_password())
     await _alter(session, names, added, dict.fromkeys(removed, names), verb="altered", dry_run=dry_run)
 
 
@@ -222,7 +224,7 @@ async def _alter(
     if added:
         session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
         session.printer.warn(warning for credential in added for warning in password_warnings(credential))
-    if removed or dry_run:
+    if verb != "created":
         read = partial(
             impact.password_change_impact, session, names, [text.mechanism for text in added], removed
         )

@@ -504,7 +504,7 @@ def test_scram_credentials_are_set_described_and_deleted(ask, settled, topic, tm
 
 
 def test_a_password_that_saslprep_changes_is_set_with_a_warning(run, cluster, topic):
-    ran = run("users", "alter", "--user", topic, "--password", "hush²", "--bootstrap", cluster["bootstrap"])
+    ran = run("users", "create", "--user", topic, "--password", "hush²", "--bootstrap", cluster["bootstrap"])
 
     (line,) = ran.messages.splitlines()
     assert (ran.code, line.startswith("warning: SASLprep"), "hush" in line) == (0, True, False)

@@ -116,6 +116,17 @@ def test_a_login_that_may_not_describe_still_destroys(quorate):
     assert "Removed 4 ACLs" in removed.out
 
 
+def test_a_password_change_warns_if_the_old_password_still_works(quorate, monkeypatch):
+    assert "carol does not exist" in quorate("users alter carol --password first-secret").err
+    partly = quorate("users alter carol --add-config SCRAM-SHA-256=[password=second-secret]")
+    assert partly.messages == "warning: user carol keeps the old password for SCRAM-SHA-512\n"
+
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+    monkeypatch.setattr(typer, "prompt", lambda *args, **options: "third-secret")
+    prompted = quorate("users alter carol")
+    assert (prompted.out, prompted.messages) == ("Altered user carol.\n", "")
+
+
 def test_the_removal_of_a_users_last_password_is_named(quorate):
     quorate("users create alice --password a-long-secret")
 
