@@ -36,6 +36,8 @@ _TASKS: Final = {
     "broker status": "use `quorate brokers describe`",
     "partition list, partition describe": "use `quorate topics describe`",
     "partition add, partition create": "use `quorate topics alter --topic NAME --partitions COUNT`",
+    "protect, unprotect": "use `quorate guardrails set protect.topic.NAME`,\n"
+    "and lift the protection with `quorate guardrails remove protect.topic.NAME`",
     "member promote": "use `quorate quorum add-controller NODE_ID`",
     "move-leader, transfer-leader": "restart the active controller: it hands over leadership on SIGTERM;\n"
     "for partition leaders, use `quorate partitions elect-leaders` or `quorate brokers demote`",

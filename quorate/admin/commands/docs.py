@@ -26,7 +26,7 @@ _MAX_WIDTH: Final = 100
 
 def docs(
     page: Annotated[
-        str | None,
+        list[str] | None,
         typer.Argument(
             metavar="PAGE",
             help="A page name such as recovery, or a reference from a message such as docs/recovery.md#new-addresses.",
@@ -43,12 +43,16 @@ def docs(
     """Read or search the manual.
 
     The manual is installed with Quorate. Without arguments, this lists its pages. PAGE#SECTION selects a section.
+    Several words start a search.
 
     In a terminal, a page is formatted and shown with $PAGER, or else with less. An empty PAGER turns paging off,
     and NO_COLOR turns styles off. A pipe or a file receives Markdown.
     """
     texts = {name: path.read_text(encoding="utf-8") for name, path in manual.pages().items()}
-    name, anchor = (None, "") if page is None else _resolve(texts, page)
+    reference = " ".join(page or ())
+    if search is None and " " in reference.strip() and ".md" not in reference:
+        reference, search = "", reference
+    name, anchor = _resolve(texts, reference) if reference else (None, "")
     if search is not None:
         _show_text(_results(texts, search, name))
     elif name is None:

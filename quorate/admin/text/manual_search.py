@@ -16,8 +16,9 @@ from quorate.admin.text import manual
 STOP_WORDS: Final = frozenset(
     re.findall(
         r"\w+",
-        """a an and are as at be been by can could did do does for from has have how i if in into is it its me my of
-        on or our s should that the their there this to want was we what when where which why will with you your""",
+        """a an and another are as at be been between by can could did do does for from has have
+        how i if in into is it its me my of on or our s should that the their there this to want was we
+        what when where which why will with you your""",
     )
 )
 SPELLINGS: Final = (
@@ -43,7 +44,7 @@ _SYNONYMS: Final = """
     controller voter, node broker, node controller, node server host machine, kubernetes k8s, docker container,
     zookeeper zk, console ui gui, monitoring metrics, health healthy unhealthy status, offline leaderless,
     fail failure crash dead down lost, lose lost loss, corrupt damaged, stuck stalled hang, slow lag,
-    multiple several, memory ram, sizing hardware capacity requirements, performance benchmark
+    safe graceful, multiple several, memory ram, sizing hardware capacity requirements, performance benchmark
 """
 """Groups of words that find each other, separated by commas."""
 INEXACT_WEIGHT: Final = 0.7

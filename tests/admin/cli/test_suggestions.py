@@ -27,6 +27,7 @@ from quorate.admin.entry import main
         ("controllers remove 3", "mean `quorate quorum remove-controller 3`?"),
         ("--endpoints h:1 member add 3", "mean `quorate quorum add-controller --endpoints h:1 3`?"),
         ("cluster status", "use `quorate cluster health`"),
+        ("topics protect --topic a", "`quorate guardrails set protect.topic.NAME`"),
         ("topics reassign", "mean `quorate partitions reassign`?"),
         ("partitions elect", "mean `quorate partitions elect-leaders`?"),
         ("migrate convert", "mean `quorate migrate offline convert`?"),
@@ -45,5 +46,5 @@ def test_an_unknown_command_names_the_right_one(line, expected, capsys):
 def test_the_advice_names_only_existing_commands_and_options():
     commands = dict(suggestions.walk(app.root()))
     for line in re.findall(r"`quorate (.+?)`", " ".join(suggestions._TASKS.values())):
-        command = commands[tuple(word for word in line.split() if word[0].islower())]
+        command = commands[tuple(word for word in line.split() if word[0].islower() and "." not in word)]
         assert set(re.findall(r"--[\w-]+", line)) <= {name for param in command.params for name in param.opts}

@@ -199,6 +199,11 @@ def test_guides_rank_above_the_reference_and_the_benchmarks():
     assert pages == ["guide", "commands/topics", "benchmarks"]
 
 
+def test_several_words_start_a_search(capsys):
+    assert main(["docs", "change", "retention"]) == 0
+    assert "quorate docs 'daily-tasks#change-retention'" in capsys.readouterr().out
+
+
 def test_a_result_has_the_command_that_opens_it(capsys):
     assert main(["docs", "concepts", "--search", "split-brain"]) == 0
     first, *_ = re.findall(r"^  quorate (docs .*)", capsys.readouterr().out, re.MULTILINE)
