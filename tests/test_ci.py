@@ -2,10 +2,11 @@
 
 import re
 import subprocess
+import tomllib
 
 import yaml
 
-from tests import ROOT
+from tests import PACKAGES, ROOT
 
 SCRIPT = ROOT / ".ci/run"
 
@@ -26,3 +27,9 @@ def test_a_misspelt_stage_fails_before_anything_runs(tmp_path):
     assert (result.returncode, result.stderr) == (2, "error: there is no stage 'test'\n")
     assert "mypy and pyright" in result.stdout
     assert list(tmp_path.iterdir()) == [copy.parent]
+
+
+def test_pyright_includes_each_linked_source_folder():
+    included = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pyright"]["include"]
+
+    assert sorted((ROOT / path).resolve().name for path in included) == sorted(PACKAGES)

@@ -35,10 +35,10 @@ class _Candidate(NamedTuple):
     help: str | None = None
 
 
-def rejoined(words: Sequence[str]) -> list[str]:
+def rejoined(pieces: Sequence[str]) -> list[str]:
     """Joins the words into which bash splits `--bootstrap=host:9092`."""
     args: list[str] = []
-    for previous, word in zip(["", *words], words, strict=False):
+    for previous, word in zip(["", *pieces], pieces, strict=False):
         follows_break = _WORD_BREAK.fullmatch(previous) and not word.startswith("--")
         if args and (follows_break or _WORD_BREAK.fullmatch(word)):
             args[-1] += word

@@ -35,8 +35,12 @@ T = TypeVar("T")
 _TOPIC_COLUMNS: Final[Mapping[str, Callable[[State, str], Any]]] = {
     "topic": lambda _, name: name,
     "health": State.health_of,
-    "partitions": lambda state, name: (topic := state.image.topics.by_name(name)) and topic.partition_count,
-    "replicas": lambda state, name: (topic := state.image.topics.by_name(name)) and _replica_counts(topic),
+    "partitions": lambda state, name: (
+        topic.partition_count if (topic := state.image.topics.by_name(name)) else 0
+    ),
+    "replicas": lambda state, name: (
+        _replica_counts(topic) if (topic := state.image.topics.by_name(name)) else (0, 0)
+    ),
     "min ISR": lambda state, name: min_isr(state.image, name),
 }
 """The sort key of each column of a topic list."""
@@ -103,7 +107,8 @@ def overview(query: Query) -> Document:
 
 def _sorted_topics(query: Query, names: Iterable[str]) -> list[str]:
     column, descending = query.order(_TOPIC_COLUMNS) or ("health", True)
-    return sorted(names, key=functools.partial(_TOPIC_COLUMNS[column], query.state), reverse=descending)
+    key: Callable[[str], Any] = functools.partial(_TOPIC_COLUMNS[column], query.state)
+    return sorted(names, key=key, reverse=descending)
 
 
 def _topic_row(state: State, name: str) -> Document:
