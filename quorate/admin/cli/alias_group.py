@@ -311,6 +311,8 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
             and ctx.info_name not in _GROUPS_WITH_CONFIGS
         ):
             raise Unparsable(f"No such option: {token.name}", remedy="use --command-config FILE")
+        elif token.name == "--topic" and ctx.info_name == "guardrails":
+            raise Unparsable("No such option: --topic", remedy="a topic's guardrail is protect.topic.NAME")
         elif token.name in aliases:
             name = OPTION_SYNONYMS[token.name]
             tokens.append(Token(name, (name, *token.value)))

@@ -50,6 +50,8 @@ def check_items(verb: str, errors: Sequence[ItemError], total: int, remedy: str 
         return
     timed_out = all(error.code is ErrorCode.request_timed_out for error in errors)
     kind: type[ExplainedError] = TimedOut if timed_out else Refused
+    if remedy is None and any("Not a number of type" in error.text() for error in errors):
+        remedy = "give a plain number, without a unit: a day is 86400000 ms, and a MiB is 1048576 bytes"
     if total == 1:
         were = "were" if errors[0].many else "was"
         raise kind(f"{_capital(errors[0].item)} {were} not {verb}.", why=errors[0].text(), remedy=remedy)

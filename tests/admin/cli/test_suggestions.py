@@ -27,6 +27,7 @@ from quorate.admin.entry import main
         ("controllers remove 3", "mean `quorate quorum remove-controller 3`?"),
         ("--endpoints h:1 member add 3", "mean `quorate quorum add-controller --endpoints h:1 3`?"),
         ("cluster status", "use `quorate cluster health`"),
+        ("guardrails set --topic a", "is protect.topic.NAME"),
         ("topics protect --topic a", "`quorate guardrails set protect.topic.NAME`"),
         ("topics reassign", "mean `quorate partitions reassign`?"),
         ("partitions elect", "mean `quorate partitions elect-leaders`?"),

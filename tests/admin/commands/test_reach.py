@@ -75,6 +75,14 @@ def test_configs_alter_warns_only_of_a_change_that_loses_messages(quorate, own, 
     assert said in done.err if said else done.messages == ""
 
 
+def test_a_value_with_a_unit_gets_advice(run, cluster):
+    ran = run(
+        "topics", "create", "weekly", "--config", "retention.ms=7d", "--bootstrap", cluster["bootstrap"]
+    )
+
+    assert "a day is 86400000 ms" in ran.checked(1).err
+
+
 @pytest.mark.parametrize("entity", ["--broker-defaults", "--broker 101"])
 def test_a_brokers_shorter_retention_names_the_topics_that_inherit_it(quorate, entity):
     quorate("topics create heir --if-not-exists")
