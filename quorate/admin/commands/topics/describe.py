@@ -189,9 +189,10 @@ async def _describe(
     while True:
         page = await try_read_page(session, request) or await _page_from_metadata(session, names)
         for topic in page.topics:
-            before = topics.get(topic.name)
+            name = topic.name or ""
+            before = topics.get(name)
             partitions = (*before.partitions, *topic.partitions) if before else topic.partitions
-            topics[topic.name] = attrs.evolve(topic, partitions=partitions)
+            topics[name] = attrs.evolve(topic, partitions=partitions)
         if page.next_cursor is None:
             break
         request = attrs.evolve(request, cursor=page.next_cursor)
@@ -218,7 +219,7 @@ async def _page_from_metadata(
             DescribeTopicPartitionsResponsePartition(**attrs.asdict(part, recurse=False))
             for part in sorted(topic.partitions, key=lambda part: part.partition_index)
         )
-        fields = attrs.asdict(topic, recurse=False) | {"partitions": partitions}
+        fields: dict[str, Any] = attrs.asdict(topic, recurse=False) | {"partitions": partitions}
         topics.append(DescribeTopicPartitionsResponseTopic(**fields))
     return DescribeTopicPartitionsResponse(topics=tuple(topics))
 

@@ -141,7 +141,7 @@ def test_a_backup_is_read_as_a_tree_and_as_blocks(filled: Filled, tmp_path: path
     assert "ZNODE  path=/private bytes=4 acl=digest:[redacted]:cdrwa czxid=" in blocks
     assert "SESSION  session=" in blocks
     assert "password" not in blocks
-    assert "`quorate zookeeper ls --directory`" in quorate("image", "ls", "--directory", str(backup)).err
+    assert "`quorate zookeeper ls`" in quorate("image", "ls", "--directory", str(backup)).err
     assert "`quorate log dump` read it" in quorate("log", "export", str(backup)).err
 
 
