@@ -644,6 +644,7 @@ def _is_retriable_listing(request: Any, response: Any) -> bool:
 def _reason_of(request: Any, failure: Failure) -> str:
     """Explains a failure. A node that cannot list all topics disconnects, because that response has no error field."""
     lists_all_topics = isinstance(request, MetadataRequest) and request.topics is None
+    lists_all_topics |= APIS[request.api_key].name == "DescribeTopicPartitions" and not request.topics
     if lists_all_topics and failure.kind is FailureKind.RESET:
         return f"{failure.text}; {_CANNOT_LIST}"
     return failure.text
