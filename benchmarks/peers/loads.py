@@ -4,7 +4,7 @@ The Go program in `load_generator/` sends the requests, and fails at the first w
 evenly over the members. The sides take turns for each load, and each figure is the median of the rounds.
 
 The members' CPU time is the sum of all three. It leaves out a JVM's compilers, which would fall idle in a long run.
-Unmeasured rounds come first, until those take less than 3 % of the CPU time or `--warm-up` has passed.
+Unmeasured rounds come first, until those are quiet or `--warm-up` has passed.
 """
 
 import json
@@ -22,7 +22,8 @@ import attrs
 import trio
 
 from benchmarks.load import LoadFailed
-from benchmarks.peers.rounds import WARM_JIT_SHARE, Cluster, CpuTime
+from benchmarks.peers.rounds import Cluster
+from benchmarks.peers.warm_up import CpuTime, jit_share, warm_up
 from quorate.admin.ports import LOOPBACK
 
 LOADS: Final = {
@@ -121,11 +122,9 @@ async def compare(
     """Returns the measurements of each cluster, and adds each round's share of compiling to its `jit_shares`."""
     for cluster in clusters:
         print(f"{cluster.name}: warming up for the loads", file=sys.stderr)
-        deadline = trio.current_time() + warm_up_s
-        while trio.current_time() < deadline:
-            unmeasured = [await _measure(program, cluster, name, _WARM_UP_LOAD_S) for name in names]
-            if _jit_share(unmeasured) < WARM_JIT_SHARE:
-                break
+        await warm_up(
+            partial(_unmeasured_round, program, cluster, names), cluster.cpu_time, limit_s=warm_up_s
+        )
     measured: dict[Cluster, dict[str, list[Measurement]]] = {
         cluster: {name: [] for name in names} for cluster in clusters
     }
@@ -136,7 +135,7 @@ async def compare(
             for cluster in (*clusters[first:], *clusters[:first]):
                 measured[cluster][name].append(await _measure(program, cluster, name, seconds))
         for cluster in clusters:
-            cluster.jit_shares.append(_jit_share([measured[cluster][name][-1] for name in names]))
+            cluster.jit_shares.append(jit_share([measured[cluster][name][-1].members for name in names]))
     return list(measured.values())
 
 
@@ -167,7 +166,6 @@ async def _measure(program: pathlib.Path, cluster: Cluster, name: str, seconds: 
     return measurement
 
 
-def _jit_share(measurements: Sequence[Measurement]) -> float:
-    total_s = sum(measurement.members.total_s for measurement in measurements)
-    compiling_s = sum(measurement.members.compiling_s for measurement in measurements)
-    return compiling_s / total_s if total_s else 0.0
+async def _unmeasured_round(program: pathlib.Path, cluster: Cluster, names: Sequence[str]) -> None:
+    for name in names:
+        await _measure(program, cluster, name, _WARM_UP_LOAD_S)

@@ -14,7 +14,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--warm-up",
         type=float,
-        default=80.0,
+        default=600.0,
         metavar="SECONDS",
         help="the limit for each cluster (%(default)g)",
     )

@@ -6,8 +6,7 @@ time: the others are suspended with SIGSTOP. Each round starts with another syst
 The run fails if a write fails, a node ends, the leader changes, or the leader has committed fewer changes than it
 acknowledged.
 
-Unmeasured rounds warm a cluster up, until JIT compilers take less than 3 % of its CPU time or `--warm-up` has passed.
-The output has their share in the measured rounds.
+Unmeasured rounds warm a cluster up. The output has the JIT compilers' share of the CPU time in the measured rounds.
 """
 
 import contextlib
@@ -20,7 +19,6 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-import attrs
 import trio
 
 from benchmarks import load, machine
@@ -29,12 +27,12 @@ from benchmarks.peers.generator import Sample, generate
 from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
 from benchmarks.peers.systems import System
+from benchmarks.peers.warm_up import CpuTime, jit_share, warm_up
 from quorate.admin.errors import Refused, TimedOut
 
 CLIENTS: Final = (1, 16, 64, 256)
 _RESUME_S: Final = 0.7
 """An unmeasured load after a suspension, while overdue timers fire and peers reconnect."""
-WARM_JIT_SHARE: Final = 0.03
 _COLD_JIT_SHARE: Final = 0.10
 
 
@@ -92,20 +90,6 @@ def describe(clusters: Sequence["Cluster"]) -> dict[str, Any]:
     }
 
 
-@attrs.frozen(kw_only=True)
-class CpuTime:
-    """The user and system time of a cluster's processes."""
-
-    total_s: float
-    compiling_s: float
-    """The part that the JIT compilers of JVMs have taken."""
-
-    def __sub__(self, earlier: "CpuTime") -> "CpuTime":
-        return CpuTime(
-            total_s=self.total_s - earlier.total_s, compiling_s=self.compiling_s - earlier.compiling_s
-        )
-
-
 class Cluster:
     """A system and its samples. `suspends`: between the calls."""
 
@@ -129,18 +113,15 @@ class Cluster:
                 await node.start()
             await self.find_leader()
             await self.system.prepare(self._leader)
-            deadline = trio.current_time() + warm_up_s
-            while trio.current_time() < deadline:
-                _, jit_share = await self._round(min(1.0, warm_up_s / len(self._clients)))
-                if jit_share < WARM_JIT_SHARE:
-                    break
+            seconds = min(1.0, warm_up_s / len(self._clients))
+            await warm_up(functools.partial(self._round, seconds), self.cpu_time, limit_s=warm_up_s)
 
     async def measure(self, seconds: float) -> None:
         with self.running():
             await self.load(16, _RESUME_S)
-            samples, jit_share = await self._round(seconds)
-        self.rounds.append(samples)
-        self.jit_shares.append(jit_share)
+            before = self.cpu_time()
+            self.rounds.append(await self._round(seconds))
+            self.jit_shares.append(jit_share([self.cpu_time() - before]))
 
     async def kill(self) -> None:
         for node in self._nodes:
@@ -171,12 +152,8 @@ class Cluster:
                 await trio.sleep(0.1)
         raise load.LoadFailed(f"no leader was elected within {WITHIN_S:g} s")
 
-    async def _round(self, seconds: float) -> tuple[dict[int, Sample], float]:
-        """A sample for each number of clients, and the JIT compilers' share of the cluster's CPU time."""
-        before = self.cpu_time()
-        samples = {clients: await self.load(clients, seconds) for clients in self._clients}
-        spent = self.cpu_time() - before
-        return samples, spent.compiling_s / spent.total_s if spent.total_s else 0.0
+    async def _round(self, seconds: float) -> dict[int, Sample]:
+        return {clients: await self.load(clients, seconds) for clients in self._clients}
 
     async def load(self, clients: int, seconds: float) -> Sample:
         before = await self.system.position(self._leader)

@@ -1,0 +1,49 @@
+"""Decides when the JVMs of a cluster are warm."""
+
+import collections
+from collections.abc import Awaitable, Callable, Collection
+from typing import Final
+
+import attrs
+import trio
+
+_WARM_JIT_SHARE: Final = 0.03
+_QUIET_S: Final = 60.0
+"""One quiet round proves little: the compilers pause until methods have run often enough for the next tier."""
+
+
+@attrs.frozen(kw_only=True)
+class CpuTime:
+    """The user and system time of a cluster's processes."""
+
+    total_s: float
+    compiling_s: float
+    """The part that the JIT compilers of JVMs have taken."""
+
+    def __sub__(self, earlier: "CpuTime") -> "CpuTime":
+        return CpuTime(
+            total_s=self.total_s - earlier.total_s, compiling_s=self.compiling_s - earlier.compiling_s
+        )
+
+
+def jit_share(times: Collection[CpuTime]) -> float:
+    total_s = sum(time.total_s for time in times)
+    return sum(time.compiling_s for time in times) / total_s if total_s else 0.0
+
+
+async def warm_up(
+    run_round: Callable[[], Awaitable[object]], cpu_time: Callable[[], CpuTime], *, limit_s: float
+) -> None:
+    """Repeats a round until the compilers have been quiet for a minute. Without compilers, one round is enough."""
+    deadline = trio.current_time() + limit_s
+    readings: collections.deque[tuple[float, CpuTime]] = collections.deque()
+    while trio.current_time() < deadline:
+        readings.append((trio.current_time(), cpu_time()))
+        await run_round()
+        latest = cpu_time()
+        if not latest.compiling_s:
+            return
+        while readings and trio.current_time() - readings[0][0] >= _QUIET_S:
+            _, earlier = readings.popleft()
+            if jit_share([latest - earlier]) < _WARM_JIT_SHARE:
+                return
