@@ -113,6 +113,7 @@ class Cluster:
                 await node.start()
             await self.find_leader()
             await self.system.prepare(self._leader)
+            await self.find_leader()  # the first one may have lost an election while the others started
             seconds = min(1.0, warm_up_s / len(self._clients))
             await warm_up(functools.partial(self._round, seconds), self.cpu_time, limit_s=warm_up_s)
 

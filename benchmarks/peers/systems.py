@@ -100,7 +100,7 @@ class _Controllers(System):
         return log.high_watermark if leads else None
 
     async def prepare(self, port: int) -> None:
-        await load.find_writer([Address(LOOPBACK, port)], within_s=WITHIN_S)
+        await load.find_writer([Address(LOOPBACK, voter) for voter in self.nodes], within_s=WITHIN_S)
 
 
 class _InstalledNode(NodeProcess):
