@@ -63,6 +63,7 @@ class Reversal:
     """The changes that `revert` makes on one broker, and whether it has reported them to ZooKeeper."""
 
     broker_id: int
+    cluster_id: str | None
     journals: Mapping[str, Journal]
     """The journals by log directory. It is empty if nothing was prepared."""
     after_start: bool
@@ -167,6 +168,7 @@ def _decide(broker: Broker, requested_release: Release | None, progress: Progres
     raise_if_any(broker.id, blockers)
     return Reversal(
         broker_id=broker.id,
+        cluster_id=broker.cluster_id,
         journals=journals,
         after_start=after_start,
         release=release,

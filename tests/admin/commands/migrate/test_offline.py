@@ -274,7 +274,7 @@ def test_revert_waits_for_another_host_which_finds_zookeeper_in_its_file(run, co
     (tmp_path / "elsewhere").rename(host.root)
 
     assert (waiting.code, "has compared the disks of brokers 1 on their hosts" in waiting.out) == (0, True)
-    assert run(f"migrate offline revert {host.config} --dry-run").code == 0
+    assert f"Cluster: id {CLUSTER}\n" in run(f"migrate offline revert {host.config} --dry-run").checked().err
     assert run(f"zookeeper get /controller --zookeeper {zookeeper}").code == 0
     assert "The claim is released" in run(f"migrate offline revert {host.config}").out
     assert run(f"zookeeper get /controller --zookeeper {zookeeper}").code == 1

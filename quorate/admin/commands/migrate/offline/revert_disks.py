@@ -7,6 +7,7 @@ from typing import Annotated, Final, TypeVar
 
 import typer
 
+from quorate.admin.cli.connection import name_cluster
 from quorate.admin.cli.output import Printer
 from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
@@ -47,6 +48,7 @@ def revert_disks(
         return ensemble.ask(_UNREPORTED, work)
 
     reversal = revert_broker(config, release, ask=ask, dry_run=dry_run, progress=printer.progress)
+    name_cluster(reversal.cluster_id)
     next_step = _next_step(reversal, config, dry_run)
     document = {
         "broker": reversal.broker_id,
