@@ -2,7 +2,7 @@
 
     pytest       with TESTS_FULL=1 (slow tests, full sizes); tests/README.md names the programs that it needs.
                  It includes fifty histories beside Kafka's controller, and their coverage of its code,
-                 the exhaustive search with a write and restarts,
+                 every state of the exhaustive search,
                  and each credential of an ensemble in each phase of its life, beside Apache's server
     simulator    thousands of fresh seeds; --first-seed repeats a run
     model        half as many fresh histories, on the controller and on its plain model

@@ -39,6 +39,8 @@ class Model:
         return invariants.AFTER_ANY_FAULT
 
 
+STATES_IN_CI: Final = 100_000
+"""CI visits only the states with the shortest histories. Every planted bug shows among them."""
 IN_CI: Final = {
     "elections": Model(),
     "reformat": Model(fault="reformat"),

@@ -12,7 +12,7 @@ from quorate.raft.core.state import CoreState
 from tests.lab.models.mutation import mutated
 from tests.search import invariants
 from tests.search.__main__ import main
-from tests.search.models import MODELS, Model
+from tests.search.models import MODELS, STATES_IN_CI, Model
 from tests.search.search import search
 
 
@@ -85,7 +85,7 @@ BUGS = {
 def test_planted_bug_violates_its_invariant(name):
     bug = BUGS[name]
     with mutated(*bug.mutation):
-        result = search(bug.model, max_states=100_000)
+        result = search(bug.model, max_states=STATES_IN_CI)
     assert result.violated is bug.violates, str(result)
 
 

@@ -6,7 +6,7 @@ import pytest
 from quorate.raft.core import role_parts, roles, state
 from tests.search import objects
 from tests.search.__main__ import main
-from tests.search.models import IN_CI, IN_FULL_RUN, MODELS, Model
+from tests.search.models import IN_CI, MODELS, STATES_IN_CI, Model
 from tests.search.process import BACKOFFS, TIMEOUTS, Disk, Process
 from tests.search.search import search
 from tests.search.voters import Voter, Voters
@@ -16,15 +16,15 @@ TINY = Model(last_epoch=1, writes=1)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", IN_CI)
-def test_no_state_violates_an_invariant(name):
-    result = search(MODELS[name], max_states=1_000_000)
-    assert result.is_complete, str(result)
+def test_no_short_history_violates_an_invariant(name):
+    result = search(MODELS[name], max_states=STATES_IN_CI)
+    assert result.violated is None, str(result)
     assert result.states > 10_000, "the voters no longer get far"
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("name", IN_FULL_RUN)
-def test_no_state_of_a_large_model_violates_an_invariant(name):
+@pytest.mark.parametrize("name", MODELS)
+def test_no_state_violates_an_invariant(name):
     result = search(MODELS[name])
     assert result.is_complete, str(result)
 
