@@ -5,6 +5,7 @@ The name of an option decides what it takes, so a new command needs no declarati
 
 import contextlib
 import functools
+import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
@@ -25,6 +26,7 @@ _GUARDRAILS: Final[Mapping[str, _Kind]] = {
 }
 _WORD_BREAK: Final = re.compile(r"[:=@]+")
 """The characters of a value that bash passes as words of their own."""
+_ATTACHED_VALUE: Final = re.compile(r" (--[a-z-]+)=\S*\Z")
 
 
 class _Candidate(NamedTuple):
@@ -49,13 +51,31 @@ def rejoined(pieces: Sequence[str]) -> list[str]:
 
 def attach(path: Sequence[str], command: Any, args: Sequence[str], subject: str | None = None) -> None:
     """Makes a command or group complete names after `args`. `subject` is the option that takes its bare values."""
-    line = line_of(path, command, args)
+    attached = _option_in_current_word()
+    line = line_of(path, command, [*args, attached] if attached else args)
     unfinished = _unfinished_option(line)
     bare = subject if subject is not None and line.accepts(subject) else ""
+    # The parser does not find the option before bash's separate `=`, so it asks an argument or the command.
+    lacks_value = unfinished is not None and not any(line.tokens[-1].value)
+    awaiting = options_by_name(command).get(line.tokens[-1].name) if lacks_value else None
     for part in (command, *command.params):
         is_option = getattr(part, "param_type_name", "") == "option"
         option = part.opts[0] if is_option else unfinished or bare
-        part.shell_complete = functools.partial(_complete, part.shell_complete, line, option)
+        owner = awaiting or part
+        default = functools.partial(owner.__class__.shell_complete, owner)
+        part.shell_complete = functools.partial(_complete, default, line, option)
+        if attached:
+            part.shell_complete = functools.partial(_with_prefix, f"{attached}=", part.shell_complete)
+
+
+def _option_in_current_word() -> str | None:
+    """Returns the option of `--topic=x`. zsh and fish replace that whole word, but the parser completes only `x`."""
+    match = _ATTACHED_VALUE.search(os.environ.get("_TYPER_COMPLETE_ARGS", ""))
+    return match[1] if match else None
+
+
+def _with_prefix(prefix: str, complete: Callable[..., list[Any]], ctx: Any, incomplete: str) -> list[Any]:
+    return [_Candidate(prefix + item.value, item.type, item.help) for item in complete(ctx, incomplete)]
 
 
 def _unfinished_option(line: Line) -> str | None:
@@ -80,6 +100,9 @@ def _complete(
         kind = _GUARDRAILS.get(head)
     if kind is None or incomplete.startswith("-"):
         return default(ctx, incomplete)
+    if os.environ.get("_TYPER_COMPLETE_FISH_ACTION") == "is-args":
+        # fish first asks whether there are candidates. A lookup for that would double the wait.
+        return [_Candidate(incomplete)]
     is_assignment = option == "--replica-assignment"
     listed = (
         (head or given.get(option, "")).rpartition(",")[2].split(":") if is_assignment else head.split(",")

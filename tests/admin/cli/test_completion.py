@@ -87,6 +87,33 @@ def test_names_come_from_the_cluster_on_the_command_line(complete, cluster, monk
     assert complete("topics delete --profile live tab.") == "tab.a1 tab.b"
 
 
+@pytest.mark.parametrize(
+    ("line", "value"),
+    [("topics delete --topic=or", "orders"), ("topics create a --config=retention.m", "retention.ms=")],
+)
+def test_each_shell_completes_an_attached_value_with_one_lookup(complete, monkeypatch, capsys, line, value):
+    lookups = []
+    monkeypatch.setattr(
+        cluster_names, "look_up", lambda *args: lookups.append(args) or ["orders", "payments"]
+    )
+
+    def ask(shell, action=""):
+        monkeypatch.setenv("_QUORATE_COMPLETE", f"complete_{shell}")
+        monkeypatch.setenv("_TYPER_COMPLETE_ARGS", f"quorate {line}")
+        monkeypatch.setenv("_TYPER_COMPLETE_FISH_ACTION", action)
+        with pytest.raises(SystemExit, match="0"):
+            main([])
+        return capsys.readouterr().out
+
+    word = f"{line.split()[-1].partition('=')[0]}={value}"
+    assert complete(line) == value
+    assert f'(("{word}"' in ask("zsh")
+    assert ask("fish", "get-args").split()[0] == word
+    lookups.clear()
+    ask("fish", "is-args")
+    assert lookups == []
+
+
 def test_a_lookup_that_blocks_is_abandoned(monkeypatch):
     monkeypatch.setattr(cluster_names, "TIMEOUT_S", 0.01)
     released = threading.Event()
