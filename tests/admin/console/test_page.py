@@ -119,8 +119,10 @@ def column(page: Page, number: int, table: str = "main"):
 
 def test_tiles_open_their_lists_and_a_brokers_page_travels_in_time(page, stopped):
     page.goto(stopped.entry_url())
+    expect(page.locator("#content")).to_contain_text("More partitions may be below min ISR")
     follow(page, "3 below min ISR")
     expect(column(page, 1)).to_have_text(["orders"] * 3)
+    expect(page.locator("#content")).to_contain_text("More partitions may be below min ISR")
     page.go_back()
     follow(page, "1 of 5 brokers fenced")
     expect(column(page, 1)).to_have_text(["104"])

@@ -54,6 +54,11 @@ function tile(place, label, value, tone) {
     el("b", {}, value), el("span", {}, label));
 }
 
+/** Without an under-replicated partition, a higher min ISR would change no count. */
+const isUnderReplicated = ({ health }) => health[2] > 0;
+const minIsrHint = () => hint("More partitions may be below min ISR: the console ignores a ", code("min.insync.replicas"),
+  " that is set in a broker's file or on a single broker. ", code("quorate cluster health"), " includes it.");
+
 export async function overviewView(query, status) {
   const data = await get("overview", query);
   const fenced = data.brokers.filter((broker) => broker.state === "fenced").length;
@@ -76,7 +81,8 @@ export async function overviewView(query, status) {
         data.unhealthy.length
           ? table(data.unhealthy.map(({ name, health }) => ({ topic: topicLink(name), health: healthPills(health) })),
             WORST_FIRST)
-          : empty("Every partition has a leader and all its replicas in sync.")),
+          : empty("Every partition has a leader and all its replicas in sync."),
+        isUnderReplicated(data) && minIsrHint()),
       card("Brokers", link({ view: "brokers" }, "All brokers"),
         textTable(data.brokers.map(({ broker, state, leaders, replicas, "out of sync": behind }) =>
           ({ broker, state, leaders, replicas, "out of sync": behind })), { name: "brokers", whole: true, limit: 8 }))),
@@ -98,6 +104,7 @@ export async function topicsView(query, status) {
       replicas: replicaCount(counts), "min ISR": min_isr,
     })), WORST_FIRST),
     pager(page),
+    topics.some(isUnderReplicated) && minIsrHint(),
     query.q && hint("Is a topic missing? ", link({ view: "history", topic: query.q }, "Search the history"), "."));
 }
 
@@ -144,7 +151,8 @@ export async function topicView(query, { canChange }) {
       canChange && ["alter", "config", "delete"].map((name) => actionButton(name, { topic }))),
     data.onsets.map(onsetCard),
     card("Partitions", null,
-      table(data.rows.map((row) => ({ ...partitionRow(row, canChange), topic: null })), WORST_FIRST), pager(data.page)),
+      table(data.rows.map((row) => ({ ...partitionRow(row, canChange), topic: null })), WORST_FIRST), pager(data.page),
+      isUnderReplicated(data) && minIsrHint()),
     configsCard(data.configs, query.defaults, canChange && ((config) => actionButton("config", { topic, ...config }, "Edit")),
       ["A ", link({ view: "configs", q: "broker" }, "single broker"), " may have other defaults. "]),
     data.acl_count > 0 && card(`${plural(data.acl_count, "ACL")} on this topic`,
@@ -160,7 +168,8 @@ export async function partitionsView(query, { canChange }) {
     [query.broker && chips("role", roles),
       chips("health", [["", "any health"], ...CONDITIONS.map(([label, , health]) => [health, label])])],
     rows.length ? table(rows.map((row) => partitionRow(row, canChange)), WORST_FIRST) : empty("No partition matches."),
-    pager(page));
+    pager(page),
+    (query.health === "below_min_isr" || rows.some(isUnderReplicated)) && minIsrHint());
 }
 
 export async function brokerView(query, status) {
