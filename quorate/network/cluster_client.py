@@ -58,6 +58,7 @@ MAX_DISCONNECTS: Final = 2
 CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type."""
 _CANNOT_LIST: Final = "it may not have loaded any metadata yet, or its authorizer could not decide"
+_NEEDS_ALTER: Final = "a Kafka controller requires ALTER on the cluster (CLUSTER_AUTHORIZATION_FAILED)"
 _TRANSFER_APIS: Final = frozenset({1, 59})
 """Fetch and FetchSnapshot, by their keys: most commands need not import their definitions."""
 _BROKER_APIS: Final = frozenset({
@@ -132,6 +133,15 @@ class NoResponse(ExplainedError):
 
 class OutcomeUnknown(NoResponse):
     """A write was sent and got no response: it may have been executed. Check before a retry."""
+
+
+class DiscoveryDenied(NoResponse):
+    """Every reachable node is a Kafka controller that denies DescribeCluster. The quorum may well have a leader."""
+
+    def __init__(self, reasons: dict[Address, str]) -> None:
+        super().__init__("This principal may not look up the active controller", reasons, Kind.REFUSED)
+        self.remedy = "name a broker with --bootstrap, or use a principal with ALTER on the cluster"
+        self.library_remedy = "connect to a broker, or use a principal with ALTER on the cluster"
 
 
 class NeedsBroker(RequestRejected):
@@ -428,6 +438,11 @@ class ClusterClient:
         response = await self._description(address, attempts)
         if response is None:
             return None
+        if response.error_code is ErrorCode.cluster_authorization_failed:
+            attempts.note(address, _NEEDS_ALTER)
+            attempts.denied.add(address)
+            return None
+        attempts.denied.discard(address)
         if response.error_code is not ErrorCode.none:
             attempts.note(
                 address,
@@ -569,6 +584,8 @@ class _Attempts:
         self.slow_refusals: dict[Address, ConnectFailed] = {}
         """The authentication failures of this call's background attempts. They are reported instead of timeouts."""
         self.unreachable: set[Address] = set()
+        self.denied: set[Address] = set()
+        """The nodes that refuse to describe the cluster to this principal."""
         self._pause_ms = FIRST_PAUSE_MS
         self._reasons: dict[Address, str] = {}
         self._kinds: dict[Address, Kind] = {}
@@ -617,6 +634,8 @@ class _Attempts:
         self.check_deadline()
 
     def no_response(self) -> NoResponse:
+        if self.denied and self._reasons.keys() <= self.denied | self.unreachable:
+            return DiscoveryDenied(self._reasons)
         summary = f"{self._api.name}: no response within {self._timeout_ms} ms"
         kind = Kind.REFUSED if set(self._kinds.values()) == {Kind.REFUSED} else Kind.NO_ANSWER
         discovered = [

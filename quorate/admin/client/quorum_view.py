@@ -56,7 +56,7 @@ from quorate.metadata.protocol.raft import (
     FetchTopic,
 )
 from quorate.network.addresses import Address
-from quorate.network.cluster_client import CONTROLLERS, NoResponse
+from quorate.network.cluster_client import CONTROLLERS, DiscoveryDenied, NoResponse
 from quorate.network.connection import Failure, FailureKind
 from quorate.raft.disk.disk_speed import (
     OBSERVED_FLUSH,
@@ -95,6 +95,8 @@ async def quorum_view(session: Session) -> QuorumView:
     leader_timeout_ms = session.timeout_ms // 2
     try:
         response, partition = await describe_quorum(session, leader_timeout_ms)
+    except DiscoveryDenied:
+        raise
     except NoResponse:
         view = await _leaderless_view(session)
         if not any(replica.leads and replica.error is None for replica in view.replicas):

@@ -81,7 +81,10 @@ class Session(Access):
         Reads use this too if they should see the latest changes, because other nodes may lag. That is no guarantee
         through a Kafka broker, which answers reads such as Metadata itself.
         """
-        return await self.client.call_controller(request, self.timeout_ms)
+        try:
+            return await self.client.call_controller(request, self.timeout_ms)
+        except NeedsBroker:  # a read that a Kafka leader lacks; in a mixed quorum, a Quorate voter serves it
+            return await self.read(request)
 
 
 @contextlib.asynccontextmanager

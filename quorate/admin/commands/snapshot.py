@@ -24,7 +24,7 @@ from quorate.admin.metadata_logs.backup_file import check_is_new, read_backup_fi
 from quorate.admin.metadata_logs.identity import check_cluster_id
 from quorate.admin.text.wording import plural
 from quorate.metadata.clock import wall_ms
-from quorate.network.cluster_client import NoResponse
+from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 
 app = command_group("Back up cluster metadata and verify backups.")
 
@@ -140,6 +140,8 @@ def _read_cluster(printer: Printer, common: dict[str, Any]) -> ReadState:
 
     try:
         return trio.run(read)
+    except DiscoveryDenied:
+        raise
     except NoResponse:
         printer.warn(
             [

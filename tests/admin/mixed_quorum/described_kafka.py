@@ -53,6 +53,7 @@ class DescribedKafka(RecordedKafka):
         self.observers = []
         self.listeners = {LEADER_ID: [("C0", self.port)]}
         self.denies_configs = False
+        self.denies_cluster = False
         self.batches.append(self._voters_batch())
 
     def log_voter(self, node_id, directory_id):
@@ -116,6 +117,8 @@ class DescribedKafka(RecordedKafka):
         return self.received(_CHANGES)
 
     def _cluster(self, request):
+        if self.denies_cluster:
+            return cluster.DescribeClusterResponse(error_code=ErrorCode.cluster_authorization_failed)
         if request.endpoint_type != 2:
             return cluster.DescribeClusterResponse(error_code=ErrorCode.mismatched_endpoint_type)
         node = cluster.DescribeClusterBroker(broker_id=LEADER_ID, host="127.0.0.1", port=self.port)

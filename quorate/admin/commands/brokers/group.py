@@ -27,7 +27,7 @@ from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
-from quorate.library.cluster.node_client import call_node
+from quorate.library.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.guardrails import BROKER_KINDS
@@ -169,11 +169,17 @@ async def unregister_broker(
 
 async def _registered(session: CommandSession) -> BrokerList:
     brokers = await read_brokers(session)
-    if not brokers.has_fenced:
+    if not brokers.has_fenced and await _has_quorum(session):
         session.printer.warn(
             ["this release does not list fenced brokers; `quorate image cat /cluster/brokers` has them"]
         )
     return brokers
+
+
+async def _has_quorum(session: CommandSession) -> bool:
+    """Returns False in ZooKeeper mode, which has neither fenced brokers nor a metadata log."""
+    versions = await session.read(API_VERSIONS)
+    return any(api.api_key == DESCRIBE_QUORUM.api_key for api in versions.api_keys)
 
 
 async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
