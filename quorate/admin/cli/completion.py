@@ -6,11 +6,12 @@ from collections.abc import Iterator
 def topic_config(incomplete: str) -> Iterator[tuple[str, str]]:
     """Completes a topic config, such as `ret` to `retention.ms=`, with the first sentence of its documentation."""
     # Imports the definitions, so only on completion.
+    from quorate.admin.text.wording import without_html
     from quorate.metadata.configs.keys import TOPIC_KEYS
 
     for name, key in TOPIC_KEYS.items():
         if name.startswith(incomplete):
-            yield f"{name}=", _first_sentence(key.documentation)
+            yield f"{name}=", _first_sentence(without_html(key.documentation))
 
 
 def topic_config_key(incomplete: str) -> Iterator[tuple[str, str]]:
@@ -34,4 +35,4 @@ def record_type(incomplete: str) -> list[str]:
 
 
 def _first_sentence(text: str) -> str:
-    return text.partition(". ")[0].partition("\n")[0]
+    return text.partition(". ")[0]

@@ -20,6 +20,7 @@ from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.table import Table
+from quorate.admin.text.wording import without_html
 from quorate.library.reporting import Warn
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ConfigType, ResourceType
 from quorate.metadata.configs.keys import (
@@ -284,7 +285,7 @@ def _described_parts(
             config.name,
             "[hidden]" if config.is_sensitive else config.value,
             _source(config.config_source),
-            *((config.documentation,) if documentation else ()),
+            *((config.documentation and without_html(config.documentation),) if documentation else ()),
         )
         for config in sorted(shown, key=lambda config: config.name)
     ]

@@ -67,7 +67,7 @@ async def _show(session: CommandSession, names: Sequence[str]) -> None:
     response = await session.read(request)
     check_response("Could not describe the users.", response.error_code, response.error_message)
     documents, rows, errors = [], [], []
-    for result in response.results:
+    for result in response.results if names else sorted(response.results, key=lambda result: result.user):
         documents.append(
             {
                 "name": result.user,

@@ -1,6 +1,8 @@
 """Formats counts and names for use in messages."""
 
+import html
 import json
+import re
 from collections.abc import Sequence
 
 
@@ -13,6 +15,13 @@ def first_names(names: Sequence[str], limit: int = 10) -> str:
     """Lists the first names and counts the rest, as in `a, b and 3 more`."""
     omitted = len(names) - limit
     return ", ".join(names[:limit]) + (f" and {omitted:,} more" if omitted > 0 else "")
+
+
+def without_html(documentation: str) -> str:
+    """Returns Kafka's documentation of a config as one line of plain text. A placeholder such as `<host>` stays."""
+    text = re.sub(r"</?(?:p|br|pre|ul|ol|li)/?>", " ", documentation)
+    text = re.sub(r"</?(?:a|b|i|em|code)>|<a href[^<>]*>", "", text)
+    return " ".join(html.unescape(text).split())
 
 
 def printable(text: str) -> str:

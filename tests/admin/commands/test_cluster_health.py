@@ -204,3 +204,12 @@ def test_any_damage_fits_one_screen():
     assert len(screen) <= 22
     assert max(map(len, screen)) <= 80
     assert all(f"1,000 partitions are {condition}, in 1,000 topics." in screen for condition in Condition)
+
+
+@pytest.mark.parametrize("quorum_problems", [[], ["voter 3 does not respond"]])
+def test_a_broker_problem_does_not_hide_the_warnings_that_may_explain_it(monkeypatch, quorum_problems):
+    monkeypatch.setattr(report, "_summaries", lambda survey: {})
+    quorum = SimpleNamespace(warnings=["This quorum is new"], problems=lambda: quorum_problems)
+    survey = Survey(quorum=quorum, is_fenced={})
+
+    assert [*report.lines(survey, report.problems_of(survey))].count("  quorate quorum status") == 1

@@ -145,7 +145,7 @@ def test_topic_configs_are_set_deleted_and_described(ask, settled, topic):
     assert config["synonyms"][0]["source"] == "DYNAMIC_TOPIC_CONFIG"
 
 
-def test_describe_all_shows_defaults_and_documentation(ask, settled, topic):
+def test_describe_all_shows_defaults_and_documentation(ask, settled, run, bootstrap, topic):
     assert ask(f"topics create --topic {topic}")[0] == 0
 
     described = settled(f"configs describe --topic {topic} --all --documentation", lambda document: document)
@@ -153,6 +153,12 @@ def test_describe_all_shows_defaults_and_documentation(ask, settled, topic):
     configs = {config["name"]: config for config in described["resources"][0]["configs"]}
     assert configs["retention.ms"]["source"] == "DEFAULT_CONFIG"
     assert configs["retention.ms"]["documentation"]
+    table = run(
+        "configs", "describe", "--topic", topic, "--all", "--documentation", "--bootstrap", bootstrap
+    ).out
+    assert "if compression.type is set to gzip." in table
+    assert "will enable log compaction, which" in table
+    assert "</" not in table
 
 
 def test_a_misspelt_config_key_is_rejected_with_a_suggestion(run, bootstrap, topic):

@@ -3,8 +3,9 @@
 import pytest
 
 from quorate.admin.client.session import open_session
+from quorate.library.cluster.live_log import LeaderUnreachable
 from quorate.library.reporting import CollectedWarnings
-from quorate.metadata.protocol import cluster, raft
+from quorate.metadata.protocol import cluster, credentials, raft
 from quorate.network.addresses import parse_server
 from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, run_beside
@@ -76,3 +77,26 @@ async def test_brokers_list_refers_to_the_log_only_if_there_is_one(run, monkeypa
         ran = await run_beside(run, "brokers", "list", "--bootstrap", broker.address)
 
     assert (ran.code, "image cat" in ran.err) == (0, has_quorum)
+
+
+def test_users_are_sorted_although_kafka_lists_them_in_hash_order(run, monkeypatch):
+    async def read(session, request):
+        users = (
+            credentials.DescribeUserScramCredentialsResult(user=name) for name in ("bob", "admin", "alice")
+        )
+        return credentials.DescribeUserScramCredentialsResponse(results=tuple(users))
+
+    monkeypatch.setattr("quorate.admin.client.session.Session.read", read)
+    ran = run("users", "list", "--json", "--bootstrap", DescribedKafka().address)
+
+    assert [user["name"] for user in ran.json()["users"]] == ["admin", "alice", "bob"]
+
+
+def test_a_backup_with_a_brokers_credentials_does_not_suspect_a_missing_leader(run, monkeypatch, tmp_path):
+    async def read(session):
+        raise LeaderUnreachable(NoResponse("No response", {}))
+
+    monkeypatch.setattr("quorate.admin.commands.snapshot.read_from_leader", read)
+    ran = run("snapshot", "save", str(tmp_path / "backup"), "--bootstrap", DescribedKafka().address)
+
+    assert ran.err.startswith("Only the leader's controller listener")

@@ -107,7 +107,8 @@ def lines(survey: Survey, problems: Sequence[Problem]) -> Iterator[str]:
     for why in dict.fromkeys(survey.unchecked.values()):
         checks = ", ".join(check for check, reason in survey.unchecked.items() if reason == why)
         yield _shortened(_sentence(f"could not check all {checks}: {why}"))
-    if not problems and survey.quorum and survey.quorum.warnings:
+    # A warning can be the cause of a broker's problem. A problem of the quorum already names this command.
+    if survey.quorum and survey.quorum.warnings and all(problem.kind != "quorum" for problem in problems):
         yield f"The quorum has {plural(len(survey.quorum.warnings), 'warning')}."
         yield f"  {related('quorum', 'status')}"
     if not problems and not survey.unchecked:
