@@ -82,6 +82,7 @@ async def check_damage(cluster, addresses, under_replicated):
         assert (code, document["brokers"]["fenced"], document["moves"]) == (10, [102], 1)
         check_documented("cluster health", document)
         screen = (await run("cluster health", at)).noted_in(cluster.directory).out
+        screen = screen.partition("The quorum has")[0]  # its warnings depend on the kind of controller
         commands = [line.removeprefix("  quorate ") for line in screen.splitlines() if line.startswith("  ")]
         for command, subject in zip(commands, ["moving", "102", "102", "102", "102"], strict=True):
             assert subject in (await run(command)).checked().out
