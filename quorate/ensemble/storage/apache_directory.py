@@ -128,7 +128,7 @@ def _check_present(snapshots: Path, logs: Path | None, *, has_snapshots: bool, h
             "There is no data of Apache ZooKeeper",
             where=snapshots,
             why="it has no file snapshot.* or log.*",
-            remedy="name the server's dataDir with --from",
+            remedy="name the server's dataDir with --from. After `storage set-aside`, name the folder that it printed",
         )
     if logs is not None and not has_logs:
         raise SourceRefused(

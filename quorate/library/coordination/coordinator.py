@@ -57,7 +57,7 @@ class Coordinator:
         require_rising_tokens: Fail permanently if the servers come back with lower fencing tokens. By default, the
             `Coordinator` only logs a warning.
         config: TLS and authentication settings, as a mapping or as the path of a `--command-config` file. The keys are
-            listed in docs/coordination.md.
+            listed in docs/configuration.md.
 
     Raises:
         InvalidArgument: An argument is invalid. Entering the block also raises the errors of `start`.
