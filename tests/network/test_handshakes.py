@@ -1,10 +1,13 @@
 """Explanations of failed TLS handshakes, for the errors of every Python version."""
 
 import ssl
+from types import SimpleNamespace
 
 import pytest
 
+from quorate.network.addresses import Address
 from quorate.network.handshakes import closed_without_alert, explain_handshake
+from quorate.network.security.client_authentication import _disconnect_error
 
 
 def _failed(kind: type[ssl.SSLError], reason: str | None) -> ssl.SSLError:
@@ -33,3 +36,10 @@ def test_tls_alert_is_explained_and_is_not_a_plain_close() -> None:
 
     assert not closed_without_alert(error)
     assert explain_handshake(error) == "the two sides have no cipher in common"
+
+
+def test_a_reset_during_sasl_is_not_blamed_on_tls() -> None:
+    error = OSError()
+    error.__cause__ = ConnectionResetError()
+    failure = _disconnect_error(error, Address("kafka1", 9092), SimpleNamespace(closed="Check the port"))
+    assert failure.why is None

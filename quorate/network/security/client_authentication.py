@@ -20,7 +20,7 @@ from quorate.metadata.protocol.table import correlation_id_of, decode_response, 
 from quorate.metadata.records.redaction import redacted_id
 from quorate.network.addresses import Address
 from quorate.network.connection import CLIENT_ID, AuthenticationFailed, Disconnected, SecuredStream
-from quorate.network.handshakes import explain_handshake, is_tls_refusal, is_wrong_host
+from quorate.network.handshakes import closed_without_alert, explain_handshake, is_tls_refusal, is_wrong_host
 from quorate.network.security.sasl_mechanisms import (
     ClientMechanism,
     SaslAuthenticationError,
@@ -161,7 +161,7 @@ def _disconnect_error(
         return AuthenticationFailed(
             summary, why=explain_handshake(error), remedy="Check this side's keystore"
         )
-    why = None if error.__cause__ is None else explain_handshake(error)
+    why = None if closed_without_alert(error) else explain_handshake(error)
     return Disconnected(summary, why=why, remedy=advice.closed)
 
 
