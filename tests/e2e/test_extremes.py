@@ -27,6 +27,7 @@ _PATIENCE_S = 5 * WITHIN_S
 _NOBODY_IS_FENCED = {"broker.session.timeout.ms": "3600000", "auto.leader.rebalance.enable": "false"}
 
 
+@pytest.mark.full  # CI carries the same values on every route, in tests/extremes
 async def test_nodes_snapshot_restart_join_and_back_up_with_extremes(tmp_path):
     client = Client.of_new_cluster()
     for scenario in SCENARIOS:

@@ -133,7 +133,7 @@ def check_labels(page, run):
             assert (faults, flying - set(texts)) == ([], set()), (run["text"], screen, time)
 
 
-ONLY_AT_FULL_SIZE = {"raft", "agreement", "paxos-and-raft", "zookeeper"}
+ONLY_AT_FULL_SIZE = {"raft", "agreement", "paxos", "paxos-and-raft", "zookeeper", "zookeeper-mode-and-kraft"}
 """They take long in a browser. `test_captions.py` runs every lesson without one."""
 
 

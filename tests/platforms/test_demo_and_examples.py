@@ -9,19 +9,10 @@ import sys
 import pytest
 
 from tests.platforms.environments import AS_MACOS
-from tests.rigs.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 ROOT = pathlib.Path(__file__).parents[2]
-EXAMPLES = size(
-    [
-        "examples/test_kafka_python.py::test_a_user_without_acls_cannot_create_topics",
-        "examples/test_coordination.py::test_elect_a_leader",
-    ],
-    full=["examples"],
-)
-"""At least a secured cluster and an ensemble. The demo has a failover."""
 
 
 def run(*words, environment=None):
@@ -40,9 +31,10 @@ def run(*words, environment=None):
 def run_demo_and_examples(python, directory, environment=None):
     options = ["-p", "no:cacheprovider", f"--basetemp={directory / 'examples'}"]
     run(python, "-P", "-m", "quorate", "demo", environment=environment)
-    run(python, "-P", "-m", "pytest", *EXAMPLES, *options, environment=environment)
+    run(python, "-P", "-m", "pytest", "examples", *options, environment=environment)
 
 
+@pytest.mark.full  # CI tests the fallbacks in test_system.py
 def test_the_demo_and_the_examples_pass_without_the_calls_of_linux(tmp_path):
     hidden = "sys.platform == 'darwin' and not hasattr(os, 'fdatasync') and not os.path.isdir('/proc/self')"
     run(sys.executable, "-c", f"import os, sys; assert {hidden}", environment=AS_MACOS)

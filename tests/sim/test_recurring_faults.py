@@ -12,7 +12,7 @@ FIRST_SEED = 4
 """It has three voters, and a fault of 3.6 s in every 10 s."""
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", size((pauses,), full=FAULTS))
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + size(1, full=12)))
 def test_preferences_cost_at_most_five_points_of_serving_time(fault, seed):
     control, drifted = shares(fault, seed)

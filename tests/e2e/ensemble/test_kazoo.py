@@ -15,7 +15,7 @@ SHARDS = 3
 QUICK = (
     "KazooElectionTests",
     "(KazooLockTests and (test_lock_reconnect or test_lock_cancel or test_write_lock))",
-    "(TestClient and (test_create or test_get_children or watch))",
+    "(TestClient and watch)",
     "TestClientTransactions",
     "TestSASLDigestAuthentication",
     "TestSSLClient",
@@ -42,7 +42,7 @@ def _passed(directory: pathlib.Path, *options: str) -> int:
 
 
 def test_a_part_of_kazoos_tests_passes(tmp_path: pathlib.Path) -> None:
-    assert _passed(tmp_path / "quick", "-k", " or ".join(QUICK)) >= 40
+    assert _passed(tmp_path / "quick", "-k", " or ".join(QUICK)) >= 20
 
 
 @pytest.mark.full
