@@ -56,7 +56,7 @@ def choice_lines(choice: Choice) -> list[str | Table]:
         (
             "chosen" if source is choice.chosen else "",
             None if source.salvage is None else source.salvage.info.meta.node_id,
-            source.role,
+            source.role if source.problem is None or source.is_controller else None,
             None if source.info is None else source.info.log.end.epoch,
             None if source.info is None else source.info.log.end.offset,
             None if source.info is None or source.is_kafka else source.info.log.flushed_to,

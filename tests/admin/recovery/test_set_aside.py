@@ -23,6 +23,7 @@ from quorate.raft.log.errors import HalfSetAside
 from quorate.raft.log.identity import DirectoryLock, read_meta
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.offline_migration.hosts import CLUSTER, FIRST
+from tests.rigs.commands import call_main
 
 LOG = "__cluster_metadata-0"
 RECOVERY = uuid.UUID(int=2**100)
@@ -145,6 +146,15 @@ def test_set_aside_refuses_a_voter_of_kafka_that_has_partitions(site, roles):
     site.run("storage", "set-aside", site.broker_config(1), code=1)
 
     assert (log / FIRST).exists()
+
+
+def test_recover_does_not_list_an_empty_directory_as_a_broker(site):
+    empty = site.root / "empty"
+    empty.mkdir()
+
+    ran = call_main("storage", "recover", site.copied_log(1), empty, "--dry-run")
+
+    assert f" - - - - - {empty} " in " ".join(ran.out.split()), ran.transcript
 
 
 def test_kafkas_controller_is_left_unformatted(site):
