@@ -7,7 +7,7 @@ import typer
 
 from quorate.admin.cli.log_command import log_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Printer
+from quorate.admin.cli.output import Printer, announce
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.log_source import LogSource
 from quorate.admin.text.wording import plural
@@ -90,6 +90,11 @@ async def _find(
 ) -> tuple[MetadataImage, list[tuple[str, tree.Node]]]:
     with printer.progress("Reading the log"):
         image = await source.image(None if offset is None else Offset(offset))
+    if offset is not None and image.offset < offset:
+        announce(
+            f"note: offset {offset} is inside a batch or a transaction, which takes effect only as a whole; "
+            f"this is the image before it, at offset {image.offset}"
+        )
     root = tree.browse(image)
     matches: list[tuple[str, tree.Node]] = []
     for path in paths or ["/"]:

@@ -42,7 +42,7 @@ class LogSource(Protocol):
         ...
 
     async def image(self, last: Offset | None) -> MetadataImage:
-        """The image at the end, or at the offset `last`.
+        """The image at the end, or at the offset `last`. Inside a batch, that is the image before the batch.
 
         Raises:
             Refused: there is no such image (any more).
@@ -118,14 +118,14 @@ class ClusterSource:
                 offset = Offset(piece.id.offset - 1)
                 continue
             if last is not None and piece.end_offset > last + 1:
-                break
+                return builder.image()
             builder.add(piece)
             offset = Offset(piece.end_offset - 1)
         if last is not None and offset != last:
             raise Refused(
                 f"There is no image at offset {last}.",
-                why=f"a batch ends at offset {offset}; the next one does not end at {last}, or is not committed yet",
-                remedy="name the last offset of a batch; `quorate log tail` shows them",
+                why=f"the committed log ends at offset {offset}",
+                remedy="name an earlier offset, or leave out --offset for the newest image",
             )
         return builder.image()
 

@@ -276,7 +276,7 @@ class LogFiles:
         return self.format.snapshot_batches(self.directory, id)
 
     def image(self, last: Offset | None = None) -> MetadataImage:
-        """The image at the end, or at the offset `last`.
+        """The image at the end, or at the offset `last`. Inside a batch, that is the image before the batch.
 
         Raises:
             Refused: the directory has no image at that offset.
@@ -311,13 +311,12 @@ class LogFiles:
             if batch.base_offset > end:
                 raise self._no_image_error(last, f"the log begins at offset {batch.base_offset}")
             if target_end is not None and batch.end_offset > target_end:
-                break  # batches are atomic: there is no image inside a batch
+                return builder
             builder.add(batch)
             end = batch.end_offset
         if target_end is not None and end < target_end:
             raise self._no_image_error(
-                last,
-                f"a batch ends at offset {end - 1}; the next one ends elsewhere, or is not written yet",
+                last, f"the log ends at offset {end - 1}" if end else "the log is empty"
             )
         return builder
 
@@ -326,7 +325,7 @@ class LogFiles:
             "This directory has no image at that offset." if last is not None else "The log has a gap.",
             where=str(self.path),
             why=why,
-            remedy="name the last offset of a batch; `quorate log dump` shows them"
+            remedy="name another offset, or leave out --offset for the newest image"
             if last is not None
             else None,
         )

@@ -304,6 +304,9 @@ def test_log_tail_and_image_read_a_running_cluster(run, bootstrap, topic):
     assert found["offset"] > made["offset"]
     before = image(f"image ls /topics/byName --offset {made['base_offset'] - 1}")
     assert f"{topic}/" not in before["entries"][0]["names"]
+    assert image(f"image ls /topics/byName --offset {made['offset']}") == before  # inside the batch
+    late = run("image", "ls", "--offset", str(2**40), "--bootstrap", bootstrap)
+    assert "the committed log ends at offset" in late.checked(1).err
     after = image("image ls /topics/byName")
     assert f"{topic}/" in after["entries"][0]["names"]
     assert len(documents("log tail -n 3")) == 3

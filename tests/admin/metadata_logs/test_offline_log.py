@@ -57,8 +57,19 @@ def test_the_image_is_available_at_the_end_of_every_batch(disk):
     assert [files.image(Offset(end - 1)).offset for end in ENDS] == [1, 3, 4, 5]
 
 
-@pytest.mark.parametrize("offset", [2, 6, 100])
-def test_there_is_no_image_inside_a_batch_or_after_the_log_end(disk, offset):
+def test_an_offset_inside_a_batch_gives_the_image_before_it_with_a_note(disk, run):
+    control, inside, end = (
+        run("image", "ls", "/topics/byName", "--offset", offset, "--directory", str(disk.path)).checked()
+        for offset in ("0", "2", "3")
+    )
+
+    assert (inside.out, end.out) == ("", "a/\nb/\n")
+    assert "this is the image before it, at offset 1" in inside.err
+    assert control.err == end.err == ""
+
+
+@pytest.mark.parametrize("offset", [6, 100])
+def test_there_is_no_image_after_the_log_end(disk, offset):
     with pytest.raises(Refused, match="has no image at that offset"):
         LogFiles.at(disk.path).image(Offset(offset))
 
