@@ -37,11 +37,13 @@ def _matches(output: str, shown: str) -> bool:
 
 @contextlib.contextmanager
 def _running(command: str) -> Iterator[list[str]]:
-    """Runs `quorate dev`, and yields the addresses of its brokers."""
+    """Runs `quorate dev`, and yields the addresses of its controllers, followed by its brokers."""
     argv = [*QUORATE, *shlex.split(command)[1:]]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, env=environment()) as process:
         try:
-            yield next(line for line in process.stdout if "clients" in line).split()[1].split(",")
+            lists = (line.split()[1].split(",") for line in process.stdout if line.startswith("  "))
+            brokers, controllers = next(lists), next(lists)
+            yield controllers + brokers
         finally:
             process.terminate()
 
@@ -83,13 +85,13 @@ def test_the_daily_tasks_run_as_printed(tmp_path: pathlib.Path, monkeypatch: pyt
     assert len(steps) + 1 == page.count("$ ")
     differences = []
 
-    with _running(start) as brokers:
+    with _running(start) as nodes:
         security = credentials_from(tmp_path / "practice/security/admin.properties")
         for command, shown in steps:
             if "--under-replicated" in command:
                 _stop_broker(tmp_path / "practice/broker-103.toml")
-                brokers.pop()
-            until_caught_up(brokers, security)
+                nodes.pop()
+            until_caught_up(nodes, security)
             output = _run(command, monkeypatch)
             if "Cluster:" not in shown:
                 output = re.sub(r"^Cluster: profile practice, .*\n", "", output)

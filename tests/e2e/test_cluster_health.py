@@ -77,7 +77,11 @@ async def check_damage(cluster, addresses, under_replicated):
         code, document = await health_when(
             cluster,
             at,
-            lambda doc: doc["partitions"] == {"total": 7, "topics": 4, **counts} and not doc["not_checked"],
+            lambda doc: (
+                doc["partitions"] == {"total": 7, "topics": 4, **counts}
+                and not doc["not_checked"]
+                and doc["brokers"]["fenced"]  # this record follows those of the partitions
+            ),
         )
         assert (code, document["brokers"]["fenced"], document["moves"]) == (10, [102], 1)
         check_documented("cluster health", document)

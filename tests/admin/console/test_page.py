@@ -255,6 +255,12 @@ def preview(page: Page, action: str, **fields: str) -> None:
     page.get_by_role("button", name=action).first.click()
     for label, text in fields.items():
         page.locator("dialog").get_by_label(label).fill(text)
+    click_preview(page)
+
+
+def click_preview(page: Page) -> None:
+    """Waits for the config keys first. Their arrival moves the button, and would lose a click in progress."""
+    expect(page.locator("dialog [aria-busy]")).to_have_count(0)
     page.get_by_role("button", name="Preview").click()
 
 
@@ -316,7 +322,7 @@ def test_a_broker_config_is_edited_where_it_is_set(page, live):
     expect(page.get_by_label("empty for all")).to_have_value("")
     expect(page.locator(".key-help")).to_contain_text("3600000 (1 hour), set on all brokers")
     page.get_by_label("empty for all").fill("101")
-    page.get_by_role("button", name="Preview").click()
+    click_preview(page)
     apply(page, "101")
     expect(row).to_contain_text("this broker")
 

@@ -23,9 +23,11 @@ export function configEditor(given, valueLabel, brokerInput) {
 
   async function load() {
     const broker = brokerInput?.value;
+    list.setAttribute("aria-busy", true);
     const answer = await get("keys", { topic: given.topic, broker }).catch((error) => ({ error }));
     if (broker !== brokerInput?.value) return;
     [keys, problem] = [answer.keys, answer.error];
+    list.removeAttribute("aria-busy");
     draw();
   }
 
