@@ -148,6 +148,8 @@ def _operator(tmp_path, monkeypatch):
 def is_expected(ran):
     if reason := REFUSALS.get(" ".join(ran.argv[1:3])):
         return ran.code == 1 and reason in ran.err
+    if "cancel" in ran.argv and "NO_REASSIGNMENT_IN_PROGRESS" in ran.err:
+        return ran.code == 1  # the move ended between the command's two requests
     return ran.code in (0, 10)  # a check may find a problem, such as a move that is still running
 
 

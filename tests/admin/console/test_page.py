@@ -94,9 +94,10 @@ def test_an_operator_finds_the_change_that_broke_orders(page, stopped):
     expect(page.locator(".onset.warn")).to_contain_text("broker 104 fenced")
 
     cause.get_by_role("link", name="before").click()
-    expect(page.locator("#facts .pill")).to_have_text("3 under-replicated")
+    # With a string, the two pills of the previous page would fail the test instead of being waited out.
+    expect(page.locator("#facts .pill")).to_have_text(["3 under-replicated"])
     enter(page, "Go to", "2026-03-01 at 9pm")
-    expect(page.locator("#facts .pill")).to_have_text("healthy")
+    expect(page.locator("#facts .pill")).to_have_text(["healthy"])
     enter(page, "Go to", "99,999")
     expect(page.get_by_role("alert")).to_contain_text("The log has no offset 99999")
 
