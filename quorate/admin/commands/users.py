@@ -289,7 +289,13 @@ def _prompt_for_password() -> str:
             why="stdin is not a terminal, so there is no prompt",
             remedy="add --password TEXT, or --add-config-file FILE with SCRAM-SHA-256=[password=…] in it",
         )
-    return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
+    try:
+        return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
+    except UnicodeDecodeError as error:
+        raise WrongUsage(
+            f"The password is not valid {error.encoding.upper()}.",
+            remedy="check the terminal's encoding, and type it again without corrections",
+        ) from None
 
 
 def _upsertion(name: str, text: ScramText) -> ScramCredentialUpsertion:

@@ -133,6 +133,8 @@ def test_a_password_change_warns_if_the_old_password_still_works(quorate, monkey
     monkeypatch.setattr(typer, "prompt", lambda *args, **options: "third-secret")
     prompted = quorate("users alter carol")
     assert (prompted.out, prompted.messages) == ("Altered user carol.\n", "")
+    monkeypatch.setattr(typer, "prompt", lambda *args, **options: b"caf\xe9".decode())
+    assert "not valid UTF-8" in quorate("users alter carol", code=2).err
 
 
 def test_the_removal_of_a_users_last_password_is_named(quorate):
