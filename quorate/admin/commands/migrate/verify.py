@@ -194,7 +194,10 @@ def _as_text(result: Verification, tree: LoadedTree) -> Iterator[str | Table]:
         yield f"  expected ({difference.expected}): {difference.key} {difference.field}".rstrip()
     if result.defaulted:
         yield f"  without a state in ZooKeeper: {', '.join(result.defaulted[:_MAX_SHOWN])}"
-    yield "ZooKeeper and the log are equal." if result.is_equal else "ZooKeeper and the log differ:"
+    if result.is_equal:
+        yield "ZooKeeper and the log are equal."
+    elif result.differences:
+        yield "ZooKeeper and the log differ:"
     for difference in result.differences[:_MAX_SHOWN]:
         yield from _difference(difference)
     if len(result.differences) > _MAX_SHOWN:
@@ -220,9 +223,13 @@ def _value(value: Any) -> str:
 
 def _not_equal(result: Verification) -> Unhealthy:
     failed = [check for check in result.checks if not check.is_passed]
+    if not result.differences:
+        return Unhealthy(
+            f"{plural(len(failed), 'comparison')} failed.", why="; ".join(check.detail for check in failed)
+        )
     return Unhealthy(
         "ZooKeeper and the log differ.",
-        where=result.differences[0].path or None if result.differences else None,
+        where=result.differences[0].path or None,
         why=f"{plural(len(result.differences), 'difference')}, {plural(len(failed), 'comparison')} failed",
         remedy="see above; `quorate migrate status` shows whether ZooKeeper is behind",
     )

@@ -18,6 +18,7 @@ from quorate.metadata.records import (
     FeatureLevelRecord,
     PartitionRecord,
     ProducerIdsRecord,
+    RegisterBrokerRecord,
     ZkMigrationStateRecord,
 )
 from quorate.zookeeper.kafka_znodes.layout import WriteOptions
@@ -27,6 +28,7 @@ from quorate.zookeeper.kafka_znodes.writer import writes
 from quorate.zookeeper.tree_dump import Dump, dump_lines
 from tests.admin.command import check_golden, dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES
+from tests.admin.console.logs import Log
 from tests.admin.disks import Disk
 from tests.compatibility.record import members
 from tests.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
@@ -154,6 +156,17 @@ def test_verify_of_equal_metadata_exits_0(run, config, tmp_path):
 
     assert ran.code == 0
     _golden("verify-equal", ran, tmp_path)
+
+
+def test_verify_does_not_call_an_unregistered_broker_a_difference(run, tmp_path):
+    tree = healthy_and({}, *(f"/brokers/ids/{id}" for id in (1, 2, 3, 4)))
+    broker = RegisterBrokerRecord(version=1, broker_id=1, broker_epoch=1, rack=None, **Log().process("b1"))
+    directory = _directory(tmp_path, tree, lambda records: [broker, *records])
+
+    ran = run("migrate", "verify", "--dump", _dump(tmp_path, tree), "-d", directory, "--phase", "dual-write")
+
+    assert "brokers [2, 3, 4] hold replicas and are not registered" in ran.checked(10).err
+    assert "differ" not in ran.output
 
 
 def test_verify_prints_every_difference_and_exits_10(run, tmp_path):
