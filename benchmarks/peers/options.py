@@ -16,7 +16,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         type=float,
         default=600.0,
         metavar="SECONDS",
-        help="the limit for each cluster (%(default)g)",
+        help="the limit for each cluster, and then for their unmeasured turns (%(default)g)",
     )
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument(

@@ -27,7 +27,7 @@ from benchmarks.peers.generator import Sample, generate
 from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
 from benchmarks.peers.systems import System
-from benchmarks.peers.warm_up import CpuTime, jit_share, warm_up
+from benchmarks.peers.warm_up import CpuTime, jit_share, warm_up, warm_up_in_turns
 from quorate.admin.errors import Refused, TimedOut
 
 CLIENTS: Final = (1, 16, 64, 256)
@@ -56,6 +56,9 @@ async def run(
                 continue
             print(f"{name}: starting and warming up", file=sys.stderr)
             await clusters[-1].start(warm_up_s)
+        turns = {cluster.name: functools.partial(cluster.take_turn, seconds) for cluster in clusters}
+        if any(cluster.system.is_jvm for cluster in clusters):
+            await warm_up_in_turns(turns, limit_s=warm_up_s)
         for number in range(times if clusters else 0):
             print(f"round {number + 1} of {times}", file=sys.stderr)
             first = number % len(clusters)
@@ -118,11 +121,17 @@ class Cluster:
             await warm_up(functools.partial(self._round, seconds), self.cpu_time, limit_s=warm_up_s)
 
     async def measure(self, seconds: float) -> None:
+        samples, share = await self.take_turn(seconds)
+        self.rounds.append(samples)
+        self.jit_shares.append(share)
+
+    async def take_turn(self, seconds: float) -> tuple[dict[int, Sample], float]:
+        """Resumes the cluster for one round. Returns the samples, and the compilers' share of the CPU time."""
         with self.running():
             await self.load(16, _RESUME_S)
             before = self.cpu_time()
-            self.rounds.append(await self._round(seconds))
-            self.jit_shares.append(jit_share([self.cpu_time() - before]))
+            samples = await self._round(seconds)
+            return samples, jit_share([self.cpu_time() - before])
 
     async def kill(self) -> None:
         for node in self._nodes:

@@ -1,7 +1,8 @@
 """Decides when the JVMs of a cluster are warm."""
 
 import collections
-from collections.abc import Awaitable, Callable, Collection
+import sys
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final
 
 import attrs
@@ -47,3 +48,20 @@ async def warm_up(
             _, earlier = readings.popleft()
             if jit_share([latest - earlier]) < _WARM_JIT_SHARE:
                 return
+
+
+async def warm_up_in_turns(
+    turns: Mapping[str, Callable[[], Awaitable[tuple[object, float]]]], *, limit_s: float
+) -> None:
+    """Lets suspended clusters take turns until all have been quiet for a minute. A turn also returns its JIT share.
+
+    A JVM that was warm compiles much of its code again after its first suspensions.
+    """
+    quiet_since = trio.current_time()
+    deadline = quiet_since + limit_s
+    while trio.current_time() < min(deadline, quiet_since + _QUIET_S):
+        for name, take_turn in turns.items():
+            _, share = await take_turn()
+            if share >= _WARM_JIT_SHARE:
+                print(f"{name}: warming up in turns; compiling took {share:.0%}", file=sys.stderr)
+                quiet_since = trio.current_time()

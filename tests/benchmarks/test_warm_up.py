@@ -5,7 +5,7 @@ import itertools
 import pytest
 import trio
 
-from benchmarks.peers.warm_up import CpuTime, warm_up
+from benchmarks.peers.warm_up import CpuTime, warm_up, warm_up_in_turns
 
 
 @pytest.mark.parametrize(
@@ -28,5 +28,21 @@ async def test_warm_up_ends_after_a_quiet_minute(autojump_clock, compiling_s, li
     await warm_up(
         run_round, lambda: CpuTime(total_s=trio.current_time(), compiling_s=sum(compiled)), limit_s=limit_s
     )
+
+    assert trio.current_time() == ends_at_s
+
+
+@pytest.mark.parametrize(
+    ("shares", "limit_s", "ends_at_s"),
+    [([], 600, 60), ([0.3, 0, 0.05], 600, 120), ([0.3] * 100, 200, 200), ([0.3], 0, 0)],
+)
+async def test_turns_go_on_until_every_cluster_is_quiet(autojump_clock, shares, limit_s, ends_at_s):
+    async def take_turn(remaining):
+        await trio.sleep(10)
+        return None, next(remaining, 0)
+
+    cold, warm = iter(shares), iter(())
+    turns = {"cold": lambda: take_turn(cold), "warm": lambda: take_turn(warm)}
+    await warm_up_in_turns(turns, limit_s=limit_s)
 
     assert trio.current_time() == ends_at_s
