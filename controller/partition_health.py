@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 import trio
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.handlers.context import MIN_ISR, node_configs, parse_min_isr
+from quorate.controller.handlers.context import MIN_ISR, node_configs
 from quorate.controller.handlers.elections import marked_holders, not_preferred_slots
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import effective_topic_value
@@ -21,7 +21,7 @@ from quorate.metadata.image.configs import ConfigsImage
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import FREE, WHOLE_PARTITION, Pattern, Trait
 from quorate.metadata.image.table import Page, Table
-from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
+from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated, parse_min_isr
 from quorate.metadata.slices import in_slices
 from quorate.metadata.steps import Steps
 from quorate.server.metrics.families import Sample, gauge

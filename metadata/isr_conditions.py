@@ -1,7 +1,20 @@
 """Defines when a partition is under-replicated or below its minimum ISR, as Kafka brokers do (pure).
 
-The commands, the console and the controller's metrics share these definitions. All arguments are counts of replicas.
+The commands, the console and the controller's metrics share these definitions.
 """
+
+from quorate.metadata.configs.java_values import BLANKS, MAX_INT
+
+
+def parse_min_isr(text: str | None, default: int = 1) -> int:
+    """Parses a stored min.insync.replicas as a Kafka broker does. Returns `default` for a missing or invalid one.
+
+    A Kafka controller stores all that Java parses, such as a plus sign, the digits of other scripts, and more leading
+    zeros than `int` accepts.
+    """
+    digits = (text or "").strip(BLANKS).removeprefix("+")
+    is_number = digits.isdecimal() and max(digits) <= "\uffff"
+    return int(value) if is_number and 1 <= (value := float(digits)) <= MAX_INT else default
 
 
 def is_under_replicated(*, in_sync: int, replicas: int, adding: int) -> bool:

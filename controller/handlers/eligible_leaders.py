@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.handlers.context import MIN_ISR, Context, parse_min_isr
+from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import reject
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
@@ -22,6 +22,7 @@ from quorate.metadata.configs.effective import NodeConfigs, effective_topic_valu
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
+from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.records import AnyDataRecord, ClearElrRecord, ConfigRecord, FeatureLevelRecord
 from quorate.metadata.records.features import ELR_VERSION
 

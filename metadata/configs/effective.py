@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 import attrs
 
 from quorate.metadata.configs.codes import ConfigSource, ConfigType, ResourceType, Scope
-from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.configs.java_values import BLANKS, whole_number
 from quorate.metadata.configs.keys import (
     CLIENT_METRICS_KEYS,
     GROUP_KEYS,
@@ -245,11 +245,8 @@ def _scaled(text: str, factor: int) -> str:
     """Converts hours or minutes to milliseconds. A negative result becomes -1, which means "no limit"."""
     if factor == 1:
         return text
-    try:
-        value = int(text.strip(BLANKS)) * factor
-    except ValueError:
-        return text
-    return str(max(value, -1))
+    value = whole_number(text.strip(BLANKS))
+    return text if value is None else str(max(value * factor, -1))
 
 
 def _describe_config(

@@ -391,7 +391,8 @@ class _TopicValues:
         if name in self._overrides:
             return self._overrides[name]
         key = TOPIC_KEYS.by_name[name]
-        return key.parse(self._defaults.get(name, key.default))
+        text = self._defaults.get(name, key.default)  # a stored default may be a placeholder, or invalid
+        return key.parse(text if key.accepts(text) else key.default)
 
     def number(self, name: str) -> int:
         value = self[name]

@@ -25,6 +25,7 @@ from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import Kind
+from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse, MetadataResponsePartition
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
@@ -172,7 +173,7 @@ async def min_isr_warnings(session: Session, observation: Observation) -> list[s
                 observation.address, _min_isr_request(part), session.timeout_ms
             )
             minimums |= {
-                result.resource_name: int(config.value)
+                result.resource_name: parse_min_isr(config.value)
                 for result in response.results
                 for config in result.configs
             }

@@ -14,6 +14,7 @@ from quorate.admin.client.brokers import BrokerList
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
     DescribeConfigsResource,
@@ -83,7 +84,7 @@ async def read_topic_settings(session: Session, topics: Collection[str]) -> dict
 def settings_in(response: DescribeConfigsResponse) -> dict[str, Setting]:
     """Returns min.insync.replicas by resource name."""
     return {
-        result.resource_name: Setting(int(config.value), config.config_source)
+        result.resource_name: Setting(parse_min_isr(config.value), config.config_source)
         for result in response.results
         for config in result.configs
         if config.name == MIN_ISR and config.value

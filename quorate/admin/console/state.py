@@ -17,7 +17,7 @@ from quorate.metadata.image.patch import patched
 from quorate.metadata.image.patterns import WHOLE_PARTITION, Pattern, Trait
 from quorate.metadata.image.table import BROKER_BYTES, NO_ROW, PAGE_ROWS, Page
 from quorate.metadata.image.topics import TopicImage
-from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
+from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated, parse_min_isr
 
 MIN_ISR: Final = "min.insync.replicas"
 
@@ -78,8 +78,9 @@ class State:
 
 def min_isr(image: MetadataImage, topic: str) -> int:
     """Returns a topic's min.insync.replicas according to the log. A broker's static default may be higher."""
-    text = image.configs.of(TOPIC, topic).get(MIN_ISR) or image.configs.of(BROKER, "").get(MIN_ISR) or ""
-    return int(text) if text.strip().isdecimal() else 1
+    return parse_min_isr(
+        image.configs.of(TOPIC, topic).get(MIN_ISR) or image.configs.of(BROKER, "").get(MIN_ISR)
+    )
 
 
 def partition_health(partition: PartitionRegistration, required: int) -> Health:

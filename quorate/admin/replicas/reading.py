@@ -25,6 +25,7 @@ from quorate.admin.text.partition_files import TopicPartition
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
@@ -186,7 +187,7 @@ async def with_min_isr(session: Session, reading: Reading, topics: Collection[st
                 f"Could not read {_MIN_ISR} of topic {topic}.", result.error_code, result.error_message
             )
         for config in result.configs:
-            min_isr[topic] = max(min_isr[topic], int(config.value or 1))
+            min_isr[topic] = max(min_isr[topic], parse_min_isr(config.value))
     return attrs.evolve(reading.view, min_isr=min_isr)
 
 

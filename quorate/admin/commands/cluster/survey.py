@@ -25,6 +25,7 @@ from quorate.admin.errors import Refused
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterView, NeedsBroker
@@ -213,6 +214,6 @@ def _logged_setting(image: "MetadataImage", topic: str) -> min_isr.Setting:
         (ConfigSource.TOPIC, image.configs.of(ResourceType.TOPIC, topic)),
         (ConfigSource.DYNAMIC_DEFAULT_BROKER, image.configs.of(ResourceType.BROKER, "")),
     ):
-        with contextlib.suppress(KeyError, ValueError):
-            return min_isr.Setting(int(configs[min_isr.MIN_ISR]), source)
+        if min_isr.MIN_ISR in configs:
+            return min_isr.Setting(parse_min_isr(configs[min_isr.MIN_ISR]), source)
     return min_isr.Setting(1, ConfigSource.DEFAULT)
