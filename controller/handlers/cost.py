@@ -10,9 +10,9 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.acls import deletion_cost
 from quorate.controller.handlers.context import MIN_ISR, PARTITIONS_PER_SLICE
 from quorate.controller.handlers.elections import cost_of_electing_all
-from quorate.controller.handlers.guardrails import GUARDED_DEFAULTS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
+from quorate.metadata.configs.losses import DEFAULT_KEYS
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import acls, brokers, configs, features, tokens, topics
@@ -113,7 +113,7 @@ def _resource_cost(
         cost += _SUGGESTION_COST
     if resource.resource_type == BROKER and image.configs.guardrails:
         named = {entry.name for entry in resource.configs}
-        if any(key in named or key in current for key in GUARDED_DEFAULTS):
+        if any(key in named or key in current for key in DEFAULT_KEYS):
             cost += image.topics.topic_count  # the search for a protected topic that inherits it
     if concerns_min_isr:
         topic = image.topics.by_name(resource.resource_name)

@@ -3,16 +3,26 @@
 The guardrails from before a request apply to all of it, so lifting one always takes a request of its own.
 """
 
-import math
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Final, NoReturn
 
-from quorate.controller.handlers.context import MIN_ISR, UNCLEAN_ELECTION, Context
+from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import reject
 from quorate.controller.wording import one_line
+from quorate.metadata.configs.java_values import MAX_INT
 from quorate.metadata.configs.keys import TOPIC_KEYS
-from quorate.metadata.configs.validators import ConfigValue
+from quorate.metadata.configs.losses import (
+    DEFAULT_KEYS,
+    LOSSES,
+    POLICY,
+    RETENTIONS,
+    TIERED,
+    UNCLEAN_ELECTION,
+    keeps_messages,
+    known_value,
+    may_apply,
+)
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.configs import BROKER, CLUSTER, TOPIC, Resource
 from quorate.metadata.image.guardrails import (
@@ -23,34 +33,11 @@ from quorate.metadata.image.guardrails import (
     refusal_message,
     why_invalid,
 )
+from quorate.metadata.isr_conditions import parse_min_isr
 
 _Changes = Mapping[str, str | None]
 _STEM: Final = PREFIX.removesuffix(".")
 """It also matches misspellings such as `quorate.guardrails.`, which would pass for a plugin's keys."""
-_POLICY: Final = "cleanup.policy"
-_TIERED: Final = "remote.storage.enable"
-_HARMFUL_SWITCHES: Final = {
-    UNCLEAN_ELECTION: True,
-    _TIERED: False,
-    "remote.log.delete.on.disable": True,
-}
-GUARDED_DEFAULTS: Final = {
-    "log.cleanup.policy": "cleanup.policy",
-    "log.retention.ms": "retention.ms",
-    "log.retention.bytes": "retention.bytes",
-    "log.cleaner.delete.retention.ms": "delete.retention.ms",
-    "log.cleaner.min.compaction.lag.ms": "min.compaction.lag.ms",
-    UNCLEAN_ELECTION: UNCLEAN_ELECTION,
-}
-"""The broker configs that can discard messages, with their topic configs. Their other synonyms are not dynamic."""
-_BROKER_KEYS: Final = {topic_key: broker_key for broker_key, topic_key in GUARDED_DEFAULTS.items()}
-_RETENTIONS: Final = ("retention.ms", "retention.bytes")
-_NEEDED_POLICIES: Final = {
-    **dict.fromkeys(_RETENTIONS, "delete"),
-    "delete.retention.ms": "compact",
-    "min.compaction.lag.ms": "compact",
-}
-"""The cleanup policy without which a config has no effect on local storage."""
 
 
 def refuse(context: Context, key: str, what: str, code: ErrorCode = ErrorCode.policy_violation) -> NoReturn:
@@ -80,14 +67,16 @@ def check_partition_counts(context: Context, topic: str, *, in_topic: int, in_re
             refuse(context, kind.key(), what)
 
 
-def check_min_isr(context: Context, resource: Resource, text: str | None) -> None:
-    """Checks the min.insync.replicas that a topic or broker would have. None is a value in the brokers' own files."""
+def check_min_isr(context: Context, resource: Resource, text: str | None, before: int = MAX_INT) -> None:
+    """Checks the min.insync.replicas that a topic or broker would have. None is a value in the brokers' own files.
+
+    A value that was below the floor `before` may stay or rise.
+    """
     type_, name = resource
     floor = context.guardrails.limit(Kind.MIN_INSYNC_REPLICAS)
     if floor is None or text is None or name in INTERNAL_TOPICS:
         return
-    value = _parsed(MIN_ISR, text)
-    if not isinstance(value, int) or value < floor:
+    if parse_min_isr(text, default=0) < min(floor, before):
         holder = f"Topic '{name}'" if type_ == TOPIC else f"Broker {name}" if name else "The cluster"
         what = f"{holder} would have {MIN_ISR}={one_line(text)}; set it to at least {floor}"
         refuse(context, Kind.MIN_INSYNC_REPLICAS.key(), what)
@@ -126,30 +115,34 @@ class ConfigGuard:
             if value == self._stored(resource, key):
                 continue
             if key == MIN_ISR:
-                for _, new in self._effective(resource, key, value):
-                    check_min_isr(self._context, resource, new)
-            elif type_ == TOPIC and (key in _BROKER_KEYS or key in _HARMFUL_SWITCHES):
+                self._check_min_isr(resource, value)
+            elif key in (LOSSES if type_ == TOPIC else DEFAULT_KEYS):
                 self._check_loss(resource, key, value)
-                if key == _TIERED and _parsed(key, value):
+                if key == TIERED and known_value(key, value) == "true":
                     self._check_tiering(resource, changes)
-            elif type_ == BROKER and key in GUARDED_DEFAULTS:
-                self._check_loss(resource, key, value)
         self._accepted[resource] = changes
         (self._heirs if type_ == TOPIC else self._node_values).clear()
 
+    def _check_min_isr(self, resource: Resource, value: str | None) -> None:
+        """Checks the floor. The brokers' files may have more than the controller's, so repeating that is no rise."""
+        static = self._context.config.static.get(MIN_ISR, "1")
+        for old, new in self._effective(resource, MIN_ISR, value):
+            before = parse_min_isr(static) + 1 if old is None else parse_min_isr(old, default=MAX_INT)
+            check_min_isr(self._context, resource, static if new is None else new, before)
+
     def _check_loss(self, resource: Resource, key: str, value: str | None) -> None:
-        topic_key = GUARDED_DEFAULTS.get(key, key)
+        topic_key = DEFAULT_KEYS.get(key, key)
         for old, new in self._effective(resource, key, value):
-            if not _keeps_messages(topic_key, old, new):
+            if not keeps_messages(topic_key, old, new):
                 topic = resource[1] if resource[0] == TOPIC else self._heir(topic_key)
                 self._refuse_if_protected(topic, f"changing {key} from {_shown(old)} to {_shown(new)}")
 
     def _check_tiering(self, topic: Resource, changes: _Changes) -> None:
         """Checks a topic that gets tiered storage, which applies the retention even without the policy `delete`."""
-        if any(_lacks(policy, "delete") for policy, _ in self._effective(topic, _POLICY, None)):
-            for key in _RETENTIONS:
+        for key in RETENTIONS:
+            if not all(may_apply(key, policy, None) for policy, _ in self._effective(topic, POLICY, None)):
                 values = self._effective(topic, key, changes.get(key, self._stored(topic, key)))
-                if not all(_keeps_messages(key, None, new) for _, new in values):
+                if not all(keeps_messages(key, None, new) for _, new in values):
                     self._refuse_if_protected(topic[1], f"enabling tiered storage without {key}=-1")
 
     def _refuse_if_protected(self, topic: str | None, change: str) -> None:
@@ -162,16 +155,14 @@ class ConfigGuard:
         self, resource: Resource, key: str, value: str | None
     ) -> Iterator[tuple[str | None, str | None]]:
         """Yields the effective value before and after a change, for each default that a node may apply."""
-        broker_key = _BROKER_KEYS.get(key, key)
-        default = None
-        if key in (MIN_ISR, UNCLEAN_ELECTION):  # controllers apply these themselves
+        broker_key = LOSSES[key].default_key if key in LOSSES else key
+        default = TOPIC_KEYS[key].default if broker_key is None else None
+        if key == UNCLEAN_ELECTION:  # controllers apply it themselves
             default = self._context.config.static.get(key, TOPIC_KEYS[key].default)
-        if resource != CLUSTER:
+        if broker_key is not None and resource != CLUSTER:
             default = self._stored(CLUSTER, broker_key, default)
         defaults = [default]
-        if not TOPIC_KEYS[GUARDED_DEFAULTS.get(key, key)].synonyms:
-            defaults = [TOPIC_KEYS[key].default]
-        elif resource[0] == TOPIC:
+        if broker_key is not None and resource[0] == TOPIC:
             if key not in self._node_values:
                 values = (self._stored(node, broker_key, default) for node in self._nodes)
                 self._node_values[key] = [*dict.fromkeys(values)]
@@ -194,8 +185,7 @@ class ConfigGuard:
         topic = (TOPIC, name)
         if self._stored(topic, key) is not None:
             return False
-        is_unused = key in _NEEDED_POLICIES and _lacks(self._stored(topic, _POLICY), _NEEDED_POLICIES[key])
-        return not is_unused or _parsed(_TIERED, self._stored(topic, _TIERED)) is True
+        return may_apply(key, self._stored(topic, POLICY), self._stored(topic, TIERED))
 
     @cached_property
     def _protected(self) -> list[str]:
@@ -208,36 +198,6 @@ class ConfigGuard:
         return [
             (BROKER, str(id)) for id in sorted({*image.cluster.brokers, *image.awaited_brokers, *controllers})
         ]
-
-
-def _keeps_messages(key: str, old: str | None, new: str | None) -> bool:
-    """Whether the new value of a topic config certainly keeps all that the old one did. None is an unknown value."""
-    before, after = _parsed(key, old), _parsed(key, new)
-    match after:
-        case bool():
-            return after == before or after != _HARMFUL_SWITCHES[key]
-        case tuple():
-            return set(after) <= set(before if isinstance(before, tuple) else ())
-        case int():
-            return _retention(after) >= _retention(before)
-        case _:
-            return False
-
-
-def _lacks(text: str | None, policy: str) -> bool:
-    """Whether a value of cleanup.policy is known, and lacks this policy."""
-    policies = _parsed(_POLICY, text)
-    return isinstance(policies, tuple) and policy not in policies
-
-
-def _retention(value: ConfigValue) -> float:
-    """Returns a limit of time or size. An unknown one may be unlimited."""
-    return value if isinstance(value, int) and 0 <= value < 2**63 - 1 else math.inf
-
-
-def _parsed(key: str, text: str | None) -> ConfigValue:
-    """Returns None for an unknown value, such as the placeholder of a config provider."""
-    return TOPIC_KEYS[key].parse(text) if TOPIC_KEYS[key].accepts(text) else None
 
 
 def _shown(text: str | None) -> str:

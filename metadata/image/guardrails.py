@@ -7,7 +7,7 @@ guardrail is a part of its key. A Kafka controller stores any text, so invalid e
 import enum
 import re
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import attrs
 from immutables import Map
@@ -31,6 +31,7 @@ INTERNAL_TOPICS: Final = frozenset(
     }
 )
 """The topics that brokers create on demand. No limit or mark may block them."""
+_MAX_INT16: Final = 2**15 - 1
 _MAX_INT32: Final = 2**31 - 1
 _NUMBER: Final = re.compile(r"0|[1-9][0-9]{0,9}")
 
@@ -54,18 +55,47 @@ class Kind(enum.StrEnum):
         """Returns the config key for a topic, prefix or broker id, or that of a limit."""
         return f"{PREFIX}{self}" if subject is None else f"{PREFIX}{self}.{subject}"
 
+    @property
+    def usage(self) -> str:
+        """The name with a placeholder for its subject or number."""
+        subject = DEFINITIONS[self].subject
+        return f"{self}=N" if subject is None else f"{self}.{subject}"
 
-TOPIC_KINDS: Final = (Kind.PROTECT_TOPIC, Kind.REPLACE_LEADER_TOPIC)
-PREFIX_KINDS: Final = (Kind.PROTECT_PREFIX, Kind.REPLACE_LEADER_PREFIX)
-BROKER_KINDS: Final = (Kind.NO_REPLICAS, Kind.LEADS_LAST)
-LIMITS: Final[Mapping[Kind, int]] = {
-    Kind.MAX_PARTITIONS: _MAX_INT32,
-    Kind.MAX_TOPIC_PARTITIONS: _MAX_INT32,
-    Kind.MIN_REPLICATION_FACTOR: 2**15 - 1,
-    Kind.MIN_INSYNC_REPLICAS: 2**15 - 1,
-    Kind.SHUTDOWN_DELAY_MS: MAX_SHUTDOWN_DELAY_MS,
+
+class Definition(NamedTuple):
+    """What a kind of guardrail takes and does. It has either a subject and the value `ON`, or a number."""
+
+    group: str
+    """Its heading in the help."""
+    effect: str
+    subject: Literal["TOPIC", "PREFIX", "ID"] | None = None
+    highest: int = 0
+    """The maximum of its number. The minimum is 1."""
+
+
+DEFINITIONS: Final[Mapping[Kind, Definition]] = {
+    Kind.PROTECT_TOPIC: Definition("Protected topics", "protects topic {}", "TOPIC"),
+    Kind.PROTECT_PREFIX: Definition("Protected topics", "protects the topics that start with {}", "PREFIX"),
+    Kind.MAX_PARTITIONS: Definition("Limits", "caps the partitions of the cluster", highest=_MAX_INT32),
+    Kind.MAX_TOPIC_PARTITIONS: Definition("Limits", "caps the partitions of each topic", highest=_MAX_INT32),
+    Kind.MIN_REPLICATION_FACTOR: Definition(
+        "Limits", "sets a floor for the replication factor", highest=_MAX_INT16
+    ),
+    Kind.MIN_INSYNC_REPLICAS: Definition(
+        "Limits", "sets a floor for min.insync.replicas", highest=_MAX_INT16
+    ),
+    Kind.NO_REPLICAS: Definition("Broker marks", "keeps new replicas off broker {}", "ID"),
+    Kind.LEADS_LAST: Definition("Broker marks", "lets broker {} lead only as a last resort", "ID"),
+    Kind.REPLACE_LEADER_TOPIC: Definition("Failover", "replaces unreachable leaders of topic {}", "TOPIC"),
+    Kind.REPLACE_LEADER_PREFIX: Definition(
+        "Failover", "replaces unreachable leaders of the topics that start with {}", "PREFIX"
+    ),
+    Kind.SHUTDOWN_DELAY_MS: Definition(
+        "Failover", "delays a shutdown that would stop writes", highest=MAX_SHUTDOWN_DELAY_MS
+    ),
 }
-"""The kinds whose value is a number, with its maximum."""
+BROKER_KINDS: Final = tuple(kind for kind in Kind if DEFINITIONS[kind].subject == "ID")
+LIMITS: Final = frozenset(kind for kind in Kind if DEFINITIONS[kind].subject is None)
 _KEY: Final = re.compile(rf"{re.escape(PREFIX)}({'|'.join(map(re.escape, Kind))})(?:\.(.*))?", re.DOTALL)
 
 
@@ -79,26 +109,40 @@ def split_key(key: str) -> tuple[Kind, str] | None:
 
 def why_invalid(key: str, value: str) -> str | None:
     """Returns why a config is not a valid guardrail, or None."""
+    return _parse(key, value)[1]
+
+
+def _parse(key: str, value: str) -> tuple[int, None] | tuple[None, str]:
+    """Returns the number of a guardrail, which is 1 for `ON`, or else the reason why it is invalid."""
     parts = split_key(key)
     if parts is None:
-        return f"it is unknown. The kinds after {PREFIX} are {', '.join(Kind)}"
+        return None, f"it is unknown. The kinds after {PREFIX} are {', '.join(Kind)}"
     kind, subject = parts
-    if kind in LIMITS:
-        is_valid = _is_number(value.strip(), 1, LIMITS[kind])
-        return None if is_valid else f"the value must be a whole number from 1 to {LIMITS[kind]}"
+    definition, text = DEFINITIONS[kind], value.strip()
+    if definition.subject is None:
+        number = _number(text, definition.highest)
+        return (
+            (number, None)
+            if number
+            else (None, f"the value must be a whole number from 1 to {definition.highest}")
+        )
     if not subject:
-        placeholder = "ID" if kind in BROKER_KINDS else "TOPIC" if kind in TOPIC_KINDS else "PREFIX"
-        return f"the key must have the form {kind}.{placeholder}"
-    if kind in BROKER_KINDS:
-        if not _is_number(subject, 0, _MAX_INT32):
-            return "the key must end with a broker id"
+        return None, f"the key must have the form {kind.usage}"
+    if definition.subject == "ID":
+        if _number(subject, _MAX_INT32) is None:
+            return None, "the key must end with a broker id"
     elif not is_topic_name(subject):
-        return "a topic name or prefix has 1 to 249 ASCII letters, digits, '.', '_' or '-', and no wildcards"
-    return None if value.strip().lower() == ON else f"the value must be {ON}; delete the key to switch it off"
+        return (
+            None,
+            "a topic name or prefix has 1 to 249 ASCII letters, digits, '.', '_' or '-', and no wildcards",
+        )
+    if text.lower() != ON:
+        return None, f"the value must be {ON}; delete the key to switch it off"
+    return 1, None
 
 
-def _is_number(text: str, lowest: int, highest: int) -> bool:
-    return _NUMBER.fullmatch(text) is not None and lowest <= int(text) <= highest
+def _number(text: str, highest: int) -> int | None:
+    return number if _NUMBER.fullmatch(text) and (number := int(text)) <= highest else None
 
 
 def refusal_message(key: str, what: str) -> str:
@@ -124,8 +168,8 @@ class Violation(NamedTuple):
 class Guardrails:
     """The guardrails of a cluster. It is true if any is in force. No lookup depends on their number."""
 
-    _subjects: Mapping[Kind, Map[str, str]] = attrs.Factory(dict)
-    """The values of each kind that is in use, by subject."""
+    _subjects: Mapping[Kind, Map[str, int]] = attrs.Factory(dict)
+    """The parsed values of each kind that is in use, by subject."""
     ignored: Map[str, str] = attrs.Factory(Map)
     """The stored keys that are invalid, each with the reason."""
     no_replicas: frozenset[int] = frozenset()
@@ -146,12 +190,12 @@ class Guardrails:
     def changed(self, changes: Mapping[str, str | None]) -> "Guardrails":
         """Returns the guardrails after a change of cluster-wide configs, in which None deletes a key."""
         reasons: dict[str, str | None] = {}
-        by_kind: dict[Kind, dict[str, str | None]] = {}
+        by_kind: dict[Kind, dict[str, int | None]] = {}
         for key, value in changes.items():
             if key.startswith(PREFIX):
-                reasons[key] = None if value is None else why_invalid(key, value)
+                number, reasons[key] = (None, None) if value is None else _parse(key, value)
                 if parts := split_key(key):
-                    by_kind.setdefault(parts[0], {})[parts[1]] = None if reasons[key] else value
+                    by_kind.setdefault(parts[0], {})[parts[1]] = number
         if not reasons:
             return self
         subjects = {kind: patched(self._subjects.get(kind, Map()), by_kind.get(kind, {})) for kind in Kind}
@@ -168,14 +212,14 @@ class Guardrails:
     def __len__(self) -> int:
         return sum(map(len, self._subjects.values()))
 
-    def subjects(self, kind: Kind) -> Mapping[str, str]:
+    def subjects(self, kind: Kind) -> Mapping[str, int]:
         """Returns the values of one kind by subject, in an order that differs between processes."""
         return self._subjects.get(kind, {})
 
     def limit(self, kind: Kind) -> int | None:
         """Returns the value of one of `LIMITS`, or None if it is not set."""
         values = self._subjects.get(kind)
-        return None if values is None else int(values[""])
+        return None if values is None else values[""]
 
     @property
     def shutdown_delay_ms(self) -> int | None:

@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.client.config_losses import KEYS, Layers, Values, altered, broker_keys, inherited, losses
+from quorate.admin.client.config_losses import Layers, Values, altered, broker_keys, inherited, losses
 from quorate.admin.client.impact import Impact, hidden_topic_warnings
 from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.quorum_view import call_nodes
@@ -20,6 +20,7 @@ from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
+from quorate.metadata.configs.losses import LOSSES
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.protocol.configs import (
@@ -52,7 +53,7 @@ class _Topic:
 
 async def topic_config_impact(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
     """Returns the impact of changing these topics' configs: a warning for each way that they lose messages."""
-    changes = [change for change in changes if change.name in KEYS]
+    changes = [change for change in changes if change.name in LOSSES]
     if not names or not changes:
         return Impact()
     topics, warnings = await _topics(session, names)
@@ -126,7 +127,7 @@ async def _topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _To
     """Returns the topics that could be described, and a warning about those that could not but may exist."""
     topics, unread = {}, []
     for part in in_parts(names):
-        for result in (await session.write(_request(ResourceType.TOPIC, part, KEYS))).results:
+        for result in (await session.write(_request(ResourceType.TOPIC, part, LOSSES))).results:
             if result.error_code is ErrorCode.none:
                 effective = {config.name: config.value or "" for config in result.configs}
                 topics[result.resource_name] = _Topic(_layers(result).get(ConfigSource.TOPIC, {}), effective)

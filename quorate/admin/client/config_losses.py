@@ -1,5 +1,5 @@
 """Computes a topic's effective configs before and after a change, and describes the differences that can delete
-messages: in retention, cleanup policy, unclean leader election or tiered storage (pure).
+messages: those of the configs in `LOSSES` (pure).
 """
 
 import math
@@ -7,31 +7,23 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource
-from quorate.metadata.configs.java_values import split_list
+from quorate.metadata.configs.java_values import BLANKS, MAX_LONG, split_list, whole_number
 from quorate.metadata.configs.keys import TOPIC_KEYS
+from quorate.metadata.configs.losses import (
+    LOSSES,
+    POLICY,
+    RETENTIONS,
+    TIERED,
+    keeps_messages,
+    limit_of,
+    may_apply,
+)
 from quorate.metadata.protocol.configs import IncrementalAlterableConfig
 
 Values: TypeAlias = Mapping[str, str]
 Layers: TypeAlias = Mapping[int, Values]
 """A broker's configs, by their source."""
 
-_POLICY: Final = "cleanup.policy"
-_LIMITS: Final = {
-    "retention.ms": ("delete", "older messages are deleted"),
-    "retention.bytes": ("delete", "the oldest messages of larger partitions are deleted"),
-    "delete.retention.ms": ("compact", "older tombstones are deleted"),
-    "min.compaction.lag.ms": ("compact", "a key's earlier messages are deleted sooner"),
-}
-"""For each limit, the policy that applies it, and the effect of a lower value."""
-_SWITCHES: Final = {
-    "unclean.leader.election.enable": (
-        "true",
-        "a replica that lacks messages may lead, and these are then lost",
-    ),
-    "remote.storage.enable": ("false", "the messages in tiered storage are deleted"),
-}
-"""For each switch, the harmful value and its effect."""
-KEYS: Final = (_POLICY, *_LIMITS, *_SWITCHES)
 _SOURCES_BY_PRECEDENCE: Final = (
     ConfigSource.DEFAULT,
     ConfigSource.STATIC_BROKER,
@@ -41,22 +33,22 @@ _SOURCES_BY_PRECEDENCE: Final = (
 
 
 def broker_keys() -> dict[str, str]:
-    """Maps each broker config that supplies a default for one of `KEYS` to that topic config."""
-    return {synonym.name: key for key in KEYS for synonym in TOPIC_KEYS[key].synonyms}
+    """Maps each broker config that supplies a default for one of `LOSSES` to that topic config."""
+    return {synonym.name: key for key in LOSSES for synonym in TOPIC_KEYS[key].synonyms}
 
 
 def inherited(layers: Layers) -> dict[str, str]:
-    """Returns the values of `KEYS` that a topic without overrides inherits on this broker."""
+    """Returns the values of `LOSSES` that a topic without overrides inherits on this broker."""
     merged = {
         name: text for source in _SOURCES_BY_PRECEDENCE for name, text in layers.get(source, {}).items()
     }
-    values = {key: TOPIC_KEYS[key].default or "" for key in KEYS}
-    for key in KEYS:
+    values = {key: TOPIC_KEYS[key].default or "" for key in LOSSES}
+    for key in LOSSES:
         for synonym in reversed(TOPIC_KEYS[key].synonyms):
             text = merged.get(synonym.name)
             if text is None:
                 continue
-            number = _number(text)
+            number = whole_number(text.strip(BLANKS), MAX_LONG)
             values[key] = text if number is None else str(max(-1, number * synonym.factor))
     return values
 
@@ -65,7 +57,7 @@ def altered(overrides: Values, changes: Iterable[IncrementalAlterableConfig]) ->
     """Applies changes as a controller does: an unset list starts from Kafka's default, not the inherited one."""
     values = dict(overrides)
     for change in changes:
-        present = _items(values.get(change.name, TOPIC_KEYS[_POLICY].default or ""))
+        present = _items(values.get(change.name, TOPIC_KEYS[POLICY].default or ""))
         operand = change.value or ""
         match change.config_operation:
             case AlterOperation.DELETE:
@@ -81,18 +73,17 @@ def altered(overrides: Values, changes: Iterable[IncrementalAlterableConfig]) ->
 
 def losses(before: Values, after: Values) -> Iterator[str]:
     """Yields a sentence for each harmful difference. An invalid value is left for the controller to reject."""
-    if not all(TOPIC_KEYS[key].accepts(after[key]) for key in KEYS if after[key] != before[key]):
+    if not all(TOPIC_KEYS[key].accepts(after[key]) for key in LOSSES if after[key] != before[key]):
         return
-    policies = _items(after[_POLICY])
-    if effect := _policy_effect(_items(before[_POLICY]), policies, after):
-        yield f"{_POLICY} changes from [{before[_POLICY]}] to [{after[_POLICY]}], so {effect}"
-    for key, (policy, effect) in _LIMITS.items():
-        if policy in policies and _limit(after[key]) < _limit(before[key]):
-            yield f"{key} falls from {_limit_text(before[key])} to {after[key]}, so {effect}"
-    for key, (harmful, effect) in _SWITCHES.items():
-        was, becomes = (TOPIC_KEYS[key].canonical(values[key]) for values in (before, after))
-        if becomes == harmful and was != harmful:
-            yield f"{key} becomes {harmful}, so {effect}"
+    if effect := _policy_effect(_items(before[POLICY]), _items(after[POLICY]), after):
+        yield f"{POLICY} changes from [{before[POLICY]}] to [{after[POLICY]}], so {effect}"
+    for key, loss in LOSSES.items():
+        if before[key] == after[key] or keeps_messages(key, before[key], after[key]):
+            continue
+        if loss.harmful:
+            yield f"{key} becomes {loss.harmful}, so {loss.effect}"
+        elif loss.policy and may_apply(key, after[POLICY], after[TIERED]):
+            yield f"{key} falls from {_limit_text(before[key])} to {after[key]}, so {loss.effect}"
 
 
 def _policy_effect(before: set[str], after: set[str], values: Values) -> str:
@@ -104,8 +95,8 @@ def _policy_effect(before: set[str], after: set[str], values: Values) -> str:
     if "delete" in after - before:
         effects += [
             f"messages beyond {key}={values[key]} are deleted, even the last one of a key"
-            for key in ("retention.ms", "retention.bytes")
-            if _limit(values[key]) < math.inf
+            for key in RETENTIONS
+            if limit_of(values[key]) < math.inf
         ]
     return ", and ".join(effects)
 
@@ -114,17 +105,5 @@ def _items(text: str) -> set[str]:
     return set(split_list(text))
 
 
-def _number(text: str) -> int | None:
-    try:
-        return int(text)
-    except ValueError:
-        return None
-
-
-def _limit(text: str) -> float:
-    number = _number(text)
-    return math.inf if number is None or number < 0 else number
-
-
 def _limit_text(text: str) -> str:
-    return "unlimited" if _limit(text) == math.inf else text
+    return "unlimited" if limit_of(text) == math.inf else text

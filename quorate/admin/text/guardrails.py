@@ -2,32 +2,18 @@
 
 import bisect
 from collections.abc import Container, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from quorate.metadata.image.guardrails import (
     BROKER_KINDS,
+    DEFINITIONS,
     LIMITS,
     ON,
     PREFIX,
-    PREFIX_KINDS,
     Kind,
     split_key,
     why_invalid,
 )
-
-_EFFECTS: Final = {
-    Kind.PROTECT_TOPIC: "protects topic {}",
-    Kind.PROTECT_PREFIX: "protects the topics that start with {}",
-    Kind.MAX_PARTITIONS: "caps the partitions of the cluster",
-    Kind.MAX_TOPIC_PARTITIONS: "caps the partitions of each topic",
-    Kind.MIN_REPLICATION_FACTOR: "sets a floor for the replication factor",
-    Kind.MIN_INSYNC_REPLICAS: "sets a floor for min.insync.replicas",
-    Kind.NO_REPLICAS: "keeps new replicas off broker {}",
-    Kind.LEADS_LAST: "lets broker {} lead only as a last resort",
-    Kind.REPLACE_LEADER_TOPIC: "replaces unreachable leaders of topic {}",
-    Kind.REPLACE_LEADER_PREFIX: "replaces unreachable leaders of the topics that start with {}",
-    Kind.SHUTDOWN_DELAY_MS: "delays a shutdown that would stop writes",
-}
 
 
 class Row(NamedTuple):
@@ -56,11 +42,13 @@ def guardrail_rows(
             is_used = brokers is None or int(subject) in brokers
         else:
             is_used = kind in LIMITS or topics is None or _matches_any(kind, subject, topics)
-        rows.append(Row(name, value, "active" if is_used else "unused", _EFFECTS[kind].format(subject)))
+        rows.append(
+            Row(name, value, "active" if is_used else "unused", DEFINITIONS[kind].effect.format(subject))
+        )
     return rows
 
 
 def _matches_any(kind: Kind, subject: str, topics: Sequence[str]) -> bool:
     index = bisect.bisect_left(topics, subject)
     following = topics[index] if index < len(topics) else ""
-    return following.startswith(subject) if kind in PREFIX_KINDS else following == subject
+    return following.startswith(subject) if DEFINITIONS[kind].subject == "PREFIX" else following == subject

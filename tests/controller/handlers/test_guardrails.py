@@ -6,12 +6,10 @@ import pytest
 from quorate.controller.findings_values import InvalidValues
 from quorate.controller.handlers.configs import alter_configs, config_record
 from quorate.controller.handlers.feature_levels import update_features
-from quorate.controller.handlers.guardrails import GUARDED_DEFAULTS, ConfigGuard
+from quorate.controller.handlers.guardrails import ConfigGuard
 from quorate.controller.handlers.partitions import create_partitions
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.controller.handlers.topics import create_topics, delete_topics
-from quorate.metadata.configs.codes import Scope
-from quorate.metadata.configs.releases import KAFKA_3_9, KAFKA_4
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import INTERNAL_TOPICS, PREFIX, Guardrails, why_invalid
 from quorate.metadata.protocol import configs, features, topics
@@ -32,6 +30,7 @@ from tests.controller.stepped_controller import create
 
 OK, REFUSED = ErrorCode.none, ErrorCode.policy_violation
 UNCLEAN, MIN_ISR = "unclean.leader.election.enable", "min.insync.replicas"
+TIME = "message.timestamp.type"
 
 
 def entries(text):
@@ -185,6 +184,18 @@ def test_a_protected_topic_is_deleted_only_after_its_guardrail(key, by_id):
             "1:log.retention.ms=10 orders:retention.ms 2:log.retention.ms=1",
             [OK, OK, REFUSED],
         ),
+        (f"orders:{TIME}=LogAppendTime", f"orders:{TIME}=CreateTime", [REFUSED]),
+        (f"orders:{TIME}=LogAppendTime", f"orders:{TIME} :log.{TIME}=CreateTime", [REFUSED, OK]),
+        (f"orders:{TIME}=LogAppendTime :log.{TIME}=LogAppendTime", f"orders:{TIME}", [OK]),
+        (f"orders:{TIME}=CreateTime", f"orders:{TIME}", [OK]),
+        (f":log.{TIME}=LogAppendTime", f":log.{TIME} 1:log.{TIME}=CreateTime", [REFUSED] * 2),
+        (
+            f":log.{TIME}=CreateTime 2:log.{TIME}=LogAppendTime",
+            f"orders:{TIME}=CreateTime 2:log.{TIME}",
+            [REFUSED] * 2,
+        ),
+        ("", f":log.{TIME}=CreateTime orders:{TIME}=LogAppendTime", [REFUSED, OK]),
+        (":log.retention.ms=9", ":log.retention.ms=-5", [OK]),
         ("", "orders:remote.log.delete.on.disable=true", [REFUSED]),
         (
             "orders:remote.storage.enable=true orders:remote.log.delete.on.disable=true",
@@ -232,16 +243,6 @@ def test_each_topic_is_checked_against_the_defaults_that_the_request_has_left():
 @pytest.mark.parametrize("example", ["protect.topic.TOPIC", "protect.prefix.PREFIX", "leads.last.ID"])
 def test_a_subject_that_is_given_as_the_value_gets_the_right_spelling(example):
     assert example in why_invalid(PREFIX + example.rpartition(".")[0], "1")
-
-
-@pytest.mark.parametrize("release", [KAFKA_3_9, KAFKA_4])
-def test_every_dynamic_synonym_is_guarded(release):
-    synonyms = {
-        synonym.name for key in GUARDED_DEFAULTS.values() for synonym in release.topic_keys[key].synonyms
-    }
-    assert {name for name in synonyms if release.broker_keys[name].scope is not Scope.READ_ONLY} == {
-        *GUARDED_DEFAULTS
-    }
 
 
 @pytest.mark.parametrize("operation", [APPEND, SUBTRACT])
@@ -297,9 +298,38 @@ def test_the_floors_hold_for_defaults_and_manual_assignments():
     assert codes(cluster.run(create_topics, attrs.evolve(create(), topics=new)).topics) == [REFUSED] * 3 + [
         OK
     ]
-    assert change(cluster, f"good:{MIN_ISR} orders:{MIN_ISR}=1 1:{MIN_ISR}=1") == [REFUSED] * 3
+    assert change(cluster, f"good:{MIN_ISR}") == [REFUSED]
     assert change(cluster, f"plain:segment.ms=5 :{MIN_ISR}=2 good:{MIN_ISR}") == [OK] * 3
     assert change(cluster, f":{MIN_ISR}") == [REFUSED]
+
+
+@pytest.mark.parametrize("holder", ["orders", "1", ""])
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        ("=1", "=2", OK), ("=2", "=+2", OK), ("=4", "=3", OK), ("", "=2", OK), ("=1", "", OK), ("=2", "=1", REFUSED),
+        ("=3", "=2", REFUSED), ("=2", "", REFUSED), ("", "=1", REFUSED), ("=${env:N}", "=2", REFUSED),
+    ],
+)  # fmt: skip
+def test_a_min_isr_below_the_floor_may_rise_but_not_fall(holder, before, after, expected):
+    cluster = guarded(f"{MIN_ISR}=3", f"{holder}:{MIN_ISR}{before}")
+    assert change(cluster, f"{holder}:{MIN_ISR}{after}") == [expected]
+
+
+def test_a_min_isr_below_the_floor_is_compared_with_every_inherited_one():
+    assert change(guarded(f"{MIN_ISR}=3", f":{MIN_ISR}=2"), f"orders:{MIN_ISR}=2 1:{MIN_ISR}=1") == [
+        OK,
+        REFUSED,
+    ]
+    assert change(guarded(f"{MIN_ISR}=3", f":{MIN_ISR}=1 2:{MIN_ISR}=3"), f"orders:{MIN_ISR}=2") == [REFUSED]
+
+
+@pytest.mark.parametrize("blank", [" ", "\x1f", "\u00a0"])
+def test_the_blanks_that_0_7_0_accepted_around_a_value_are_ignored(blank):
+    values = {"shutdown.delay.ms": f"5000{blank}", "protect.topic.orders": f"{blank}TRUE"}
+    guardrails = Guardrails.of({PREFIX + name: value for name, value in values.items()})
+    assert guardrails.shutdown_delay_ms == 5000
+    assert guardrails.protection("orders")
 
 
 def test_enabling_eligible_leaders_cannot_store_a_default_below_the_floor():
