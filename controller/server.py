@@ -26,6 +26,7 @@ from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.findings import HealthProblem
 from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.handlers.table import HANDLERS
+from quorate.controller.leader_move import move_leader
 from quorate.controller.loggers import alter_log_levels, is_log_level_request
 from quorate.controller.mixed.denied_voters import DeniedVoters
 from quorate.controller.mixed.voter_admission import is_hand_back
@@ -37,6 +38,7 @@ from quorate.metadata.image.guardrails import OBSERVED_REFUSALS
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
+from quorate.metadata.protocol.leader_move import MoveLeaderRequest, MoveLeaderResponse
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.network.call import Call, handle_envelope, respond_to_read
@@ -133,6 +135,7 @@ class ControllerServer:
         bootstrap_report: Callable[[], Report] = lambda: Report(state=State.VETO),
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
+        self._config = config
         self._machine = machine
         self._findings = findings
         self._observed_elsewhere = observed
@@ -189,6 +192,7 @@ class ControllerServer:
             *raft.RAFT_REQUESTS,
             envelope.EnvelopeRequest,
             DescribeBootstrapRequest,
+            MoveLeaderRequest,
             *HANDLERS,
             *self._reads.kinds,
             *migration_types,
@@ -248,6 +252,8 @@ class ControllerServer:
             handle_envelope(call, self.serves, lambda: self._machine.image.offset, self.handle)
         elif isinstance(request, DescribeBootstrapRequest):
             call.respond(to_response(self._bootstrap_report()))
+        elif isinstance(request, MoveLeaderRequest):
+            self._move_leader(call, request)
         elif isinstance(request, migration.SteerMigrationRequest):
             if self._migration_requests is not None:
                 self._migration_requests.submit(call)
@@ -289,6 +295,19 @@ class ControllerServer:
             self._raft.handle(call)
         else:
             self._raft.handle(call, partial(self._audit.on_voter_response, call, self._node.leader.epoch))
+
+    def _move_leader(self, call: Call, request: MoveLeaderRequest) -> None:
+        node = self._node
+        leader, log_end = node.leader, node.log_state.end.offset
+        follows_kafka = self._fitness is not None and self._fitness.follows_kafka
+        try:
+            move_leader(request, node, self._machine.active, self._config, follows_kafka=follows_kafka)
+        except RequestRejected as rejection:
+            call.reject(rejection.code, rejection.message)
+            return
+        if self._audit is not None and not request.validate_only:
+            self._audit.on_move(call, leader, log_end)
+        call.respond(MoveLeaderResponse(time_ms=node.wall_ms()))
 
     # ---- shared node ids -----------------------------------------------------------------------------
 

@@ -12,7 +12,7 @@ from typing import Protocol
 
 import attrs
 
-from quorate.metadata.errors import check
+from quorate.metadata.errors import RequestRejected, check
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, uuid_to_text
 from quorate.raft import retention
 from quorate.raft.append_times import AppendTimes
@@ -27,6 +27,7 @@ from quorate.raft.core.events import (
     Event,
     Fitness,
     LogFlushed,
+    MoveRequested,
     Proposed,
     ReadId,
     ReadRequested,
@@ -390,6 +391,15 @@ class Replica(ABC):
 
     def resign(self, epoch: Epoch, reason: str) -> None:
         self.submit(ResignRequested(epoch, reason))
+
+    def move_rejection(self, epoch: Epoch, target: NodeId) -> RequestRejected | None:
+        """Returns why this replica would not begin to move the leadership of that epoch now, or None."""
+        return handover.move_rejection(self._core, epoch, target, self.now_ms())
+
+    def move_leader(self, epoch: Epoch, target: NodeId, valid_ms: int) -> None:
+        """Begins a move. The event goes first, so that the state machine begins no new work before the drain."""
+        self._inbox.appendleft(MoveRequested(epoch, target, self.now_ms() + valid_ms))
+        self.turn_soon()
 
     # ---- queries -------------------------------------------------------------------------------------
 

@@ -27,7 +27,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.slices import in_slices
 from quorate.network.call import Call
 from quorate.network.supervision import survive
-from quorate.raft.core.messages import AddVoterResponse, RemoveVoterResponse, Response
+from quorate.raft.core.messages import AddVoterResponse, LeaderAndEpoch, RemoveVoterResponse, Response
 from quorate.raft.core.voters import VoterHistory
 
 MAX_BACKLOG: Final = 200_000
@@ -102,15 +102,13 @@ class AuditTrail:
         """
         if not isinstance(response, AddVoterResponse | RemoveVoterResponse) or response.offset is None:
             return
-        origin = Origin(
-            operation=APIS[call.api_key].name,
-            principal=str(call.principal),
-            by_token=call.by_token,
-            client_address=call.client_host,
-            client_id=call.client_id,
-            forwarded=call.forwarded,
-        )
-        self._voter_requests[response.offset] = _VoterRequest(epoch, origin)
+        self._voter_requests[response.offset] = _VoterRequest(epoch, _origin_of_call(call))
+
+    def on_move(self, call: Call, leader: LeaderAndEpoch, log_end: Offset) -> None:
+        """Logs an accepted request to move the leadership. It has no record, so its offset is the log's end."""
+        change: Change = {"change": "move_leader", "id": call.request.target_id, "previous": leader.leader_id}
+        self._add(_origin_of_call(call), leader.epoch, range(log_end, log_end + 1), [change])
+        self._has_backlog.set()
 
     def on_committed(self, batches: Sequence[RecordBatch], voters: VoterHistory, led: Epoch | None) -> None:
         """Logs the requests that these batches commit. `led` is the epoch in which this node is the active
@@ -216,6 +214,17 @@ class AuditTrail:
         if self._unreported_drops:
             self._write(dropped_line(self._unreported_drops, self._wall_ms()) + "\n")
             self._unreported_drops = 0
+
+
+def _origin_of_call(call: Call) -> Origin:
+    return Origin(
+        operation=APIS[call.api_key].name,
+        principal=str(call.principal),
+        by_token=call.by_token,
+        client_address=call.client_host,
+        client_id=call.client_id,
+        forwarded=call.forwarded,
+    )
 
 
 def _origin_of(pending: PendingRequest) -> Origin:

@@ -185,6 +185,14 @@ class ActiveController:
         return is_deciding or leadership.tasks.has_jobs
 
     @property
+    def is_settled(self) -> bool:
+        """Whether this is the active controller, and leaves no change of partitions half done if it resigns now."""
+        leadership = self._leadership
+        if leadership is None or not leadership.activated:
+            return False
+        return not leadership.has_unfinished_operation() and not self.has_jobs
+
+    @property
     def queue_length(self) -> int:
         return 0 if self._leadership is None else len(self._leadership.queue)
 

@@ -81,6 +81,12 @@ class FitnessWatch:
             self.entry.on_contacted_by_kafka()
             self._mixed.denied.on_authorized(request)
 
+    @property
+    def follows_kafka(self) -> bool:
+        """Whether the leader has responded to this voter as a Kafka controller."""
+        answers = self._mixed.peers.answers.items()
+        return any(answer.is_kafka for id, answer in answers if id == self._node.leader.leader_id)
+
     def samples(self) -> Iterator[Sample]:
         yield UNFIT.of(int(self._preference.current.fitness in (Fitness.YIELDING, Fitness.UNFIT)))
 

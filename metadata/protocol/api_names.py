@@ -34,7 +34,13 @@ API_NAMES: Final[Mapping[int, str]] = MappingProxyType(dict(enumerate(_NAMES_IN_
 
 
 OWN_NAMES: Final[Mapping[int, str]] = MappingProxyType(
-    {20_000: "SteerMigration", 20_001: "Forward", 20_002: "DescribeMember", 20_003: "DescribeBootstrap"}
+    {
+        20_000: "SteerMigration",
+        20_001: "Forward",
+        20_002: "DescribeMember",
+        20_003: "DescribeBootstrap",
+        20_004: "MoveLeader",
+    }
 )
 """Requests that Kafka does not have (`own_schemas`)."""
 

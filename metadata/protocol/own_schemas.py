@@ -157,3 +157,29 @@ class DescribeBootstrapResponse:
     listed_voters: str = dataclasses.field(metadata={"kafka_type": "string"})
     initial_voters: str = dataclasses.field(metadata={"kafka_type": "string"})
     reason: str = dataclasses.field(metadata={"kafka_type": "string"})
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class MoveLeaderRequest:
+    __type__: ClassVar = EntityType.request
+    __version__: ClassVar[i16] = i16(0)
+    __flexible__: ClassVar[bool] = True
+    __api_key__: ClassVar[i16] = i16(20_004)
+    __header_schema__: ClassVar[type[RequestHeader]] = RequestHeader
+    cluster_id: str | None = dataclasses.field(metadata={"kafka_type": "string"})
+    leader_epoch: i32 = dataclasses.field(metadata={"kafka_type": "int32"})
+    target_id: i32 = dataclasses.field(metadata={"kafka_type": "int32"})
+    validate_only: bool = dataclasses.field(metadata={"kafka_type": "bool"})
+    expires_ms: i64 = dataclasses.field(metadata={"kafka_type": "int64"})
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class MoveLeaderResponse:
+    __type__: ClassVar = EntityType.response
+    __version__: ClassVar[i16] = i16(0)
+    __flexible__: ClassVar[bool] = True
+    __api_key__: ClassVar[i16] = i16(20_004)
+    __header_schema__: ClassVar[type[ResponseHeader]] = ResponseHeader
+    error_code: ErrorCode = dataclasses.field(metadata={"kafka_type": "error_code"})
+    error_message: str | None = dataclasses.field(metadata={"kafka_type": "string"})
+    time_ms: i64 = dataclasses.field(metadata={"kafka_type": "int64"})

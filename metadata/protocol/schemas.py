@@ -13,6 +13,7 @@ _OWN_REQUESTS: Final[Mapping[tuple[int, int], str]] = {
     (20_001, 0): "ForwardRequest",
     (20_002, 0): "DescribeMemberRequest",
     (20_003, 0): "DescribeBootstrapRequest",
+    (20_004, 0): "MoveLeaderRequest",
 }
 _OWN_RESPONSES: Final[Mapping[tuple[int, int], str]] = {
     (94, 0): "UnregisterControllerResponse",
@@ -20,6 +21,7 @@ _OWN_RESPONSES: Final[Mapping[tuple[int, int], str]] = {
     (20_001, 0): "ForwardResponse",
     (20_002, 0): "DescribeMemberResponse",
     (20_003, 0): "DescribeBootstrapResponse",
+    (20_004, 0): "MoveLeaderResponse",
 }
 _SAME_RESPONSE: Final[Mapping[tuple[int, int], tuple[int, int]]] = {(18, 5): (18, 4)}
 """Versions whose response has the layout of an older version."""

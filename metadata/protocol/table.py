@@ -179,6 +179,7 @@ _ROWS: Final = (
     _row(20001, "ensemble", "Forward", 0, 0, Access.CLUSTER_ACTION),
     _row(20002, "ensemble", "DescribeMember", 0, 0, Access.CLUSTER_ACTION, reads=True),
     _row(20003, "bootstrap", "DescribeBootstrap", 0, 0, Access.CLUSTER_ACTION, reads=True),
+    _row(20004, "leader_move", "MoveLeader", 0, 0, Access.ALTER),
 )
 
 APIS: Final[Mapping[int, Api]] = {row.key: row for row in _ROWS}

@@ -14,7 +14,7 @@ is found. Three additions to KRaft make that faster:
 - *A second delay.* Two replicas with equal logs that grant each other's pre-vote would both raise the epoch and split
   the vote. A replica that has granted such a peer waits one more random delay before it becomes a candidate.
 
-Writes: `disputed_epoch`, `elections_lost`, `handed_over`, `high_watermark`, `role`.
+Writes: `disputed_epoch`, `elections_lost`, `handed_over`, `handover`, `high_watermark`, `role`.
 """
 
 from typing import Final
@@ -221,6 +221,12 @@ def _maybe_become_candidate(core: CoreState, role: Prospective, now_ms: int) -> 
         core.note("granted a pre-vote to a peer with an equal log: waits before it stands for election")
     if role.candidacy_at_ms is None or role.candidacy_at_ms <= now_ms:
         _become_candidate(core, Why.PRE_VOTES_WON, now_ms)
+
+
+def stand_on_request(core: CoreState, now_ms: int) -> None:
+    """Ends an operator's move with the candidacy of this follower, without a pre-vote (`handover`)."""
+    core.handover.move = None
+    _become_candidate(core, Why.MOVE_REQUESTED, now_ms)
 
 
 def _become_candidate(core: CoreState, why: Why, now_ms: int) -> None:

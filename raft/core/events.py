@@ -130,6 +130,16 @@ class ResignRequested:
 
 
 @attrs.frozen
+class MoveRequested:
+    """An operator wants this voter to succeed the leader of this epoch (`handover`)."""
+
+    epoch: Epoch
+    target: NodeId
+    until_ms: int
+    """The time at which the request expires."""
+
+
+@attrs.frozen
 class SpaceChanged:
     """Free disk space crossed the floor or the reserve. Both come before ENOSPC, which makes the process exit."""
 
@@ -203,6 +213,7 @@ Event = (
     | SnapshotCreated
     | RetentionReached
     | ResignRequested
+    | MoveRequested
     | SpaceChanged
     | DiskStalled
     | ReplayChanged

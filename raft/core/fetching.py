@@ -31,6 +31,7 @@ from quorate.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse
 from quorate.raft.core.roles import Follower, Unattached
 from quorate.raft.core.safeguards import (
     addresses,
+    handover,
     history_ids,
     participants,
     recovery_ids,
@@ -44,8 +45,12 @@ _RETRY_WITH_USED_ID_MS: Final = 1_000
 
 
 def poll(core: CoreState, now_ms: int) -> None:
-    """Sends the next Fetch, if it is due."""
-    if may_fetch(core) and core.fetch_at_ms <= now_ms:
+    """Sends the next Fetch, if it is due. A follower that an operator has asked to lead may send Vote instead."""
+    if not may_fetch(core) or now_ms < core.fetch_at_ms:
+        return
+    if core.handover.move is not None and handover.is_candidacy_due(core.handover.move, now_ms):
+        elections.stand_on_request(core, now_ms)
+    else:
         _fetch(core, now_ms)
 
 
@@ -196,6 +201,8 @@ def on_fetch_response(
             core.request_size.on_complete(sum(len(batch.data) for batch in response.batches))
         replication.append(core, response.batches)
         _follow_high_watermark(core, response.high_watermark)
+        if core.handover.move is not None:
+            handover.on_fetched(core, core.handover.move, now_ms, has_records=bool(response.batches))
 
 
 def _on_fetch_error(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> None:

@@ -32,8 +32,13 @@ def rank_of(core: CoreState, role: Leader, voter_id: NodeId) -> Rank:
     return Rank(report.unfit, report.recently_stalled, report.replaying, report.short_of_space, not_preferred)
 
 
-def resign(core: CoreState, now_ms: int, reason: str, successor: NodeId | None = None) -> None:
-    """Gives up the leadership of this epoch permanently. It names `successor` first, and then the longest logs."""
+def resign(
+    core: CoreState, now_ms: int, reason: str, successor: NodeId | None = None, *, backs_off: bool = False
+) -> None:
+    """Gives up the leadership of this epoch permanently. It names `successor` first, and then the longest logs.
+
+    With `backs_off`, the other voters count this handover towards their backoff.
+    """
     role = core.role
     if not isinstance(role, Leader):
         return
@@ -50,7 +55,7 @@ def resign(core: CoreState, now_ms: int, reason: str, successor: NodeId | None =
         {peer.id for peer in others},
         tuple(core.voters.key(peer.id) for peer in sorted(others, key=order)),
         addresses.announced(core, role),
-        is_handover=successor is not None,
+        is_handover=backs_off,
     )
     core.become(Why.RESIGNED, resigned, core.election, now_ms)
     for peer in others:

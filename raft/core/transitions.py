@@ -30,6 +30,7 @@ class Why(enum.Enum):
     FETCH_TIMEOUT = "the leader did not respond within the fetch timeout"
     SUSPICION = "the connection to the leader failed"
     SUCCESSOR = "the resigning leader named it first"
+    MOVE_REQUESTED = "an operator asked it to lead"
     PRE_VOTES_WON = "a majority would vote for it"
     PRE_VOTES_LOST = "a majority would not vote for it, and no leader is known"
     PRE_VOTES_LOST_TO_LEADER = "a majority would not vote for it; it goes back to the leader it had"
@@ -60,6 +61,7 @@ TRANSITIONS: Final[Mapping[tuple[RoleName, Why], RoleName]] = {
     (_F, Why.FETCH_TIMEOUT): _P,
     (_F, Why.SUSPICION): _P,
     (_F, Why.SUCCESSOR): _C,
+    (_F, Why.MOVE_REQUESTED): _C,
     (_P, Why.PRE_VOTES_WON): _C,
     (_P, Why.PRE_VOTES_LOST): _U,
     (_P, Why.PRE_VOTES_LOST_TO_LEADER): _F,

@@ -41,7 +41,7 @@ DESTROYS_NOTHING = {
     "it keeps every record, at most in another place or form": """
         storage join|set-aside|downgrade|forget-successor|take-over|hand-back
     """,
-    "it only moves leadership among in-sync replicas": "brokers demote|wait",
+    "it only moves leadership among in-sync replicas": "brokers demote|wait; quorum move-leader",
     "it removes only a move's new replicas or its throttle": "partitions reassign cancel|verify",
 }
 

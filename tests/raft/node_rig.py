@@ -190,6 +190,8 @@ class ReplicaQueries:
     election = Replica.election
     leads = Replica.leads
     live_observers = Replica.live_observers
+    log_state = Replica.log_state
+    move_rejection = Replica.move_rejection
     quorum_status = Replica.quorum_status
     wall_ms = RaftNode.wall_ms
     voters = Replica.voters

@@ -77,6 +77,7 @@ OWN: Final[Mapping[str, str]] = {
     "zookeeper.metadata.migration.enable (`quorate migrate`)",
     "Forward": "served by the members of a [ZooKeeper ensemble](ensemble.md): their clients' writes, for the leader",
     "DescribeMember": "served by the members of a ZooKeeper ensemble: their id, cluster id and server lines",
+    "MoveLeader": "served by controllers (`quorate quorum move-leader`)",
     "DescribeBootstrap": "served by controllers, to a peer that is [bootstrapping](bootstrap.md)",
 }
 

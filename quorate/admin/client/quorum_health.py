@@ -48,6 +48,7 @@ _NO_LOG_REMEDY: Final = (
     "logs, so otherwise recover from another node's log or a backup (docs/recovery.md). Only if the cluster was "
     "never used: stop all controllers, delete their directories, and repeat the first start (docs/bootstrap.md)"
 )
+_KAFKA_LEADS: Final = "A Kafka controller leads, so early fencing, guardrails and the audit log are off."
 _NO_VOTERS: Final = (
     "the controllers that responded know no voters: they were formatted without initial voters, and have not found "
     "a quorum to join"
@@ -205,6 +206,15 @@ class QuorumView:
                 problems.append(f"{name} has a slow disk: {verdict(median_ms, slow_ms)}")
         return problems
 
+    def notes(self) -> list[str]:
+        """Returns what a mixed quorum lacks while a Kafka voter leads. That is neither a problem nor a warning."""
+        kafka_leads = any(voter.id == self.leader_id and voter.kind is Kind.KAFKA for voter in self.voters)
+        candidates = [voter for voter in self.voters if voter.kind is Kind.QUORATE]
+        if not kafka_leads or not candidates:
+            return []
+        best = min(candidates, key=lambda voter: voter.state != "in step")
+        return [f"{_KAFKA_LEADS} To let Quorate lead, run `quorate quorum move-leader {best.id}`."]
+
     @property
     def _majority(self) -> int:
         return len(self.voters) // 2 + 1
@@ -268,6 +278,7 @@ class QuorumView:
             "healthy": not problems,
             "problems": problems,
             "warnings": list(self.warnings),
+            "notes": self.notes(),
             "nodes": [replica.document() for replica in self.replicas],
             "quorums": [
                 {

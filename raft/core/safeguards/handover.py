@@ -1,4 +1,4 @@
-"""Moves the leadership to a voter that is better suited to it.
+"""Moves the leadership to a voter that is better suited to it, or that an operator names.
 
 A voter with configuration drift, little disk space or a long replay ahead still stands for election, because it may be
 the only one with the last commit. If it wins, one rule applies: *a leader resigns for a fetching voter of better rank*
@@ -8,19 +8,24 @@ moment. Voters report their state in the BeginQuorumEpoch response; Kafka voters
 The successor may be sick itself, so handovers to it back off. EndQuorumEpoch tells all voters of a handover, because
 several of them could otherwise take turns. A leader that cannot serve or replicate at all ignores the backoff.
 
+A *move* is a handover that an operator requests. It is one attempt, which neither obeys nor changes the backoff. Kafka
+has no such request, so under a Kafka leader the target itself stands for election. It skips the pre-vote, which the
+followers of a live leader would reject. That is an ordinary election, so only its success depends on timing.
+
 Writes: `disk_low`, `fitness`, `flush_overdue`, `handover`, `role`, `short_of_space`.
 """
 
 from typing import Final
 
-from quorate.metadata.ids import NodeId
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.ids import Epoch, NodeId
 from quorate.raft.core import resignation
-from quorate.raft.core.events import Fitness, FitnessChanged, SpaceChanged
+from quorate.raft.core.events import Fitness, FitnessChanged, MoveRequested, SpaceChanged
 from quorate.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.raft.core.resignation import Rank, rank_of
 from quorate.raft.core.role_parts import Progress
 from quorate.raft.core.roles import Follower, Leader
-from quorate.raft.core.state import CoreState, HandoverBackoff
+from quorate.raft.core.state import CoreState, HandoverBackoff, Move
 
 BACKOFF_MS: Final = (0, 10_000, 60_000, 300_000)
 """How long a voter is no successor after the first, second, third and each later handover to it."""
@@ -30,6 +35,8 @@ RECENTLY_STALLED_MS: Final = 60_000
 _HEAD_START_ELECTION_TIMEOUTS: Final = {Fitness.YIELDING: 2, Fitness.UNFIT: 4}
 _INACTIVE_FETCH_TIMEOUTS: Final = 5
 """How long a new leader stays inactive while a preferred voter catches up."""
+_FRESH_BATCH_MS: Final = 10
+"""A Kafka leader lingers for 25 ms before its next batch. A candidate needs the rest of that time for its Vote."""
 _BETTER_VOTER: Final = "another voter is better suited to be the active controller"
 _FULL_DISK: Final = "its disk is almost full, another voter has room"
 _REPLAYING: Final = "it still replays its log, and another voter is ready"
@@ -91,6 +98,8 @@ def poll(core: CoreState, now_ms: int) -> None:
         _resign_for_majority(core, core.role, now_ms)
     if core.handover.backoffs and now_ms - core.handover.stable_since_ms >= STABLE_MS:
         core.handover.backoffs.clear()
+    if core.handover.move is not None:
+        _poll_move(core, core.handover.move, now_ms)
     if core.handover.preferred_voters or core.short_of_space or core.replaying or not _is_willing(core):
         _apply_rule(core, now_ms)
 
@@ -99,7 +108,8 @@ def _apply_rule(core: CoreState, now_ms: int) -> None:
     role = core.role
     if isinstance(role, Leader):
         core.handover.head_start_from_ms = now_ms
-        _hand_over(core, role, now_ms)
+        if core.handover.move is None:
+            _hand_over(core, role, now_ms)
         if core.role is role and not role.handover.may_serve:
             _poll_inactive(core, role, now_ms)
     elif isinstance(role, Follower):
@@ -115,15 +125,28 @@ def _hand_over(core: CoreState, role: Leader, now_ms: int) -> None:
             back_off(core, voter_id, now_ms + core.config.fetch_timeout_ms)  # the waiting writes come first
         role.handover.drains_for = ()
     successors = [voter for voter in fit_followers(core, now_ms) if _is_successor(core, role, voter, now_ms)]
-    ready = [voter.key.id for voter in successors if voter.parked and voter.end_offset == core.log.end.offset]
+    ready = [voter.key.id for voter in successors if _waits_at_log_end(core, voter)]
     if ready:
         successor = min(ready, key=lambda voter_id: rank_of(core, role, voter_id))
         back_off(core, successor, now_ms)
         reason = _REPLAYING if core.replaying else _FULL_DISK if core.short_of_space else _BETTER_VOTER
-        resignation.resign(core, now_ms, reason, successor)
+        resignation.resign(core, now_ms, reason, successor, backs_off=True)
     elif successors and role.handover.may_serve and not role.handover.drains_for:
         role.handover.drains_for = tuple(voter.key.id for voter in successors)
-        role.handover.drains_until_ms = now_ms + core.config.fetch_timeout_ms // 2
+        role.handover.drains_until_ms = now_ms + _longest_drain_ms(core)
+
+
+def _longest_drain_ms(core: CoreState) -> int:
+    return core.config.fetch_timeout_ms // 2
+
+
+def _waits_at_log_end(core: CoreState, voter: Progress) -> bool:
+    return voter.parked is not None and voter.end_offset == core.log.end.offset
+
+
+def _keeps_up(core: CoreState, voter: Progress, now_ms: int) -> bool:
+    since_ms = now_ms - core.config.fetch_timeout_ms
+    return (voter.last_caught_up_ms or since_ms) > since_ms
 
 
 def _is_successor(core: CoreState, role: Leader, voter: Progress, now_ms: int) -> bool:
@@ -134,9 +157,8 @@ def _is_successor(core: CoreState, role: Leader, voter: Progress, now_ms: int) -
         return True
     if core.disk_low or core.flush_overdue or voter.key.id in role.reads.undialable:
         return False
-    since_ms = now_ms - core.config.fetch_timeout_ms
-    keeps_up = (voter.last_caught_up_ms or since_ms) > since_ms
-    return keeps_up and all(now_ms >= backoff.until_ms for backoff in _backoffs_for(core, voter.key.id))
+    is_backing_off = any(now_ms < backoff.until_ms for backoff in _backoffs_for(core, voter.key.id))
+    return _keeps_up(core, voter, now_ms) and not is_backing_off
 
 
 def _backoffs_for(core: CoreState, successor: NodeId) -> list[HandoverBackoff]:
@@ -166,6 +188,124 @@ def _resign_for_majority(core: CoreState, role: Leader, now_ms: int) -> None:
         resignation.resign(core, now_ms, reason)
     elif core.disk_low and is_any_willing and len(alive) >= core.voters.majority:
         resignation.resign(core, now_ms, _FULL_DISK)
+
+
+# ---- a move that an operator requests -----------------------------------------------------------------
+
+
+def move_rejection(core: CoreState, epoch: Epoch, target: NodeId, now_ms: int) -> RequestRejected | None:
+    """Returns why this replica would not begin that move now, or None. REQUEST_TIMED_OUT means "ask again"."""
+    role, move = core.role, core.handover.move
+    if epoch != core.election.epoch:
+        why = f"the request is for epoch {epoch}, and controller {core.id} is in epoch {core.election.epoch}"
+        return RequestRejected(ErrorCode.fenced_leader_epoch, why)
+    if move is not None and move.target != target:
+        why = f"another request is moving the leadership to controller {move.target}"
+        return RequestRejected(ErrorCode.invalid_request, why)
+    is_busy = isinstance(role, Leader) and (role.handover.drains_for or role.membership.change is not None)
+    if move is not None or is_busy:
+        why = f"controller {core.id} is in the middle of a handover or of a voter change"
+        return RequestRejected(ErrorCode.request_timed_out, why)
+    obstacle = _move_obstacle(core, target, now_ms)
+    return None if obstacle is None else RequestRejected(ErrorCode.invalid_request, obstacle)
+
+
+def _move_obstacle(core: CoreState, target: NodeId, now_ms: int) -> str | None:
+    if target not in core.voters.keys:
+        return f"node {target} is not a voter"
+    if isinstance(core.role, Leader):
+        obstacle = _successor_obstacle(core, core.role, target, now_ms)
+    elif target == core.id:
+        obstacle = _own_obstacle(core)
+    else:
+        return f"controller {core.id} is neither the leader nor the target"
+    return None if obstacle is None else f"controller {target} {obstacle}"
+
+
+def _successor_obstacle(core: CoreState, role: Leader, target: NodeId, now_ms: int) -> str | None:
+    """Returns why this leader must not resign for the target."""
+    if target == core.id:
+        return "already leads"
+    fetching = _fetching_since(core, role, now_ms - core.config.fetch_timeout_ms)
+    voter = next((voter for voter in fetching if voter.key.id == target), None)
+    if voter is None or not _keeps_up(core, voter, now_ms):
+        return "lags behind the leader"
+    if target not in role.handover.reports or target in role.reads.undialable:
+        return "does not respond to the leader's requests"
+    can_follow = core.is_voter and not core.disk_low and not core.flush_overdue
+    if len(fetching) + can_follow < core.voters.majority:
+        return "would have no healthy majority"
+    return _rank_obstacle(rank_of(core, role, target))
+
+
+def _own_obstacle(core: CoreState) -> str | None:
+    """Returns why this follower must not be elected."""
+    role = core.role
+    declines = core.fitness is not Fitness.FIT or bool(core.handover.preferred_voters)
+    rank = Rank(declines, replaying=core.replaying, short_of_space=core.short_of_space)
+    if (obstacle := _rank_obstacle(rank)) is not None:
+        return obstacle
+    if not core.may_start_election:
+        return "cannot stand for election now"
+    if not isinstance(role, Follower) or not role.has_fetched or role.snapshot is not None:
+        return "lags behind the leader"
+    return None
+
+
+def _rank_obstacle(rank: Rank) -> str | None:
+    if rank.declines:
+        return "declines the leadership, for example because of configuration drift"
+    if rank.replaying:
+        return "still replays its log, and would hand the leadership on"
+    return "is short of disk space, and would hand the leadership on" if rank.short_of_space else None
+
+
+def on_move_requested(core: CoreState, event: MoveRequested, now_ms: int) -> None:
+    """Begins a move: a leader drains, and a follower waits for its next batch."""
+    if (rejection := move_rejection(core, event.epoch, event.target, now_ms)) is not None:
+        core.note(f"does not move the leadership: {rejection.message}")
+        return
+    move = Move(event.epoch, event.target, event.until_ms, now_ms + 2 * core.config.fetch_max_wait_ms)
+    if isinstance(core.role, Leader):
+        move.until_ms = min(move.until_ms, now_ms + _longest_drain_ms(core))
+        core.role.handover.drains_until_ms = move.until_ms
+    core.handover.move = move
+
+
+def _poll_move(core: CoreState, move: Move, now_ms: int) -> None:
+    """Gives up a move that is no longer possible. A leader resigns as soon as the target has the whole log."""
+    role = core.role
+    if move.epoch != core.election.epoch:
+        obstacle: str | None = "the epoch has ended"
+    elif now_ms >= move.until_ms:
+        obstacle = "the request has expired"
+    else:
+        obstacle = _move_obstacle(core, move.target, now_ms)
+    if obstacle is not None:
+        core.handover.move = None
+        core.note(f"gives up moving the leadership to controller {move.target}: {obstacle}")
+        if isinstance(role, Leader):
+            role.handover.drains_until_ms = 0
+    elif isinstance(role, Leader) and _waits_at_log_end(core, role.progress[core.voters.key(move.target)]):
+        core.handover.move = None
+        resignation.resign(core, now_ms, f"an operator asked for controller {move.target}", move.target)
+
+
+def on_fetched(core: CoreState, move: Move, now_ms: int, *, has_records: bool) -> None:
+    """Notes whether a response has made the target's log as long as that of the other followers.
+
+    That is most likely after a new batch, which they all get at the same time. An idle leader may write none.
+    """
+    is_caught_up = core.log.end.offset >= core.leader_high_watermark
+    is_good_moment = has_records or now_ms >= move.selective_until_ms
+    move.caught_up_ms = now_ms if is_caught_up and is_good_moment else None
+
+
+def is_candidacy_due(move: Move, now_ms: int) -> bool:
+    """Whether the target, whose log is flushed, stands for election instead of sending its next Fetch."""
+    if move.caught_up_ms is None:
+        return False
+    return now_ms - move.caught_up_ms <= _FRESH_BATCH_MS or move.caught_up_ms >= move.selective_until_ms
 
 
 # ---- waiting for a better voter, which avoids a handover ---------------------------------------------

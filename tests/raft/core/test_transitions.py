@@ -47,4 +47,4 @@ def test_every_reason_appears_in_the_transition_table() -> None:
 
 def test_only_a_majority_of_pre_votes_or_a_resigning_leader_makes_candidates() -> None:
     into = {why for (_, why), target in TRANSITIONS.items() if target is RoleName.CANDIDATE}
-    assert into == {Why.PRE_VOTES_WON, Why.SUCCESSOR}
+    assert into == {Why.PRE_VOTES_WON, Why.SUCCESSOR, Why.MOVE_REQUESTED}

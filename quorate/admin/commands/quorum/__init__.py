@@ -1,5 +1,5 @@
 """Lists the subcommands of `quorate quorum`, which show the quorum's status, check a new controller or a disaster
-recovery, and change the voters.
+recovery, move the leadership, and change the voters.
 """
 
 from quorate.admin.cli.lazy import Entry, lazy_group
@@ -14,6 +14,7 @@ app = lazy_group(
         ),
         Entry("describe", "Describes the quorum as kafka-metadata-quorum does.", "quorum.describe:describe"),
         Entry("watch", "Prints the quorum status periodically.", "quorum.status:watch"),
+        Entry("move-leader", "Makes a voter the leader of the quorum.", "quorum.move_leader:move_leader"),
         Entry(
             "check-controller",
             "Checks if a controller can join a Kafka quorum.",
@@ -34,6 +35,6 @@ app = lazy_group(
             "quorum.voters:unregister_controller",
         ),
     ),
-    help="Show quorum status; add, remove and replace voters.",
+    help="Show quorum status; move the leader; change the voters.",
     add_completion=False,
 )

@@ -30,7 +30,7 @@ async def status(session: CommandSession) -> None:
         from quorate.admin.client.guardrails import with_guardrail_warnings
 
         view = await with_guardrail_warnings(session, view)
-    lines: list[str | Table] = [headline(view), _table(view)]
+    lines: list[str | Table] = [headline(view), _table(view), *map(with_target, view.notes())]
     not_asked = [str(replica.id) for replica in view.replicas if replica.not_asked]
     if not_asked:
         lines.append(

@@ -1,0 +1,100 @@
+"""What the quorum's status tells `quorum move-leader`, and the note that names the command."""
+
+import attrs
+import pytest
+
+from quorate.admin.client.leader_move import check_voters, pre_vote_warnings
+from quorate.admin.client.quorum_health import Kind, QuorumView, Replica
+from quorate.admin.errors import Refused
+from quorate.metadata.protocol.raft import VoteRequest
+
+
+def view_of(kinds, leader_id=1, **changes):
+    """`kinds` has K or Q for each voter from 1 on. `changes` has fields for single voters, such as `v2`."""
+    voters = [
+        Replica(
+            id=id,
+            role="voter",
+            address=f"host-{id}:9093",
+            kind=Kind.KAFKA if letter == "K" else Kind.QUORATE,
+            leads=id == leader_id,
+            fetched_ms_ago=0,
+            caught_up_ms_ago=0,
+        )
+        for id, letter in enumerate(kinds, start=1)
+    ]
+    replicas = tuple(attrs.evolve(voter, **changes.get(f"v{voter.id}", {})) for voter in voters)
+    return QuorumView(
+        cluster_id="c", leader_id=leader_id, leader_epoch=4, high_watermark=9, replicas=replicas
+    )
+
+
+DOWN = {"error": "connection refused", "kind": None}
+
+
+@pytest.mark.parametrize("kinds", ["KKQ", "QKK", "QQQ"])
+def test_a_move_needs_one_quorate_side_and_only_a_majority(kinds):
+    leader, target = check_voters(view_of(kinds, v2=DOWN), 3)
+
+    assert (leader.id, target.id) == (1, 3)
+
+
+@pytest.mark.parametrize(
+    ("view", "why"),
+    [
+        (view_of("KKQ", v3=DOWN), "controller 3 does not respond: connection refused"),
+        (
+            view_of("KKQ", v3={"no_vote": "it has lost its log"}),
+            "controller 3 has no vote: it has lost its log",
+        ),
+        (view_of("KKQ", v3={"caught_up_ms_ago": 5_001}), "controller 3 is not in sync (lagging)"),
+        (view_of("KKQ", v3={"disk_stalled": True}), "controller 3 is not in sync (disk stalled)"),
+        (view_of("KKQK", v2=DOWN, v4=DOWN), "no majority is healthy:\ncontroller 2 does not respond"),
+        (view_of("KKQ", leader_id=None), "there is no active controller"),
+        (view_of("KKQ", leader_id=7), "the leader is being removed"),
+        (view_of("KK"), "node 3 is not a voter"),
+    ],
+)
+def test_the_status_rules_a_move_out(view, why):
+    with pytest.raises(Refused) as refused:
+        check_voters(view, 3)
+
+    assert refused.value.why.startswith(why)
+
+
+@pytest.mark.parametrize(
+    ("kinds", "remedy"), [("KQK", "move-leader 2`"), ("KKK", "needs a healthy Quorate voter")]
+)
+def test_a_move_between_kafka_voters_is_refused_with_the_way_around(kinds, remedy):
+    with pytest.raises(Refused, match="controllers 1 and 3 both run Kafka") as refused:
+        check_voters(view_of(kinds), 3)
+
+    assert remedy in refused.value.remedy
+
+
+@pytest.mark.parametrize(
+    ("kinds", "vote_versions", "warns"),
+    [
+        ("QKKKK", (2, 2, 2, 2, 2), True),
+        ("QKKK", (2, 2, 2, 2), True),
+        ("QKKKK", (2, 1, 2, 2, 2), False),
+        ("QKKKK", (2, 2, 1, 2, 2), False),
+        ("QQKKK", (2, 2, 2, 2, 2), False),
+        ("QKK", (2, 2, 2), False),
+        ("KKQKK", (2, 2, 2, 2, 2), False),
+    ],
+)
+def test_a_kafka_target_that_needs_a_kafka_followers_pre_vote_gets_a_warning(kinds, vote_versions, warns):
+    view = view_of(kinds)
+    apis = {id: {VoteRequest.api_key: version} for id, version in enumerate(vote_versions, start=1)}
+
+    assert bool(pre_vote_warnings(view, view.voters[2], apis)) is warns
+
+
+def test_the_status_names_the_command_only_while_kafka_leads_a_mixed_quorum():
+    (note,) = view_of("KQQ", v2={"caught_up_ms_ago": 5_001}).document()["notes"]
+
+    assert note.endswith("run `quorate quorum move-leader 3`.")
+    assert view_of("KKQ").document()["healthy"]
+    assert view_of("KKQ").document()["warnings"] == []
+    assert [view_of(kinds).notes() for kinds in ("QKK", "KKK", "QQQ")] == [[], [], []]
