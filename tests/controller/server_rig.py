@@ -35,7 +35,7 @@ class FakeBackend(ReplicaQueries):
         self.active_epoch: Epoch | None = Epoch(0)
         self.is_stalled = False
         self.replay_problem = None
-        self.node = self
+        self.node = self.active = self
         self.flush_overdue_ms: int | None = None
         self.image = MetadataImage.EMPTY
         self.caught_up_image: MetadataImage | None = self.image
