@@ -157,7 +157,7 @@ class Write:
     before: MetadataImage
     after: MetadataImage
     replaced_leaders: int = 0
-    """This many of the first records replace an unreachable leader."""
+    """This many of the first records replace an unreachable leader, or return a leadership to one."""
 
 
 @attrs.frozen

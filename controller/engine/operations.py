@@ -191,6 +191,7 @@ class Operations(abc.ABC, Generic[U]):
         return outbound
 
     def _write_of(self, pending: PendingRequest, context: Context, result: ControllerResult[Any]) -> Write:
+        moved = result.replacement
         return Write(
             pending,
             result.records,
@@ -199,7 +200,7 @@ class Operations(abc.ABC, Generic[U]):
             self.uncommitted.next_offset,
             context.image,
             self.uncommitted.image,
-            0 if result.replacement is None else len(result.replacement.partitions),
+            0 if moved is None else len(moved.partitions) + len(moved.returned),
         )
 
     def expire(self, pending: PendingRequest) -> OutboundResponse:

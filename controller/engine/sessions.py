@@ -162,6 +162,7 @@ class BrokerSessions:
         session.metadata_offset = max(session.metadata_offset, metadata_offset)
         if broker_id in self._unfenced:
             self._unfenced.move_to_end(broker_id)
+        self.replaced_leaders.expire(now_ms)
         return True
 
     def note_crash(self, broker_id: int) -> None:

@@ -4,13 +4,18 @@ The checks are in Kafka's order, since the leader reacts differently to each cod
 resigns as leader, waits for newer metadata, or leaves out an ineligible replica.
 
 A leader that drops all its followers at once, although they are alive, is probably unreachable for them. With the
-guardrail `replace.unreachable.leader`, one of them is elected, and the leader leaves the ISR.
+guardrail `replace.unreachable.leader`, one of them is elected.
 
-Safety rule: that election is written instead of the shrink, never after it. While a shrink is pending, a Kafka leader
-commits nothing without the followers. It stays in that state after NEW_LEADER_ELECTED, and after the
+Safety rule: that election leaves the ISR as it is. The followers' disks may hang, and the old leader is then the only
+replica that keeps the messages through a reset. For the same reason, a successor that would drop the old leader and
+stop the writes loses the leadership to it, once. The old leader's shrink is then accepted, as Kafka would have done.
+
+Safety rule: either election is written instead of the shrink, never after it. While a shrink is pending, a Kafka
+leader commits nothing without the followers. It stays in that state after NEW_LEADER_ELECTED, and after the
 FENCED_LEADER_EPOCH that a retry gets. After a response without an error it could commit alone.
 """
 
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 import attrs
@@ -18,12 +23,11 @@ import attrs
 from quorate.controller.handlers import former_isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
-from quorate.controller.handlers.partition_change import Target, without
+from quorate.controller.handlers.partition_change import Target, ranked, without
 from quorate.controller.handlers.replaced_leaders import PartitionKey, Replacement
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.former_isrs import Entry, former_isr_records
-from quorate.metadata.image.guardrails import PREFIX, Kind
 from quorate.metadata.image.layout import NEW_ISR, NEW_LEADER, NEW_RECOVERY, FlatChange
 from quorate.metadata.image.partition import PartitionRegistration, epoch_after
 from quorate.metadata.image.runs import in_runs
@@ -57,6 +61,7 @@ class _Alteration:
     context: Context
     sender: int
     decisions: Decisions
+    has_replaced_brokers: bool
     changes: list[FlatChange] = attrs.Factory(list)
     former_isrs: list[Entry] = attrs.Factory(list)
     seen: dict[int, set[int]] = attrs.Factory(dict)
@@ -65,6 +70,7 @@ class _Alteration:
     """The broker id and the broker epoch of each member that has passed its check."""
     awaited: set[int] = attrs.Factory(set)
     replacements: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
+    returns: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
 
 
 def alter_partition(
@@ -81,32 +87,45 @@ def alter_partition(
             ErrorCode.stale_broker_epoch,
             f"Broker {request.broker_id} is not registered with epoch {request.broker_epoch}. Register again.",
         )
-    alteration = _Alteration(context, request.broker_id, Decisions(LeaderEligibility(context)))
+    decisions = Decisions(LeaderEligibility(context))
+    alteration = _Alteration(context, request.broker_id, decisions, bool(context.replaced_brokers))
     topics = tuple([_alter_topic(alteration, topic) for topic in request.topics])
     if alteration.awaited:
         return ControllerResult((), AwaitedFollowers(frozenset(alteration.awaited)))
-    changes = [*alteration.replacements.values(), *alteration.changes]
+    changes = [*alteration.replacements.values(), *alteration.returns.values(), *alteration.changes]
     result = ControllerResult(
         Records(in_runs(changes), former_isr_records(alteration.former_isrs)),
         AlterPartitionResponse(topics=topics),
         atomic=False,
     )
-    if not alteration.replacements:
+    if not alteration.replacements and not alteration.returns:
         return result
-    replacement = Replacement(request.broker_id, list(alteration.replacements))
-    return attrs.evolve(result, replacement=replacement, warning=_replacement_warning(context, replacement))
-
-
-def _replacement_warning(context: Context, replacement: Replacement) -> str:
-    topic_id, index = replacement.partitions[0]
-    name = context.image.topics.by_key[topic_id].name
-    mark = Kind.LEADS_LAST.key(replacement.broker_id).removeprefix(PREFIX)
-    return (
-        f"Broker {replacement.broker_id} was replaced as the leader of {len(replacement.partitions)} partition(s), "
-        f"such as {name}-{index}, because it dropped all its followers although they are alive "
-        f"({context.guardrails.leader_replacement(name)}). Messages that it acknowledged with acks=1 may be lost. "
-        f"Check its inter-broker listener and its disks. To keep leaderships off it: `quorate guardrails set {mark}`."
+    replacement = Replacement(
+        request.broker_id, list(alteration.replacements), list(alteration.returns), context.image.topics
     )
+    return attrs.evolve(result, replacement=replacement, warning=" ".join(_warnings(alteration)))
+
+
+def _warnings(alteration: _Alteration) -> Iterator[str]:
+    context, sender = alteration.context, alteration.sender
+    if alteration.replacements:
+        topic_id, index = next(iter(alteration.replacements))
+        name = context.image.topics.by_key[topic_id].name
+        yield (
+            f"Broker {sender} was replaced as the leader of {len(alteration.replacements)} partition(s), "
+            f"such as {name}-{index}, because it dropped all its followers although they are alive "
+            f"({context.guardrails.leader_replacement(name)}). Messages that it acknowledged with acks=1 may be lost. "
+            f"If writes resume, check its inter-broker listener and its disks. If they do not, keep broker {sender} "
+            "running, and stop the followers whose disks hang."
+        )
+    if alteration.returns:
+        (topic_id, index), change = next(iter(alteration.returns.items()))
+        yield (
+            f"Broker {sender} has returned the leadership of {len(alteration.returns)} partition(s), such as "
+            f"{context.image.topics.by_key[topic_id].name}-{index} to broker {change[NEW_LEADER]}, which was "
+            f"replaced as unreachable. Broker {sender} has too few in-sync followers as well, so it may be the one "
+            "at fault. Messages that it acknowledged with acks=1 may be lost. Check the disks and the network of both."
+        )
 
 
 def _alter_topic(
@@ -145,6 +164,8 @@ def _alter(
     _check_epochs(alteration.sender, partition, proposal)
     _check_isr(partition, isr, recovery)
     _check_members(alteration, proposal)
+    if alteration.has_replaced_brokers:
+        _return_leadership(alteration, topic, index, partition, isr)
     if len(isr) == 1 and _is_leader_replaceable(alteration.context, topic, index, partition):
         _replace_leader(alteration, topic, index, partition)
     if recovery == partition.leader_recovery_state:
@@ -208,7 +229,7 @@ def _replace_leader(
 ) -> None:
     """Elects a follower if all have passed the barrier, or asks for that barrier.
 
-    Safety rule: followers that have lost power are dropped in the same way. The leader then has the only complete log.
+    Followers that have lost power are dropped in the same way. Electing one would only stop the reads.
 
     Raises:
         RequestRejected: NEW_LEADER_ELECTED; the election is written nevertheless.
@@ -218,10 +239,39 @@ def _replace_leader(
     if alive is None:
         alteration.awaited.update(followers)
     elif alive.issuperset(followers):
-        change = alteration.decisions.decide(topic.rows[index], followers)
+        candidates = [replica for replica in partition.replicas if replica in followers]
+        target = Target(leader=ranked(candidates, alteration.context.leads_last)[0])
+        change = alteration.decisions.decide_for_target(topic.key, index, partition, target)
         if change is not None:
             alteration.replacements[topic.key, index] = change
             reject(ErrorCode.new_leader_elected, "The followers cannot reach this leader.")
+
+
+def _return_leadership(
+    alteration: _Alteration,
+    topic: TopicImage,
+    index: int,
+    partition: PartitionRegistration,
+    isr: tuple[int, ...],
+) -> None:
+    """Elects a broker that would lead without a replacement, if the new ISR drops it and is too small.
+
+    This needs no barrier. If that broker is dead, it will be fenced, and the sender is still in the ISR.
+
+    Raises:
+        RequestRejected: NEW_LEADER_ELECTED; the election is written nevertheless.
+    """
+    context = alteration.context
+    for broker_id in context.sessions.replaced_leaders.displaced(topic, index, partition, context.now_ms):
+        if broker_id not in without(partition.isr, *isr):
+            continue
+        is_too_small = len(isr) < max(context.min_isr(topic.name), _MIN_SUCCESSORS)
+        if is_too_small and LeaderEligibility(context).admits(broker_id, partition):
+            target = Target(leader=broker_id)
+            change = alteration.decisions.decide_for_target(topic.key, index, partition, target)
+            if change is not None:
+                alteration.returns[topic.key, index] = change
+                reject(ErrorCode.new_leader_elected, "The leadership returns to a replaced broker.")
 
 
 def _check_epochs(

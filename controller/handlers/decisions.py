@@ -100,12 +100,12 @@ class LeaderEligibility:
     context: Context
     joining: int | None = None
     leaving: int | None = None
-    avoided: frozenset[int] = frozenset()
-    """The brokers that this operation ranks like those that are marked `leads.last`."""
+    ignores_replacements: bool = False
+    """Whether replaced brokers keep their rank. Otherwise a preferred election would take their other leaderships."""
 
     @property
     def leads_last(self) -> frozenset[int]:
-        return self.context.leads_last | self.avoided
+        return self.context.marked_or_waiting if self.ignores_replacements else self.context.leads_last
 
     def admits(self, replica: int, partition: PartitionView) -> bool:
         """Tells whether a replica may lead this partition."""
@@ -170,7 +170,7 @@ class _Role(NamedTuple):
     like one whose broker is fenced.
     """
     leads_last: bool
-    """Whether its broker is marked to lead last. Without this, it would be elected in the position of another."""
+    """Whether its broker leads last. Without this, it would be elected in the position of another."""
     served_until: int
     """Its departure order. Without this, the replica that left first could remain as the last member of an ISR, and
     later lead.

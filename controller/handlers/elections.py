@@ -24,7 +24,7 @@ from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.controller.handlers.scans import Slice, partitions_with, replicas_on
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.layout import NEW_LEADER, FlatChange
+from quorate.metadata.image.layout import INDEX, NEW_LEADER, TOPIC_ID, FlatChange
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.image.runs import in_runs
 from quorate.metadata.image.table import BROKER_BYTES, Page
@@ -131,7 +131,7 @@ class _RequestedElections(Decisions):
     """The elections of one request."""
 
     def __init__(self, context: Context, election: Election) -> None:
-        electorate = LeaderEligibility(context)
+        electorate = LeaderEligibility(context, ignores_replacements=True)
         # Kafka would elect another leader if the preferred one may not lead and the current one may not stay.
         rule = _if_preferred_can_lead(electorate) if election is Election.PREFERRED else _if_leaderless
         super().__init__(electorate, rule, election=election)
@@ -163,7 +163,7 @@ class _RequestedElections(Decisions):
         if partition is None:
             return ErrorCode.unknown_topic_or_partition, f"No such partition as {name}-{index}"
         leader = partition.leader
-        preferred = next(iter(ranked(partition.replicas, self._context.leads_last)), NO_LEADER)
+        preferred = next(iter(ranked(partition.replicas, self._electorate.leads_last)), NO_LEADER)
         if leader != NO_LEADER and (self._election is Election.UNCLEAN or leader == preferred):
             return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
         if absence.is_suspended(self._context.image, partition):
@@ -193,7 +193,7 @@ def _if_preferred_can_lead(electorate: LeaderEligibility) -> Rule:
 
 
 def _if_marked_leader_can_yield(electorate: LeaderEligibility) -> Rule:
-    marked, leads_last = electorate.context.leads_last, electorate.leads_last
+    marked, leads_last = electorate.context.marked_or_waiting, electorate.leads_last
     if_preferred_can_lead = _if_preferred_can_lead(electorate)
 
     def target(partition: PartitionView) -> Target | None:
@@ -235,34 +235,40 @@ def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Elects preferred replicas that may lead."""
-    return _result(_balance(LeaderEligibility(context), _if_preferred_can_lead, candidates))
+    electorate = LeaderEligibility(context, ignores_replacements=True)
+    return _result(_balance(electorate, _if_preferred_can_lead, candidates))
 
 
 def replace_marked_leaders(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Moves leaderships from the brokers that are marked `leads.last` to unmarked replicas."""
-    electorate = LeaderEligibility(context, avoided=_avoided(context))
-    return _result(_balance(electorate, _if_marked_leader_can_yield, candidates))
+    return _result(_balance(LeaderEligibility(context), _if_marked_leader_can_yield, candidates))
 
 
 def return_leaderships(broker_id: int, context: Context, candidates: Slice) -> ControllerResult[None]:
     """Runs the preferred elections that a broker wins after its mark was lifted."""
-    changes = _balance(LeaderEligibility(context), _if_preferred_can_lead, candidates)
+    electorate = LeaderEligibility(context, ignores_replacements=True)
+    changes = _balance(electorate, _if_preferred_can_lead, candidates)
     return _result([change for change in changes if change[NEW_LEADER] == broker_id])
-
-
-def _avoided(context: Context) -> frozenset[int]:
-    """Returns the brokers to which automatic balancing gives no leaderships."""
-    return context.waiting_brokers | context.sessions.replaced_leaders.avoided(context.now_ms)
 
 
 def _balance(
     electorate: LeaderEligibility, rule: Callable[[LeaderEligibility], Rule], rows: Slice
 ) -> list[FlatChange]:
-    """Returns the changes of the preferred elections that the controller starts by itself."""
+    """Returns the changes of the preferred elections that the controller starts by itself.
+
+    Safety rule: they leave a partition alone whose leadership was just returned. It is returned only once, so the next
+    leader could drop the only healthy replica.
+    """
     decisions = Decisions(electorate, rule(electorate), election=Election.PREFERRED)
-    avoided = _avoided(electorate.context)
-    changes = filter(None, map(decisions.decide, rows))
-    return [change for change in changes if change[NEW_LEADER] not in avoided]
+    context = electorate.context
+    avoided = context.waiting_brokers | context.replaced_brokers
+    was_just_returned = context.sessions.replaced_leaders.was_just_returned
+    return [
+        change
+        for change in filter(None, map(decisions.decide, rows))
+        if change[NEW_LEADER] not in avoided
+        and not was_just_returned((change[TOPIC_ID], change[INDEX]), context.now_ms)
+    ]
 
 
 def _result(changes: list[FlatChange]) -> ControllerResult[None]:

@@ -10,9 +10,9 @@ leader epoch if a replica is removed from the assignment, set the ISR, then assi
   state RECOVERING: writes that only other replicas had are lost. The record has that state also if the partition has
   it already, so that the log shows every unclean election.
 
-A clean election tries the brokers that are marked `leads.last` after all others, and a PREFERRED one replaces such a
-leader if it can. Safety rule: an unclean election ignores the marks. Operators put the longest log first, and any other
-leader would truncate it.
+A clean election tries the brokers in `leads_last` after all others, and a PREFERRED one replaces such a leader if it
+can. Safety rule: an unclean election ignores that order. Operators put the longest log first, and any other leader
+would truncate it.
 
 Without eligible leader replicas the ISR never becomes empty: its last member stays in it while the partition is
 leaderless, since only that replica is known to have every committed write.
@@ -83,6 +83,8 @@ class PartitionView(Protocol):
 class Target:
     """The target state of a partition. A field of None stays unchanged."""
 
+    leader: int | None = None
+    """The replica that counts as the present leader in the election."""
     isr: tuple[int, ...] | None = None
     replicas: tuple[int, ...] | None = None
     removing: tuple[int, ...] | None = None
@@ -142,7 +144,8 @@ def change_partition(
     )
     last_known = partition.last_known_elr if target.last_known is None else target.last_known
     last_resort = last_known[0] if last_known and min_isr is not None else NO_LEADER
-    elected = _elect(partition.leader, goal, may_lead, election, last_resort, leads_last)
+    incumbent = partition.leader if target.leader is None else target.leader
+    elected = _elect(incumbent, goal, may_lead, election, last_resort, leads_last)
     leader: int | None = None if elected.leader == partition.leader else elected.leader
     isr, eligible = _after_election(goal, elected, min_isr)
     recovery = RECOVERING if elected.unclean else target.leader_recovery_state

@@ -90,7 +90,7 @@ class ControllerResult(Generic[Response]):
     lowers_min_isr: bool = False
     """Whether the operation lowers min.insync.replicas as a side effect."""
     replacement: Replacement | None = None
-    """The partitions in which an unreachable leader was replaced. Their changes are the first records."""
+    """The leaderships that move from or back to an unreachable broker. Their changes are the first records."""
 
 
 Step: TypeAlias = Callable[[Any], ControllerResult[Any]]

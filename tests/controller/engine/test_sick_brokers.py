@@ -57,11 +57,12 @@ class Cluster(ProbedBrokers):
         partition = self.node.controller.committed_image.topics.by_name(name).partition(index)
         return partition.leader, partition.isr
 
-    def shrink(self, *names):
-        """Returns the request in which the leader of these topics drops all followers."""
+    def shrink(self, *names, keeping=()):
+        """Returns the request in which the leader of these topics drops its followers."""
         image = self.node.controller.newest_image
-        leader = image.cluster.broker(self.state()[0])
-        alone = (brokers.BrokerState(broker_id=leader.id, broker_epoch=leader.epoch),)
+        leader = image.cluster.broker(self.state(0, *names[:1])[0])
+        members = [leader, *map(image.cluster.broker, keeping)]
+        isr = tuple(brokers.BrokerState(broker_id=broker.id, broker_epoch=broker.epoch) for broker in members)
         altered = []
         for topic in map(image.topics.by_name, names or ["t"]):
             changes = [
@@ -69,7 +70,7 @@ class Cluster(ProbedBrokers):
                     partition_index=index,
                     leader_epoch=partition.leader_epoch,
                     partition_epoch=partition.partition_epoch,
-                    new_isr_with_epochs=alone,
+                    new_isr_with_epochs=isr,
                 )
                 for index, partition in topic.partitions()
             ]
@@ -84,6 +85,12 @@ class Cluster(ProbedBrokers):
         token = self.node.submit(request or self.shrink())
         self.node.pass_time(0)
         return token
+
+    def drop(self, name="t", keeping=()):
+        """The leader drops its followers, which are alive. Returns the partition's leader and ISR."""
+        self.send(self.shrink(name, keeping=keeping))
+        self.run(1, round_ms=0)
+        return self.state(0, name)
 
     def errors(self, token):
         results = self.node.responses[token].topics
@@ -106,7 +113,7 @@ def test_a_leader_that_drops_its_live_followers_is_replaced_without_any_timer(ha
 
     cluster.run(1, round_ms=0)
 
-    assert (cluster.state(), cluster.errors(token)) == ((2, (2, 3)), ["new_leader_elected"])
+    assert (cluster.state(), cluster.errors(token)) == ((2, (1, 2, 3)), ["new_leader_elected"])
     assert cluster.errors(cluster.send(request)) == ["fenced_leader_epoch"]
     assert "Broker 1 was replaced as the leader of 1 partition(s), such as t-0" in cluster.log_lines
     assert bool(cluster.probes) == has_early_fencing
@@ -222,27 +229,236 @@ def test_a_request_that_runs_in_the_worker_is_held_too():
     assert cluster.errors(token) == ["new_leader_elected"]
 
 
-def replaced_and_back_in_sync():
-    cluster = Cluster(broker_session_timeout_ms=10**8)
-    cluster.send()
-    cluster.run(1, round_ms=0)
-    cluster.set_isr("t", (1, 2, 3))
+def with_replaced_leader(*replica_lists):
+    cluster = Cluster(*replica_lists, broker_session_timeout_ms=10**8)
+    assert cluster.drop()[0] == 2
     return cluster
 
 
-@pytest.mark.parametrize(("pause_ms", "state"), [(599_999, (2, (2,))), (600_000, (1, (1, 3)))])
+@pytest.mark.parametrize(("pause_ms", "state"), [(599_999, (1, (1,))), (600_000, (2, (1, 2, 3)))])
 def test_a_partition_gets_one_replacement_in_ten_minutes(pause_ms, state):
-    cluster = replaced_and_back_in_sync()
+    cluster = with_replaced_leader()
+    cluster.node.call(topics.ElectLeadersRequest())
     cluster.node.pass_time(pause_ms)
 
-    cluster.send()
-    cluster.run(1)
+    assert cluster.drop() == state
 
-    assert cluster.state() == state
+
+def test_the_successor_is_the_first_follower_that_does_not_lead_last():
+    cluster = Cluster((1, 4, 2, 3))
+    cluster.set_isr("t", (1, 3, 2, 4))
+    cluster.configure(Kind.LEADS_LAST.key(4), "true")
+
+    assert cluster.drop() == (2, (1, 3, 2, 4))
+
+
+def test_a_marked_follower_replaces_the_leader_if_there_is_no_other():
+    cluster = Cluster()
+    for broker_id in (2, 3):
+        cluster.configure(Kind.LEADS_LAST.key(broker_id), "true")
+
+    assert cluster.drop() == (2, (1, 2, 3))
+
+
+@pytest.mark.parametrize("failed", [(2, 3), (3, 2)])
+def test_the_replaced_leader_leads_again_when_its_hung_followers_have_restarted(failed):
+    cluster = Cluster()
+    cluster.drop()
+
+    for broker_id in failed:
+        cluster.kill(broker_id)
+        cluster.run(12, round_ms=1_000)
+        cluster.start(broker_id, life=1)
+        cluster.run()
+
+    assert cluster.state() == (1, (1,))
+
+
+# ---- the leadership returns
+
+
+def test_a_successor_that_drops_all_followers_too_returns_the_leadership_and_the_old_leader_may_shrink():
+    cluster = with_replaced_leader()
+    cluster.responding.clear()  # no barrier is needed
+    request = cluster.shrink()
+
+    assert (cluster.errors(cluster.send(request)), cluster.state()) == (
+        ["new_leader_elected"],
+        (1, (1, 2, 3)),
+    )
+    assert cluster.errors(cluster.send(request)) == ["fenced_leader_epoch"]
+    assert (
+        "Broker 2 has returned the leadership of 1 partition(s), such as t-0 to broker 1" in cluster.log_lines
+    )
+    assert (cluster.errors(cluster.send()), cluster.state()) == (["none"], (1, (1,)))
+    assert cluster.node.controller.counters.leaders_replaced == 1
+    writes = [write for effects in cluster.node.effects for write in effects.writes]
+    assert [write.replaced_leaders for write in writes if write.replaced_leaders] == [1, 1]
+
+
+def test_the_leadership_returns_only_once():
+    cluster = with_replaced_leader()
+    cluster.drop()
+    cluster.configure(Kind.LEADS_LAST.key(1), "true")
+    cluster.node.call(topics.ElectLeadersRequest())
+
+    assert cluster.drop() == (2, (2,))
+
+
+def test_a_working_successor_may_drop_the_old_leader():
+    cluster = with_replaced_leader()
+
+    assert cluster.drop(keeping=[3]) == (2, (2, 3))
+    assert cluster.drop() == (2, (2,))
+
+
+def test_the_leadership_returns_if_the_successor_drops_its_followers_in_turn():
+    cluster = with_replaced_leader()
+
+    assert cluster.drop(keeping=[1]) == (2, (2, 1))
+    assert cluster.drop() == (1, (2, 1))
+
+
+@pytest.mark.parametrize(("keeping", "state"), [([3], (1, (1, 2, 3, 4))), ([1], (2, (2, 1)))])
+def test_with_a_higher_minimum_the_leadership_returns_only_to_a_broker_that_is_dropped(keeping, state):
+    cluster = with_replaced_leader((1, 2, 3, 4))
+    cluster.configure(MIN_ISR, "3")
+
+    assert cluster.drop(keeping=keeping) == state
+
+
+def test_the_leadership_returns_from_a_later_successor():
+    cluster = with_replaced_leader()
+    cluster.node.pass_time(3_500_000)
+    cluster.configure(DELAY, None)
+    cluster.stop(2)
+    assert cluster.state() == (3, (1, 3))
+
+    assert cluster.drop() == (1, (1, 3))
+
+
+def test_a_replacement_is_forgotten_after_an_hour():
+    cluster = with_replaced_leader()
+    cluster.drop(keeping=[1])
+    cluster.node.pass_time(3_600_000 - 1)
+    cluster.configure(Kind.LEADS_LAST.key(1), "true")
+    cluster.node.pass_time(1)
+
+    assert cluster.drop() == (2, (2,))
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [(Kind.REPLACE_LEADER_PREFIX.key("t"), None), (MIN_ISR, "1"), (Kind.LEADS_LAST.key(1), "true")],
+)
+def test_no_reaction_of_the_operator_lets_a_lone_successor_drop_the_old_leader(key, value):
+    cluster = with_replaced_leader()
+    cluster.configure(key, value)
+
+    assert cluster.drop() == (1, (1, 2, 3))
+    cluster.node.pass_time(599_000)  # neither a mark nor balancing takes the leadership away again
+    assert cluster.drop() == (1, (1,))
+
+
+def test_balancing_leaves_a_returned_leadership_alone_for_ten_minutes():
+    cluster = Cluster(broker_session_timeout_ms=10**8, leader_imbalance_check_interval_ms=100_000)
+    cluster.reassign("t", (2, 1, 3))
+    assert [cluster.drop()[0], cluster.drop()[0]] == [2, 1]
+
+    cluster.node.pass_time(599_000)
+    assert cluster.state()[0] == 1
+    cluster.node.pass_time(102_000)
+    assert cluster.state()[0] == 2
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+def test_a_leadership_for_which_a_replaced_broker_was_passed_over_returns_too(is_new):
+    cluster = Cluster()
+    cluster.configure(DELAY, None)
+    if not is_new:
+        cluster.create("u", (4, 1, 3))
+    cluster.drop()
+    cluster.stop(4)
+    if is_new:
+        cluster.create("u", (4, 1, 3))
+    assert cluster.state(0, "u") == (3, (1, 3))
+
+    assert [cluster.drop("u"), cluster.drop("u")] == [(1, (1, 3)), (1, (1,))]
+
+
+def test_a_replaced_broker_gets_no_leadership_that_it_would_not_have_had():
+    cluster = Cluster()
+    cluster.configure(DELAY, None)
+    cluster.create("led-before", (3, 1))
+    cluster.reassign("led-before", (1, 3))
+    cluster.create("ranked-after", (4, 3, 1))
+    cluster.drop()
+    cluster.stop(4)
+
+    assert [cluster.drop("led-before"), cluster.drop("ranked-after")] == [(3, (3,)), (3, (3,))]
+
+
+# ---- a replaced broker leads last
+
+
+@pytest.mark.parametrize("how", ["shutdown", "crash", "reassignment"])
+def test_a_failover_elects_a_replaced_broker_only_as_the_last_resort(how):
+    cluster = with_replaced_leader()
+    cluster.configure(DELAY, None)
+    cluster.create("pair", (2, 1))
+
+    if how == "shutdown":
+        cluster.stop(2)
+    elif how == "crash":
+        cluster.kill(2)
+        cluster.run()
+    else:
+        cluster.reassign("t", (1, 3))
+        cluster.reassign("pair", (1,))
+
+    assert (cluster.state(), cluster.state(0, "pair")) == ((3, (1, 3)), (1, (1,)))
+
+
+def test_a_replaced_broker_leads_a_new_partition_only_as_the_last_resort():
+    cluster = with_replaced_leader()
+
+    cluster.create("new", (1, 3))
+    cluster.create("alone", (1,))
+
+    assert (cluster.state(0, "new")[0], cluster.state(0, "alone")[0]) == (3, 1)
+
+
+@pytest.mark.parametrize("is_requested", [False, True])
+def test_an_unclean_election_ignores_a_replacement(is_requested):
+    cluster = with_replaced_leader()
+    cluster.create("u", (4, 1, 3))
+    cluster.set_isr("u", (4,))
+    cluster.stop(4)
+
+    if is_requested:
+        cluster.node.call(topics.ElectLeadersRequest(election_type=1))
+    else:
+        cluster.configure("unclean.leader.election.enable", "true")
+        cluster.run()
+
+    assert cluster.state(0, "u") == (1, (1,))
+
+
+def test_a_replaced_broker_keeps_its_other_leaderships():
+    cluster = Cluster(broker_session_timeout_ms=10**8)
+    cluster.create("u", (1, 2, 3))
+    cluster.reassign("u", (4, 1, 2, 3))  # the preferred replica is not in sync
+    cluster.configure(Kind.LEADS_LAST.key(3), "true")  # balancing then checks more partitions
+    cluster.drop()
+
+    cluster.node.pass_time(1_000_000)
+    assert cluster.state(0, "u")[0] == 1
+    cluster.node.call(topics.ElectLeadersRequest())
+    assert cluster.state(0, "u")[0] == 1
 
 
 def test_automatic_balancing_avoids_a_replaced_leader_for_an_hour():
-    cluster = replaced_and_back_in_sync()
+    cluster = with_replaced_leader()
     cluster.node.pass_time(3_599_000)
     assert cluster.state()[0] == 2
 
@@ -253,7 +469,7 @@ def test_automatic_balancing_avoids_a_replaced_leader_for_an_hour():
 
 @pytest.mark.parametrize("is_waiting", [False, True])
 def test_a_leader_that_must_yield_skips_a_replaced_leader(is_waiting):
-    cluster = replaced_and_back_in_sync()
+    cluster = with_replaced_leader()
     cluster.create("u", (2, 1, 3), (2, 4, 3))
     cluster.create("pair", (2, 1))
     cluster.create("needs-2", (3, 2, 4))
@@ -271,7 +487,7 @@ def test_a_leader_that_must_yield_skips_a_replaced_leader(is_waiting):
 
 
 def test_an_operator_can_elect_a_replaced_leader():
-    cluster = replaced_and_back_in_sync()
+    cluster = with_replaced_leader()
 
     cluster.node.call(topics.ElectLeadersRequest())
 
@@ -281,9 +497,20 @@ def test_an_operator_can_elect_a_replaced_leader():
 def test_expired_replacements_are_forgotten():
     replaced = ReplacedLeaders()
     for hour in range(5):
-        replaced.add(Replacement(hour, [(b"a", hour), (b"b", hour)]), hour * 3_600_000)
+        replaced.add(Replacement(hour, [(b"a", hour)], [(b"b", hour)], None), hour * 3_600_000)
 
-    assert (len(replaced._blocked_until_ms), len(replaced._avoided_until_ms)) == (2, 1)
+    assert (len(replaced._moves), len(replaced._brokers)) == (2, 1)
+
+
+def test_a_heartbeat_frees_the_image_of_an_expired_replacement():
+    cluster = with_replaced_leader()
+    replaced = cluster.node.controller._leadership.sessions.replaced_leaders
+    cluster.node.pass_time(3_600_000)
+    assert replaced._brokers
+
+    cluster.run(1)
+
+    assert not replaced._brokers
 
 
 # ---- delayed shutdowns
