@@ -8,8 +8,9 @@
     histories.py          the events, and how a seed draws them
     early_fencing.py      crashes that the controller can detect, and when it must fence early
     sick_brokers.py       when it must replace an unreachable leader, or delay a shutdown
+    broker_faults.py      hung disks, power losses and one-way cuts, compared with a controller that only waits
 
-Only `quorum.py` and the last two know the engine. The others use requests and records alone.
+Only `quorum.py` and the last three know the engine. The others use requests and records alone.
 
 `python -m tests.controller.model --count 5000` runs fresh histories; `--seed N --trace` narrates one.
 """

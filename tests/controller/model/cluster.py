@@ -74,6 +74,8 @@ class Cluster:
     partitions: dict[tuple[str, int], Partition] = attrs.Factory(dict)
     configs: dict[tuple[str, str], str] = attrs.Factory(dict)
     has_elr: bool = False
+    replaced: set[int] = attrs.field(factory=set, eq=False)
+    """The brokers that the active controller has replaced as unreachable. No record shows them."""
 
     def copy(self) -> "Cluster":
         return Cluster(
@@ -82,6 +84,7 @@ class Cluster:
             {key: one.copy() for key, one in self.partitions.items()},
             dict(self.configs),
             self.has_elr,
+            set(self.replaced),
         )
 
     def topic_id(self, name: str) -> UUID:
@@ -102,6 +105,10 @@ class Cluster:
     def unmarked(self, broker_ids) -> list[int]:
         """Those that are not marked to lead last."""
         return [id for id in broker_ids if not self.marked(LEADS_LAST, [id])]
+
+    def first_choice(self, broker_ids: list[int]) -> int:
+        """The broker that a clean election chooses among these."""
+        return ([id for id in self.unmarked(broker_ids) if id not in self.replaced] or broker_ids)[0]
 
     def is_active(self, broker_id: int) -> bool:
         broker = self.brokers.get(broker_id)

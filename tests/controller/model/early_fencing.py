@@ -40,6 +40,12 @@ def lose_broker(deployment: Deployment) -> None:
     for host in rebooted:
         network.fetches[host.id] = Connection()
     is_killed = rng.random() < 0.8
+    cut = rng.choice([None, None, None, None, "probes", "fetches"])
+    if cut == "fetches" and survivors:
+        deployment.say(f"  broker {survivors[0].id} sends heartbeats, but gets no metadata")
+        network.heartbeat(survivors.pop(0).id)
+    elif cut == "probes":
+        deployment.say(f"  the controller cannot reach broker {victim.id}")
     deployment.say(f"  broker {victim.id} {'is killed' if is_killed else 'loses its connections'}")
     if is_killed:
         victim.stop(cleanly=False)
@@ -47,8 +53,11 @@ def lose_broker(deployment: Deployment) -> None:
         network.kill(victim.id)
     else:
         network.disconnect(victim.id)
+    if cut == "probes":
+        network.ports |= dict.fromkeys(ports_of(victim.id), PortState.UNKNOWN)
 
-    expected = is_killed and may_fence_early(deployment.cluster, victim.id, {host.id for host in survivors})
+    is_refused = is_killed and cut != "probes"
+    expected = is_refused and may_fence_early(deployment.cluster, victim.id, {host.id for host in survivors})
     exchange(deployment, network, survivors + rebooted)
     is_fenced = deployment.cluster.brokers[victim.id].fenced
     assert is_fenced == expected, f"broker {victim.id} is {'' if is_fenced else 'not '}fenced early"

@@ -16,7 +16,7 @@ from quorate.metadata.image import topics as image_topics
 from quorate.metadata.protocol import brokers, configs, features, topics
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
-from tests.controller.model import early_fencing, sick_brokers
+from tests.controller.model import broker_faults, early_fencing, sick_brokers
 from tests.controller.model.cluster import ALL_TOPICS, LEADS_LAST, MIN_ISR, NO_REPLICAS, UNCLEAN, Partition
 from tests.controller.model.deployment import Deployment, Host, directory
 from tests.controller.model.plain_controller import without
@@ -62,6 +62,7 @@ def run(
             history.weights[History.switch_mark] = 20
         if has_sick_brokers:
             history.weights |= {sick_brokers.drop_followers: 12, sick_brokers.stop_brokers: 8}
+            history.weights |= {broker_faults.hang_disks: 12, broker_faults.cut_links: 6}
             history.factor = 3
         history.run()
     return history.deployment.quorum.committed_log
@@ -359,10 +360,10 @@ class History:
 
     def switch_mark(self) -> None:
         mark = self.rng.choice([LEADS_LAST, LEADS_LAST, LEADS_LAST, NO_REPLICAS])
-        id = self.rng.choice([*self.deployment.hosts])
-        self.set_config(
-            ALL_TOPICS, f"{mark}{id}", None if self.deployment.cluster.marked(mark, [id]) else "true"
-        )
+        id, before = self.rng.choice([*self.deployment.hosts]), self.deployment.cluster.copy()
+        self.set_config(ALL_TOPICS, f"{mark}{id}", None if before.marked(mark, [id]) else "true")
+        if not self.deployment.is_turbulent:
+            sick_brokers.check_only_leaders_changed(before, self.deployment.cluster, "a mark")
 
     def set_config(self, topic: str, key: str, value: str | None) -> None:
         operation = _DELETE if value is None else _SET

@@ -28,6 +28,14 @@ def needs(cluster: Cluster, partition: Partition, broker_id: int, stuck: list[in
     return stops_writes and has_enough_replicas and bool(may_join)
 
 
+def check_only_the_leader_changed(before: Partition, after: Partition, cause: str) -> None:
+    """Quorate moves leaderships where Kafka would wait. Every replica must keep what entitles it to lead."""
+    kept = ("replicas", "isr", "eligible", "removing", "adding", "is_recovering")
+    assert all(getattr(before, name) == getattr(after, name) for name in kept), (
+        f"{cause} has changed more than the leader: {before} became {after}"
+    )
+
+
 class Laws:
     """Follows the committed log."""
 
@@ -40,6 +48,8 @@ class Laws:
         self.delays_shutdowns = False
         self.asked_to_stop: set[int] = set()
         """The brokers that have asked for a shutdown under `shutdown.delay.ms`."""
+        self.dropping: set[int] = set()
+        """The leaders that are asking to drop followers, and may therefore be replaced."""
         self._serves = serves
         self._marks = marks
         self._left: list[int] = []
@@ -50,12 +60,13 @@ class Laws:
     def holders(self, one: Partition) -> set[int]:
         return self.complete[one.topic, one.index]
 
-    def produce(self) -> None:
+    def produce(self, replicates: Callable[[Partition], bool] = lambda _: True) -> None:
         """Commits a message wherever the whole ISR fetches and is large enough. The other replicas lack it."""
         for one in self.cluster.partitions.values():
             needed = min(self.cluster.min_isr(one.topic), len(one.replicas))
             can_commit = one.leader != NO_LEADER and not one.is_recovering and len(one.isr) >= needed
-            if can_commit and all(id in self.holders(one) and self._serves(one, id) for id in one.isr):
+            is_complete = all(id in self.holders(one) and self._serves(one, id) for id in one.isr)
+            if can_commit and is_complete and replicates(one):
                 self.holders(one).intersection_update(one.isr)
 
     def lose_messages(self, broker_id: int, where: Callable[[Partition], bool] = lambda _: True) -> None:
@@ -76,6 +87,7 @@ class Laws:
     def on_failover(self) -> None:
         """The image does not tell the next controller which of two fenced brokers was first."""
         self._left = []
+        self.cluster.replaced.clear()
 
     def on_committed(self, batch: list) -> None:
         cluster = self.cluster
@@ -135,9 +147,11 @@ class Laws:
             return
         assert self.cluster.may_lead(one, one.leader), f"a replica that cannot lead was elected: {one}"
         self._marks["an eligible replica is elected"] += not before.isr and one.leader in before.eligible
-        if self.cluster.marked(LEADS_LAST, [one.leader]) and not self.unclean_elections_requested:
+        if before.leader in self.dropping and before.leader in one.replicas:
+            check_only_the_leader_changed(before, one, "a replacement")
+        elif self.cluster.marked(LEADS_LAST, [one.leader]) and not self.unclean_elections_requested:
             others = [id for id in self.cluster.unmarked(one.isr) if self.cluster.may_lead(one, id)]
-            others = without(others, *self.asked_to_stop)
+            others = without(others, *self.asked_to_stop, *self.cluster.replaced)
             assert not others, f"a marked broker was elected instead of {others}: {one}"
             self._marks["a marked broker leads as the last resort"] += 1
 

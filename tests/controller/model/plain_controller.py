@@ -69,6 +69,7 @@ class PlainController:
 
     def fail_over(self) -> None:
         """A new controller checks every ISR that has an inactive member."""
+        self.cluster.replaced.clear()
         for one in self.cluster.partitions.values():
             if not all(map(self.cluster.is_active, one.isr)):
                 self._change(one)
@@ -156,8 +157,12 @@ class PlainController:
                         one, isr=[*members], is_recovering=wanted.leader_recovery_state == RECOVERING
                     )
 
-    def replace_leader(self, partition: Partition) -> None:
-        self._change(partition, isr=without(partition.isr, partition.leader))
+    def move_leader(self, partition: Partition, candidates: list[int]) -> None:
+        leader = self.cluster.first_choice([id for id in partition.replicas if id in candidates])
+        self._change(partition, leader=leader)
+
+    def shrink(self, partition: Partition, isr: list[int]) -> None:
+        self._change(partition, isr=isr)
 
     def _assign_to_directories(self, request) -> None:
         cluster, id = self.cluster, request.broker_id
@@ -191,7 +196,7 @@ class PlainController:
             ):
                 return
             directories = {id: self._directory_on(id) for id in replicas}
-            leader = (cluster.unmarked(isr) or isr)[0]
+            leader = cluster.first_choice(isr)
             created[topic.name, index] = Partition(topic.name, index, replicas, directories, isr, leader)
         cluster.topics[topic_id] = topic.name
         cluster.partitions |= created
@@ -324,9 +329,7 @@ class PlainController:
             id for id in one.last_leader[:1] if id in able and self.cluster.has_elr and not one.candidates
         ]
         if complete:
-            one.leader = (
-                one.leader if one.leader in complete else (self.cluster.unmarked(complete) or complete)[0]
-            )
+            one.leader = one.leader if one.leader in complete else self.cluster.first_choice(complete)
             if not one.isr:
                 one.isr = [one.leader]
                 commits_alone = not self.cluster.has_elr or self._min_isr(one) <= 1

@@ -10,6 +10,7 @@ import attrs
 from quorate.controller.engine.early_fencing import evidence
 from quorate.controller.handlers import (
     alter_partition,
+    context,
     decisions,
     elections,
     eligible_leaders,
@@ -18,6 +19,7 @@ from quorate.controller.handlers import (
     missing_disks,
     partition_change,
     registration,
+    replaced_leaders,
     scans,
     shutdown_check,
 )
@@ -36,6 +38,7 @@ class Bug:
     def planted(self):
         source, namespace = textwrap.dedent(inspect.getsource(self.function)), {}
         assert source.count(self.right) == 1, f"{self.function.__qualname__} has changed: plant its bug anew"
+        source = source.removeprefix("@property\n")
         exec(source.replace(self.right, self.wrong), self.function.__globals__, namespace)
         code, self.function.__code__ = self.function.__code__, namespace[self.function.__name__].__code__
         try:
@@ -116,6 +119,22 @@ SICK_BROKER_BUGS = {
     ),
     "a replacement also writes the shrink": Bug(
         alter_partition._replace_leader, "reject(", "RequestRejected(", 0
+    ),
+    "a replacement removes the old leader from the ISR": Bug(
+        alter_partition._replace_leader, "Target(leader=", "Target(isr=followers, leader=", 0
+    ),
+    "the leadership never returns": Bug(alter_partition._return_leadership, "if is_too_small", "if False", 0),
+    "the leadership returns again and again": Bug(
+        replaced_leaders.ReplacedLeaders.add, "_Move(now_ms, None)", "_Move(now_ms, replacement.broker_id)", 0
+    ),
+    "a broker that was passed over is dropped": Bug(
+        replaced_leaders.ReplacedLeaders.displaced, "return passed_over", "return []", 0
+    ),
+    "a replaced broker gets leaderships that it would not have had": Bug(
+        replaced_leaders.ReplacedLeaders.displaced, "old is None or old.leader != partition.leader", "True", 0
+    ),
+    "a failover elects a replaced broker": Bug(
+        context.Context.leads_last.fget, " | self.replaced_brokers", "", 0
     ),
     "replacements are not limited": Bug(
         alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 25

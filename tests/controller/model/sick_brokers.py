@@ -7,20 +7,20 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers
-from tests.controller.model.cluster import ALL_TOPICS, LEADS_LAST, MIN_ISR, Partition
+from tests.controller.model.cluster import ALL_TOPICS, LEADS_LAST, MIN_ISR, Cluster, Partition
 from tests.controller.model.deployment import Deployment, Host
 from tests.controller.model.early_fencing import connected, exchange
-from tests.controller.model.laws import needs
+from tests.controller.model.laws import check_only_the_leader_changed, needs
 from tests.controller.model.plain_controller import without
 from tests.controller.probed_brokers import Connection
 
-_REPLACE = "quorate.guard.replace.unreachable.leader.prefix.t"
+REPLACE = "quorate.guard.replace.unreachable.leader.prefix.t"
 _DELAY = "quorate.guard.shutdown.delay.ms"
 _DELAY_MS = 20_000
 _HOUR_MS = 3_600_000
 
 
-def _prepare(history) -> list[Host]:
+def prepare(history) -> list[Host]:
     """Often repairs the cluster, because both rules need large ISRs. Returns the active brokers with data."""
     deployment = history.deployment
     if deployment.is_turbulent:
@@ -32,21 +32,21 @@ def _prepare(history) -> list[Host]:
             if not host.is_running or host.is_cut_off:
                 history.start(host)
         deployment.settle()
-        _catch_up(deployment)
+        catch_up(deployment)
     deployment.settle()
     deployment.produce()
-    return [host for host in _active_hosts(deployment) if not host.is_lightweight]
+    return [host for host in active_hosts(deployment) if not host.is_lightweight]
 
 
-def _active_hosts(deployment: Deployment) -> list[Host]:
+def active_hosts(deployment: Deployment) -> list[Host]:
     return [host for host in deployment.hosts.values() if deployment.cluster.is_active(host.id)]
 
 
-def _request(deployment: Deployment, leader: Host, isr_of) -> brokers.AlterPartitionRequest:
-    """Returns a request for all partitions that the broker leads, each as a topic of its own."""
+def alter_isrs(deployment: Deployment, leader: Host, isr_of) -> brokers.AlterPartitionRequest:
+    """Returns a request for the broker's partitions for which `isr_of` has an ISR, each as a topic of its own."""
     cluster, altered = deployment.cluster, []
     for partition in cluster.partitions.values():
-        if partition.leader == leader.id and deployment.serves(partition, leader.id):
+        if partition.leader == leader.id and deployment.serves(partition, leader.id) and isr_of(partition):
             members = [
                 brokers.BrokerState(broker_id=id, broker_epoch=cluster.brokers[id].epoch)
                 for id in isr_of(partition)
@@ -64,17 +64,17 @@ def _request(deployment: Deployment, leader: Host, isr_of) -> brokers.AlterParti
     )
 
 
-def _catch_up(deployment: Deployment) -> None:
+def catch_up(deployment: Deployment) -> None:
     def full_isr(partition: Partition) -> list[int]:
-        fetching = [host.id for host in _active_hosts(deployment) if not host.wants_to_stop]
+        fetching = [host.id for host in active_hosts(deployment) if not host.wants_to_stop]
         outside = without(partition.replicas, *partition.isr)
         joining = [id for id in outside if id in fetching and deployment.serves(partition, id)]
         deployment.laws.holders(partition).update(joining)
         return partition.isr + joining
 
-    for host in _active_hosts(deployment):
+    for host in active_hosts(deployment):
         if host.epoch is not None and not host.is_lightweight:
-            deployment.send(_request(deployment, host, full_isr))
+            deployment.send(alter_isrs(deployment, host, full_isr))
 
 
 # ---- unreachable leaders
@@ -82,25 +82,31 @@ def _catch_up(deployment: Deployment) -> None:
 
 def drop_followers(history) -> None:
     deployment = history.deployment
-    if not _prepare(history):
+    if not prepare(history):
         return
-    history.set_config(ALL_TOPICS, _REPLACE, "true")
-    replaced: dict[str, int] = {}
-    for _ in range(2):
+    history.set_config(ALL_TOPICS, REPLACE, "true")
+    replaced: dict[str, int | None] = {}
+    """The replaced leader of each partition, or None once it has got the leadership back."""
+    for _ in range(3):
         if not deployment.silent_brokers():
             _drop_once(history, replaced)
         if not deployment.silent_brokers():
-            _catch_up(deployment)
-    history.set_config(ALL_TOPICS, _REPLACE, None)
+            catch_up(deployment)
+    history.set_config(ALL_TOPICS, REPLACE, None)
     with deployment.turbulence():
         deployment.is_turbulent = (
             False  # the plain controller knows neither the sessions nor the replacements
         )
-        for broker_id in set(replaced.values()):
+        for broker_id in sorted(deployment.cluster.replaced):
             _check_balancing_avoids(history, broker_id)
-    if replaced:
-        deployment.quorum.node.now_ms += _HOUR_MS
-        deployment.quorum.finish()
+    forget_replacements(deployment)
+
+
+def forget_replacements(deployment: Deployment) -> None:
+    deployment.quorum.node.now_ms += _HOUR_MS
+    deployment.quorum.finish()
+    deployment.cluster.replaced.clear()
+    deployment.plain.cluster.replaced.clear()
 
 
 def _check_balancing_avoids(history, broker_id: int) -> None:
@@ -112,15 +118,15 @@ def _check_balancing_avoids(history, broker_id: int) -> None:
     assert all(partition.leader != broker_id for partition in others), "balancing has undone a replacement"
 
 
-def _drop_once(history, replaced: dict[str, int]) -> None:
+def _drop_once(history, replaced: dict) -> None:
     """A leader drops all followers. Some may just have lost power, and their unflushed messages."""
     deployment, rng, quorum = history.deployment, history.rng, history.deployment.quorum
     deployment.settle()
-    hosts = _active_hosts(deployment)
+    hosts = active_hosts(deployment)
     leaders = {partition.leader for partition in deployment.cluster.partitions.values() if partition.isr[2:]}
     leader = rng.choice([host for host in hosts if host.id in leaders] or hosts)
     network = connected(deployment, hosts)
-    request = _request(deployment, leader, lambda _: [leader.id])
+    request = alter_isrs(deployment, leader, lambda _: [leader.id])
     unpowered = history.some(without(hosts, leader), rng.choice([0, 0, 0.5, 1]))
     survivors, rebooted = without(hosts, *unpowered), history.some(unpowered)
     deployment.say(f"  {request}; without power: {[host.id for host in unpowered]}")
@@ -130,13 +136,16 @@ def _drop_once(history, replaced: dict[str, int]) -> None:
     for host in rebooted:
         network.fetches[host.id] = Connection()
 
+    deployment.laws.dropping = {leader.id}
     token = quorum.submit(request)
     quorum.finish()
     if quorum.response(token) is None and rng.random() < 0.5:
         interruption = rng.choice(
             [history.reassign, history.change_config, history.fail_over, history.elect_leaders]
         )
+        deployment.laws.dropping = set()
         interruption()
+        deployment.laws.dropping = {leader.id}
         if network.node is not quorum.node:
             replaced.clear()
             network, rebooted = connected(deployment, survivors), []
@@ -145,10 +154,11 @@ def _drop_once(history, replaced: dict[str, int]) -> None:
     exchange(deployment, network, survivors + rebooted)
     quorum.pass_time(2_000)
     quorum.finish()
+    deployment.laws.dropping = set()
     _compare(deployment, request, quorum.response(token), {host.id for host in survivors}, replaced)
 
 
-def _compare(deployment: Deployment, request, response, alive: set[int], replaced: dict[str, int]) -> None:
+def _compare(deployment: Deployment, request, response, alive: set[int], replaced: dict) -> None:
     """Decides each partition on the plain controller, which has not seen the request yet."""
     assert response is not None, "a request is held for more than two seconds"
     model = deployment.plain.cluster
@@ -157,7 +167,7 @@ def _compare(deployment: Deployment, request, response, alive: set[int], replace
         key = model.topics[topic.topic_id], proposal.partition_index
         before, after = model.partitions[key], deployment.cluster.partitions[key]
         followers = without(before.isr, request.broker_id)
-        if after.leader != before.leader:
+        if after.leader not in (before.leader, replaced.get(before.name)):  # a return needs no barrier
             assert after.leader in deployment.laws.holders(after), (
                 f"an incomplete replica was elected: {after}"
             )
@@ -165,18 +175,24 @@ def _compare(deployment: Deployment, request, response, alive: set[int], replace
         is_current = before.partition_epoch == proposal.partition_epoch
         is_replaced = is_candidate and is_current and alive >= set(followers) and before.name not in replaced
         error = result.partitions[0].error_code
-        assert is_replaced == (error is ErrorCode.new_leader_elected), (
+        returns = is_current and replaced.get(before.name) in followers
+        assert (is_replaced or returns) == (error is ErrorCode.new_leader_elected), (
             f"the leader of {before} gets {error.name}"
         )
         if is_replaced:
             replaced[before.name] = request.broker_id
-            deployment.plain.replace_leader(before)
+            deployment.plain.move_leader(before, followers)
+        elif returns:
+            deployment.plain.move_leader(before, [replaced[before.name]])
+            replaced[before.name] = None
         else:
             deployment.plain.handle(attrs.evolve(request, topics=(topic,)), response)
         deployment.marks["a leader is replaced" if is_replaced else "a replacement is withheld"] += (
             is_candidate
         )
         assert after == model.partitions[key], f"the model has {model.partitions[key]}, not {after}"
+    for cluster in (model, deployment.cluster):
+        cluster.replaced.update(filter(None, replaced.values()))
 
 
 # ---- delayed shutdowns
@@ -185,7 +201,7 @@ def _compare(deployment: Deployment, request, response, alive: set[int], replace
 def stop_brokers(history) -> None:
     """Brokers ask to stop, while others return. `Laws` judges each consent."""
     deployment, rng = history.deployment, history.rng
-    hosts = _prepare(history)
+    hosts = prepare(history)
     if not hosts:
         return
     history.set_config(ALL_TOPICS, _DELAY, str(_DELAY_MS))
@@ -196,12 +212,15 @@ def stop_brokers(history) -> None:
             host.wants_to_stop = True
             deployment.laws.asked_to_stop.add(host.id)
             if not deployment.is_turbulent:
+                before = deployment.cluster.copy()
                 deployment.act(host)
                 _check_waiting(deployment, host, has_just_asked=True)
+                if deployment.cluster.is_active(host.id):
+                    check_only_leaders_changed(before, deployment.cluster, "a shutdown's wait")
         deployment.send_heartbeats()
         for _ in range(rng.randint(0, 3)):
             deployment.produce()
-            rng.choice([history.start, history.reassign, history.fail_over, lambda: _catch_up(deployment)])()
+            rng.choice([history.start, history.reassign, history.fail_over, lambda: catch_up(deployment)])()
             deployment.act(rng.choice(hosts))
         deployment.is_turbulent = False
         deployment.send_heartbeats()
@@ -214,14 +233,19 @@ def stop_brokers(history) -> None:
         deployment.quorum.pass_time(_DELAY_MS)
         deployment.send_heartbeats()
         deployment.quorum.finish()
-        assert not any(host.wants_to_stop for host in _active_hosts(deployment)), "a wait exceeds its limit"
+        assert not any(host.wants_to_stop for host in active_hosts(deployment)), "a wait exceeds its limit"
         history.set_config(ALL_TOPICS, _DELAY, None)
     deployment.laws.asked_to_stop.clear()
 
 
+def check_only_leaders_changed(before: Cluster, after: Cluster, cause: str) -> None:
+    for key, partition in before.partitions.items():
+        check_only_the_leader_changed(partition, after.partitions[key], cause)
+
+
 def _check_waiting(deployment: Deployment, host: Host, *, has_just_asked: bool) -> None:
     cluster = deployment.cluster
-    waiting = [other.id for other in _active_hosts(deployment) if other.wants_to_stop]
+    waiting = [other.id for other in active_hosts(deployment) if other.wants_to_stop]
     if host.id not in waiting:
         return
     deployment.marks["a shutdown is delayed"] += 1

@@ -57,6 +57,8 @@ def test_the_controller_replaces_leaders_and_delays_shutdowns_as_the_model_does(
     assert marks["a leader is replaced"]
     assert marks["a replacement is withheld"]
     assert marks["a shutdown is delayed"]
+    assert marks["a leadership returns"]
+    assert marks["the only healthy broker keeps the messages"]
 
 
 def test_a_fenced_leader_is_noticed_if_the_controller_overlooks_kafkas_voter(monkeypatch):

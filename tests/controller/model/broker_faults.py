@@ -1,0 +1,187 @@
+"""Hung disks, power losses and one-way cuts, on several brokers at once, with `replace.unreachable.leader` on.
+
+The same faults strike a *control*: the plain controller, which never replaces a leader, and so waits as Kafka's does.
+The leaders on each side ask for the ISRs that Kafka's brokers would. The real controller must not end worse.
+"""
+
+import contextlib
+
+import attrs
+
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.records import NO_LEADER
+from tests.controller.model.cluster import ALL_TOPICS, Partition
+from tests.controller.model.deployment import Deployment, Host
+from tests.controller.model.early_fencing import connected, exchange, may_fence_early
+from tests.controller.model.plain_controller import PlainController, without
+from tests.controller.model.sick_brokers import REPLACE, alter_isrs, forget_replacements, prepare
+
+_LAG_PERIODS = 4
+"""A replacement, a return and a shrink take three. The fourth must be quiet."""
+
+
+@attrs.define
+class _Faults:
+    """The brokers' faults, and their effect on both controllers. Heartbeats and metadata fetches continue."""
+
+    deployment: Deployment
+    hosts: list[Host]
+    control: PlainController
+    hung: set[int] = attrs.Factory(set)
+    """These brokers neither fetch nor serve fetches. As leaders they still drop their followers."""
+    stuck: set[int] = attrs.Factory(set)
+    """The hung brokers that do not even do that."""
+    cuts: set[tuple[int, int]] = attrs.Factory(set)
+    """The first broker of each pair cannot connect to the second."""
+
+    def in_sync(self, partition: Partition) -> list[int]:
+        """Returns the members of the ISR that keep up with its leader."""
+        leader = partition.leader
+        return [
+            id
+            for id in partition.isr
+            if id == leader or not (self.hung & {id, leader} or (id, leader) in self.cuts)
+        ]
+
+    def pass_lag_period(self) -> bool:
+        """Each leader drops the followers that lag. Returns whether any had to."""
+        rng, has_dropped = self.deployment.rng, False
+        for host in rng.sample(self.hosts, len(self.hosts)):
+            if host.is_running and host.id not in self.stuck:
+                if rng.random() < 0.2:
+                    self._drop(host, only_hung=True)  # the others have fetched a little longer
+                has_dropped |= self._drop(host, only_hung=False)
+                self.deployment.laws.produce(lambda partition: self.in_sync(partition) == partition.isr)
+        return has_dropped
+
+    def _drop(self, leader: Host, *, only_hung: bool) -> bool:
+        def smaller_isr(partition: Partition) -> list[int] | None:
+            staying = self.in_sync(partition)
+            isr = [id for id in partition.isr if id in staying or (only_hung and id not in self.hung)]
+            return isr if isr != partition.isr else None
+
+        for partition in [*self.control.cluster.partitions.values()]:
+            if partition.leader == leader.id and (isr := smaller_isr(partition)):
+                self.control.shrink(partition, isr)
+        request = alter_isrs(self.deployment, leader, smaller_isr)
+        if request.topics:
+            self._send(request)
+        return bool(request.topics)
+
+    def _send(self, request) -> None:
+        deployment, quorum = self.deployment, self.deployment.quorum
+        cluster, running = deployment.cluster, [host for host in self.hosts if host.is_running]
+        network = connected(deployment, running)
+        counters = quorum.node.controller.counters
+        replaced_before = counters.leaders_replaced
+        deployment.say(f"  {request}")
+        deployment.laws.dropping = {request.broker_id}
+        token = quorum.submit(request)
+        quorum.finish()
+        exchange(deployment, network, running)
+        deployment.laws.dropping = set()
+        errors = [topic.partitions[0].error_code for topic in quorum.response(token).topics]
+        replacements = counters.leaders_replaced - replaced_before
+        deployment.marks["a leadership returns"] += errors.count(ErrorCode.new_leader_elected) - replacements
+        if replacements:
+            cluster.replaced.add(request.broker_id)
+
+    def reset(self, hosts: list[Host]) -> None:
+        """The hosts lose power, or their brokers are killed first. Their unflushed messages are lost."""
+        deployment = self.deployment
+        running = [host for host in self.hosts if host.is_running]
+        network, before = connected(deployment, running), deployment.cluster.copy()
+        is_killed = deployment.rng.random() < 0.5
+        for host in hosts:
+            deployment.say(f"  broker {host.id} {'is killed, and ' * is_killed}loses power")
+            host.stop(cleanly=False)
+            deployment.laws.lose_messages(host.id)
+            if is_killed:
+                network.kill(host.id)
+        survivors = without(running, *hosts)
+        exchange(deployment, network, survivors)
+        for host in hosts:
+            may_be_early = is_killed and may_fence_early(before, host.id, {other.id for other in survivors})
+            assert may_be_early or deployment.cluster.is_active(host.id), f"broker {host.id} is fenced early"
+            self.control.fence(host.id)
+        while deployment.silent_brokers():
+            deployment.expire_sessions()
+        for partition in deployment.cluster.partitions.values():
+            self._check_failover(before.partitions[partition.topic, partition.index], partition)
+
+    def _check_failover(self, before: Partition, after: Partition) -> None:
+        cluster = self.deployment.cluster
+        if after.leader not in (before.leader, NO_LEADER) and after.leader in before.isr:
+            expected = cluster.first_choice([id for id in after.replicas if id in after.isr])
+            is_as_good = cluster.first_choice([after.leader, expected]) == after.leader
+            assert is_as_good, f"a broker that leads last was elected instead of {expected}: {after}"
+
+    def pairs(self) -> list[tuple[Partition, Partition]]:
+        """Returns each partition under the real controller, and under the control."""
+        control = self.control.cluster.partitions
+        return [(real, control[key]) for key, real in self.deployment.cluster.partitions.items()]
+
+    def settle(self) -> None:
+        """Passes lag periods until no leader asks. A partition without writes then has the control's leader."""
+        assert not all(self.pass_lag_period() for _ in range(_LAG_PERIODS)), "the leadership never rests"
+        for real, control in self.pairs():
+            accepts_writes = len(real.isr) >= max(2, self.deployment.cluster.min_isr(real.topic))
+            assert accepts_writes or control.leader in (*real.isr, real.leader), (
+                f"a wrong guess ends with {real}, and waiting with {control}"
+            )
+
+
+@contextlib.contextmanager
+def _guarded(history, hosts: list[Host]):
+    deployment = history.deployment
+    history.set_config(ALL_TOPICS, REPLACE, "true")
+    with deployment.turbulence():
+        deployment.is_turbulent = False  # the plain controller is not told of the replacements
+        yield _Faults(deployment, hosts, PlainController(deployment.cluster.copy()))
+        history.set_config(ALL_TOPICS, REPLACE, None)
+    forget_replacements(deployment)
+
+
+def hang_disks(history) -> None:
+    """One broker stays healthy. The disks of the others hang, and they are reset, alone or together."""
+    hosts, rng, deployment = prepare(history), history.rng, history.deployment
+    if len(hosts) < 3:
+        return
+    healthy, *sick = rng.sample(hosts, len(hosts))
+    with _guarded(history, hosts) as faults:
+        faults.hung = {host.id for host in sick}
+        faults.stuck = set(history.some(sorted(faults.hung), rng.choice([0, 0, 0.5, 1])))
+        deployment.say(f"  the disks of {faults.hung} hang; {faults.stuck} ask for nothing")
+        if not faults.stuck and rng.random() < 0.3:
+            faults.settle()
+        while sick:
+            for _ in range(rng.choice([0, 1, 1, 2, 3])):
+                faults.pass_lag_period()
+            count = rng.choice([1, 1, 2])
+            faults.reset(sick[:count])
+            del sick[:count]
+        for real, control in faults.pairs():
+            if (control.leader, control.is_recovering) == (healthy.id, False):
+                assert (real.leader, real.is_recovering) == (healthy.id, False), (
+                    f"a replacement has cost the messages of {real}; waiting ends with {control}"
+                )
+                deployment.marks["the only healthy broker keeps the messages"] += 1
+        for host in hosts:
+            history.start(host)
+
+
+def cut_links(history) -> None:
+    """One or two brokers cannot be reached, or cannot reach the others. Single links may fail too."""
+    hosts, rng, deployment = prepare(history), history.rng, history.deployment
+    if len(hosts) < 3:
+        return
+    ids = [host.id for host in hosts]
+    with _guarded(history, hosts) as faults:
+        for id in rng.sample(ids, rng.choice([1, 1, 2])):
+            inbound, outbound = {(other, id) for other in ids}, {(id, other) for other in ids}
+            faults.cuts |= rng.choice([inbound, inbound, outbound, inbound | outbound])
+        faults.cuts |= {tuple(rng.sample(ids, 2)) for _ in range(rng.choice([0, 0, 1, 2]))}
+        deployment.say(f"  these connections fail: {sorted(faults.cuts)}")
+        faults.settle()
+        if rng.random() < 0.5:
+            faults.reset(rng.sample(hosts, rng.choice([1, 2])))
