@@ -10,6 +10,7 @@
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
     contest      six programs contend for a lock of the library, suffer faults and end, on our and Apache's servers
     mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and two Quorate voters, and static
+    brokers      Kafka brokers under overlapping faults, on each release and in a mixed quorum
     sweep        each line of one voter's file is wrong in turn, beside Kafka's voters and beside our own
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers, and are recovered in spite of mishaps
@@ -33,12 +34,14 @@ import attrs
 
 from tests.e2e.disasters.drawing import SERIES
 from tests.e2e.drawn_runs import DECK
+from tests.e2e.java.artifacts import VERSIONS
 
 SEEDS: Final = 10_000
 FUZZ_SECONDS: Final = 300.0
 FAULT_MINUTES: Final = 10.0
 KAFKA_PARTS: Final = ("whole", "kills")
 _ZOOKEEPERS: Final = ("quorate", "apache")
+_BROKER_SETUPS: Final = ((), ("--kafka", VERSIONS[0]), ("--controllers", "mixed", "--extra-moves", "2"))
 _LAST_SEED: Final = 2**31
 
 
@@ -74,6 +77,7 @@ def matrix(
     contest = ("tests.e2e.contest", "--heavy", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed_quorums = (("--ours", "1"), ("--ours", "2"), ("--static",))
+    brokers = ("tests.e2e.broker_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     sweep = (sys.executable, "-m", "tests.e2e.sweep")
     offline = ("tests.e2e.offline", "--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     series = ("--seed", str(first_seed - first_seed % SERIES), "--count", str(clusters * SERIES // DECK))
@@ -105,6 +109,7 @@ def matrix(
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
         *[Run((sys.executable, "-m", *contest, "--server", name)) for name in _ZOOKEEPERS if fault_minutes],
         *[Run((sys.executable, "-m", *mixed, *quorum)) for quorum in mixed_quorums if fault_minutes],
+        *[Run((sys.executable, "-m", *brokers, *setup)) for setup in _BROKER_SETUPS if fault_minutes],
         *[Run((*sweep, "--others", kind)) for kind in ("kafka", "quorate") if fault_minutes],
         *[Run((sys.executable, "-m", *words)) for words in (offline, disasters) if clusters],
         *[

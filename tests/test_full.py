@@ -28,7 +28,8 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
         overload,
         *with_kafka,
     ) = full.matrix(first_seed=3, seeds=2_000)
-    contest, on_apache, one_of_ours, two_of_ours, swaps, sweep, own_sweep, *later = with_kafka
+    contest, on_apache, one_of_ours, two_of_ours, swaps, *later = with_kafka
+    brokers, old_brokers, moves, sweep, own_sweep, *later = later
     offline, disasters, *suites, zookeeper, kubernetes = later
 
     assert tests.words == (sys.executable, "-m", "pytest")
@@ -48,6 +49,9 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert one_of_ours.words[2:] == ("tests.e2e.mixed", "--minutes", "10", "--seed", "3", "--ours", "1")
     assert two_of_ours.words == (*one_of_ours.words[:-1], "2")
     assert swaps.words == (*one_of_ours.words[:-2], "--static")
+    assert brokers.words[2:] == ("tests.e2e.broker_faults", "--minutes", "10", "--seed", "3")
+    assert old_brokers.words == (*brokers.words, "--kafka", "3.9.2")
+    assert moves.words == (*brokers.words, "--controllers", "mixed", "--extra-moves", "2")
     assert sweep.words[2:] == ("tests.e2e.sweep", "--others", "kafka")
     assert own_sweep.words == (*sweep.words[:-1], "quorate")
     assert offline.words[2:] == ("tests.e2e.offline", "--seed", "0", "--count", "12")

@@ -4,6 +4,7 @@ A killed process refuses connections, and a proxy that discards bytes still ackn
 probes. Only dropped packets show what real networks cause: hanging connects, and TCP's exponential backoff.
 """
 
+import collections
 import contextlib
 import itertools
 import os
@@ -33,8 +34,10 @@ table inet faults {
     set silent_input { type inet_service; flags interval; }
     set silent_output { type inet_service; flags interval; }
     set forgotten { type inet_service . inet_service; flags dynamic; size 1000000; }
+    set cut { type mark . inet_service; }
     chain input {
         type filter hook input priority 0;
+        meta mark . tcp dport @cut drop
         tcp dport @silent_input drop
         tcp sport @silent_input drop
         tcp flags & syn == syn delete @forgotten { tcp sport . tcp dport }
@@ -55,6 +58,7 @@ class Firewall:
     def __init__(self) -> None:
         _nft(_RULES)
         self._hooks = itertools.cycle(("input", "output"))
+        self._cuts = collections.Counter[str]()
 
     @contextlib.contextmanager
     def dropping(self, ports: Collection[int] | None = None, *, hook: str | None = None) -> Iterator[None]:
@@ -70,6 +74,18 @@ class Firewall:
             yield
         finally:
             _change_set("delete", name, elements)
+
+    @contextlib.contextmanager
+    def cutting(self, marks: Collection[int], ports: Collection[int]) -> Iterator[None]:
+        """Drops what sockets with these marks (SO_MARK) send to these ports, within the block. Cuts may overlap."""
+        links = collections.Counter(f"{mark} . {port}" for mark in marks for port in ports)
+        _change_set("add", "cut", ", ".join(links.keys() - self._cuts.keys()))
+        self._cuts += links
+        try:
+            yield
+        finally:
+            self._cuts -= links
+            _change_set("delete", "cut", ", ".join(links.keys() - self._cuts.keys()))
 
     def forget(
         self, ports: Collection[int] | None = None, *, pid: int | None = None, spared: Collection[int] = ()

@@ -71,3 +71,28 @@ def test_an_outage_delays_a_connection_and_forgetting_silences_it() -> None:
             with pytest.raises(TimeoutError):
                 socket.create_connection(address, 0.1)
         assert is_silent(client)
+
+
+@pytest.mark.slow
+@in_own_namespace
+def test_a_cut_stops_only_marked_sockets_and_lasts_until_the_last_overlapping_cut_ends() -> None:
+    firewall = Firewall()
+    with contextlib.ExitStack() as stack:
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        address = listener.getsockname()
+
+        def connect(mark: int) -> tuple[socket.socket, socket.socket]:
+            client = stack.enter_context(socket.create_connection(address, 60))
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
+            server = stack.enter_context(listener.accept()[0])
+            server.settimeout(60)
+            return client, server
+
+        (cut, server_of_cut), (other, server_of_other) = connect(1), connect(2)
+        with firewall.cutting([1], [address[1]]):
+            with firewall.cutting([1, 3], [address[1]]):
+                other.sendall(b"passes")
+                assert server_of_other.recv(6) == b"passes"
+            cut.sendall(b"late")
+            assert is_silent(server_of_cut)
+        assert server_of_cut.recv(4) == b"late"

@@ -1,0 +1,69 @@
+"""The suite on real brokers: one short seed, and the planted bug."""
+
+import os
+import pathlib
+import re
+import subprocess
+import sys
+
+import pytest
+
+from tests import ROOT
+from tests.e2e.broker_faults import planted
+from tests.e2e.broker_faults.drawing import draw, round_text
+from tests.e2e.broker_faults.results import Result
+from tests.e2e.conftest import needs, skip
+from tests.rigs.namespaces import NoNamespaceError, namespace_prefix
+
+SHORT_SEED = 2176
+
+
+def run_suite(directory: pathlib.Path, *options: object) -> tuple[int, str, Result]:
+    """Returns the exit code, the output and the result of one round without repeats."""
+    for program in ("javac", "mvn", "gcc"):
+        needs(program)
+    try:
+        namespace_prefix(("nft", "list", "ruleset"))
+    except NoNamespaceError as error:
+        skip(f"it needs a network namespace and nftables: {error}")
+    options += ("--rounds", 1, "--repeats", 0, "--results", directory)
+    done = subprocess.run(
+        [sys.executable, "-m", "tests.e2e.broker_faults", *map(str, options)],
+        cwd=ROOT,
+        env=os.environ | {"TMPDIR": str(directory)},  # a failing seed keeps its directory
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+    )
+    stored = [Result.load(path) for path in directory.glob("*.json")]
+    assert len(stored) == 1, done.stdout
+    return done.returncode, done.stdout, stored[0]
+
+
+@pytest.mark.slow
+def test_unreachable_leader_whose_disk_then_hangs_loses_nothing(tmp_path: pathlib.Path) -> None:
+    """No host loses power, so no timing can excuse a loss."""
+    faults = "unreachable 1 at 0-14 s; mark 2 at 4-6 s; hung-disk 1 at 6-12 s"
+    assert round_text(draw(SHORT_SEED).rounds[0]) == faults
+
+    code, output, result = run_suite(tmp_path, "--seed", SHORT_SEED)
+
+    assert (code, result.problems) == (0, []), output
+    assert result.messages["committed in transactions"] > 0
+    assert result.rounds[0].outages[0].no_writes_s > 0, "the cut has had no effect"
+
+
+@pytest.mark.full
+def test_seed_of_planted_bug_passes_without_it(tmp_path: pathlib.Path) -> None:
+    code, output, result = run_suite(tmp_path, "--seed", planted.SEED)
+
+    assert (code, result.problems) == (0, []), output
+
+
+@pytest.mark.full
+def test_replacement_that_shrinks_the_isr_loses_messages(tmp_path: pathlib.Path) -> None:
+    code, output, _ = run_suite(tmp_path, "--planted")
+
+    assert code == 1, output
+    assert re.search(r"acknowledged messages are lost: .*orders-", output), output
