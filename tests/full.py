@@ -40,6 +40,7 @@ SEEDS: Final = 10_000
 FUZZ_SECONDS: Final = 300.0
 FAULT_MINUTES: Final = 10.0
 KAFKA_PARTS: Final = ("whole", "kills")
+_SIMULATOR_KINDS: Final = ("ensemble", "minority", "failover", "mixed", "drift", "static", "bootstrap")
 _ZOOKEEPERS: Final = ("quorate", "apache")
 _BROKER_SETUPS: Final = ((), ("--kafka", VERSIONS[0]), ("--controllers", "mixed", "--extra-moves", "2"))
 _LAST_SEED: Final = 2**31
@@ -87,13 +88,7 @@ def matrix(
     return (
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
         Run((*simulator, "--count", str(seeds))),
-        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "ensemble")),
-        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "minority")),
-        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "failover")),
-        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "mixed")),
-        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "drift")),
-        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "static")),
-        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "bootstrap")),
+        *[Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", kind)) for kind in _SIMULATOR_KINDS],
         Run(
             (
                 sys.executable,
