@@ -22,7 +22,7 @@ import attrs
 from quorate.admin.metadata_logs.swap_steps import Swap
 from quorate.metadata.files import RealFiles
 from quorate.metadata.records import TopicRecord
-from quorate.raft.log.layout import STAGED_META
+from quorate.raft.log.layout import LOCK
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.retired import HAND_BACK, TAKE_OVER
 from tests.admin.metadata_logs.swap_rig import DYNAMIC, STATIC, Host
@@ -62,17 +62,18 @@ def _taken_over(home: str, recording: str) -> Host:
 
 
 def _interrupt(host: Host, command: str, step: str) -> None:
-    """Stops a swap after its copy (`copied`), or after the point of no return (`decided`)."""
-    rename = RealFiles.rename
+    """Stops a swap after its copy (`copied`), or right after the point of no return (`decided`)."""
+    source = host.kafka if command == TAKE_OVER else host.quorate
+    make_directory = RealFiles.make_directory
 
-    def rename_unless_commit(files: RealFiles, source: pathlib.Path, target: pathlib.Path) -> None:
-        if source.name == STAGED_META:
+    def die_at_source_lock(files: RealFiles, path: pathlib.Path) -> None:
+        if path.resolve() == (source / LOCK).resolve():
             raise _Killed
-        rename(files, source, target)
+        make_directory(files, path)
 
     patches = {
         "copied": mock.patch.object(Swap, "commit", side_effect=_Killed),
-        "decided": mock.patch.object(RealFiles, "rename", rename_unless_commit),
+        "decided": mock.patch.object(RealFiles, "make_directory", die_at_source_lock),
     }
     with patches[step], contextlib.suppress(_Killed):
         host.swap(command)
