@@ -13,7 +13,7 @@ import attrs
 from quorate.controller.wording import listed, one_line
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
-from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
+from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
 
 _UNFINISHED_MIGRATION: Final = (MigrationState.PRE_MIGRATION, MigrationState.MIGRATION)
 COMBINED_MODE_REMEDY: Final = (
@@ -166,5 +166,7 @@ def _unsupported_level(feature: str, level: int) -> Incompatibility:
         why = f"Quorate leads only at levels {supported.lowest} to {supported.highest}"
         if level < supported.lowest:
             remedy = f"run `quorate features upgrade --feature {feature}={supported.lowest}`"
-    what = f"{one_line(feature)} is at level {level}."
+    what = (
+        f"{one_line(feature)} is at level {describe_level(level) if feature == METADATA_VERSION else level}."
+    )
     return Incompatibility("feature-level", VoterSeverity.NO_VOTE, what, why=why, remedy=remedy)

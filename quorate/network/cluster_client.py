@@ -3,7 +3,7 @@
 It starts from bootstrap addresses, of which one must respond. A write goes to the active controller. After
 NOT_CONTROLLER or a failed connection the client searches again, with exponential backoff, until the deadline. The
 search works with brokers and controllers of Quorate and of Kafka: by Metadata if supported, otherwise by
-DescribeCluster for controllers (KIP-919).
+DescribeCluster for controllers (KIP-919), or as in `old_quorum`.
 
 A request that was sent and got no response may have been executed. Reads are retried then. Writes are not,
 and raise `OutcomeUnknown`: a second CreateTopics would fail because the topic exists.
@@ -59,6 +59,10 @@ CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type."""
 _CANNOT_LIST: Final = "it may not have loaded any metadata yet, or its authorizer could not decide"
 _NEEDS_ALTER: Final = "a Kafka controller requires ALTER on the cluster (CLUSTER_AUTHORIZATION_FAILED)"
+_OLD_QUORUM: Final = (
+    "below metadata.version 3.7-IV0, a follower names the leader only with CLUSTER_ACTION, and the leader requires "
+    "DESCRIBE on the cluster; name all controllers"
+)
 _TRANSFER_APIS: Final = frozenset({1, 59})
 """Fetch and FetchSnapshot, by their keys: most commands need not import their definitions."""
 _BROKER_APIS: Final = frozenset({
@@ -85,6 +89,17 @@ class ClusterView:
     controller_id: int
     """The id of the active controller, or -1 if that node knows none."""
     nodes: tuple[Node, ...]
+    is_old_quorum: bool = False
+    """Whether a Kafka controller below metadata.version 3.7-IV0 was asked. It names only its leader."""
+
+    def check_has_id(self) -> None:
+        """Raises `RequestRejected` if the cluster has an id, but this node does not report it."""
+        if self.is_old_quorum:
+            why = "below metadata.version 3.7-IV0, Kafka controllers do not report the cluster id"
+            error = RequestRejected(ErrorCode.unsupported_version, why)
+            error.what, error.why = "This command needs a broker.", why
+            error.remedy = "name a broker with --bootstrap"
+            raise error
 
     @property
     def controller(self) -> Node | None:
@@ -443,6 +458,8 @@ class ClusterClient:
             attempts.denied.add(address)
             return None
         attempts.denied.discard(address)
+        if response.error_code is ErrorCode.unsupported_version:
+            return await self._old_quorum_view(address, attempts)
         if response.error_code is not ErrorCode.none:
             attempts.note(
                 address,
@@ -450,6 +467,20 @@ class ClusterClient:
             )
             return None
         return _view_of(response)
+
+    async def _old_quorum_view(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
+        from quorate.network.old_quorum import ask_for_leader  # most commands need not import Fetch
+
+        leader = await ask_for_leader(address, lambda request: self._send(address, request, attempts))
+        if leader is None:
+            attempts.note(address, "returned UNSUPPORTED_VERSION; it may not have loaded any metadata yet")
+            return None
+        if leader.is_denied:
+            attempts.note(address, _OLD_QUORUM)
+            attempts.denied.add(address)
+            return None
+        nodes = () if leader.address is None else (Node(id=leader.id, address=leader.address),)
+        return ClusterView(cluster_id=None, controller_id=leader.id, nodes=nodes, is_old_quorum=True)
 
     async def _try(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
         """The response of that node, or None if it did not respond and may be retried."""

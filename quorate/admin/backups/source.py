@@ -105,7 +105,9 @@ def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState
 
 async def read_from_leader(session: Session) -> ReadState:
     """Reads the committed state, and only then confirms the leader, so that even a failing quorum yields a backup."""
-    cluster_id = await session.cluster_id() or ""
+    view = await session.client.describe(session.timeout_ms)
+    view.check_has_id()
+    cluster_id = view.cluster_id or ""
     replay = _Replay(LiveLog(session))
     await replay.read_to_end()
     leader = await _confirmed_leader(session, cluster_id)

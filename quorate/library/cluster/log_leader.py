@@ -156,8 +156,9 @@ class Leader:
 
     async def _send(self, request: raft.Request, kafka_topic: dict[str, Any]) -> Any:
         message: Any = request_to_wire(request, self.cluster_id)
-        if self.is_kafka:
-            message = attrs.evolve(message, topics=(attrs.evolve(message.topics[0], **kafka_topic),))
+        if self.is_kafka:  # it does not report its cluster id below metadata.version 3.7-IV0
+            topics = (attrs.evolve(message.topics[0], **kafka_topic),)
+            message = attrs.evolve(message, topics=topics, cluster_id=self.cluster_id or None)
         response = await _call(self.session, self.address, message)
         self._check(response.error_code)
         return response

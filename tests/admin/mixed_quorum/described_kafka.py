@@ -4,6 +4,7 @@ import functools
 import json
 import uuid
 
+import attrs
 import trio
 
 from quorate.metadata.configs.codes import ConfigSource
@@ -54,6 +55,8 @@ class DescribedKafka(RecordedKafka):
         self.listeners = {LEADER_ID: [("C0", self.port)]}
         self.denies_configs = False
         self.denies_cluster = False
+        self.old_level = None
+        """A metadata.version at which it rejects DescribeCluster. It has not loaded its metadata at level 1."""
         self.batches.append(self._voters_batch())
 
     def log_voter(self, node_id, directory_id):
@@ -97,6 +100,16 @@ class DescribedKafka(RecordedKafka):
         path.write_text("".join(f"{key}={value}\n" for key, value in self.file.items()))
         return str(path)
 
+    def api_versions(self, listener_name, request=None):
+        versions = super().api_versions(listener_name, request)
+        if self.old_level is None:
+            return versions
+        level = cluster.FinalizedFeatureKey(
+            name="metadata.version", min_version_level=self.old_level, max_version_level=self.old_level
+        )
+        epoch = -1 if self.old_level == 1 else 1
+        return attrs.evolve(versions, finalized_features=(level,), finalized_features_epoch=epoch)
+
     def handle(self, call):
         request = call.request
         if isinstance(request, cluster.DescribeClusterRequest):
@@ -117,6 +130,8 @@ class DescribedKafka(RecordedKafka):
         return self.received(_CHANGES)
 
     def _cluster(self, request):
+        if self.old_level is not None:
+            return cluster.DescribeClusterResponse(error_code=ErrorCode.unsupported_version)
         if self.denies_cluster:
             return cluster.DescribeClusterResponse(error_code=ErrorCode.cluster_authorization_failed)
         if request.endpoint_type != 2:

@@ -18,6 +18,7 @@ async def cluster_id(session: CommandSession) -> None:
     Waits up to --timeout for an active controller, so a script can run it while a new quorum is still bootstrapping.
     """
     view = await session.client.describe(session.timeout_ms, needs_controller=True)
+    view.check_has_id()
     session.printer.show({"cluster_id": view.cluster_id}, view.cluster_id or "")
 
 

@@ -90,7 +90,7 @@ def _status_lines(
     lags = [replica.lag for replica in followers if replica.lag is not None]
     times = [replica.caught_up_ms_ago for replica in followers if replica.caught_up_ms_ago is not None]
     lines = [
-        f"ClusterId:              {document['cluster_id']}",
+        f"ClusterId:              {document['cluster_id'] or '(unknown)'}",
         *(() if document["recovery_id"] is None else (f"RecoveryId:             {document['recovery_id']}",)),
         f"LeaderId:               {document['leader_id']}",
         f"LeaderEpoch:            {document['leader_epoch']}",

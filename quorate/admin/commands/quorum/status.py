@@ -51,7 +51,7 @@ def headline(view: QuorumView) -> str:
         return f"Cluster {view.cluster_id or '(unknown)'} has no active controller."
     recovered = "" if view.recovery_id is None else f"\nRecovery id: {uuid_to_text(view.recovery_id)}."
     return (
-        f"Cluster {view.cluster_id}: controller {view.leader_id} leads epoch {view.leader_epoch}, "
+        f"Cluster {view.cluster_id or '(unknown)'}: controller {view.leader_id} leads epoch {view.leader_epoch}, "
         f"high watermark {view.high_watermark}.{recovered}"
     )
 
