@@ -66,7 +66,7 @@ def _lay_out(directory: pathlib.Path, topics: int) -> bytes:
         cluster_id="k3hT0mWcQ1uV8yZb5xN2Lg",
         node_id=_VOTER,
         directory_id=_id(_VOTER),
-        bootstrap=bootstrap_checkpoint(image),
+        bootstrap=bootstrap_checkpoint(image.features.metadata_version),
         snapshot=(_SNAPSHOT, snapshot_in_kafka_format(batches)),
         log_start=_SNAPSHOT.offset,
         log=map(in_kafka_format, _log(topics)),

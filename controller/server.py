@@ -45,6 +45,7 @@ from quorate.network.call import Call, handle_envelope, respond_to_read
 from quorate.raft.bootstrap.reports import Report, State
 from quorate.raft.core.messages import FetchRequest, LeaderAndEpoch
 from quorate.raft.node import RaftNode
+from quorate.server.access.hook import AuthorizerHook
 from quorate.server.access.request_authorizer import RequestAuthorizer
 from quorate.server.authorizer_loading import load_custom_authorizer
 from quorate.server.converted_snapshots import OlderReaderService
@@ -132,6 +133,7 @@ class ControllerServer:
         denied: DeniedVoters | None = None,
         on_successor: Callable[[raft.EndQuorumEpochRequest, str], None] = lambda request, host: None,
         fitness: FitnessWatch | None = None,
+        authorizer_hook: AuthorizerHook | None = None,
         bootstrap_report: Callable[[], Report] = lambda: Report(state=State.VETO),
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
@@ -155,7 +157,7 @@ class ControllerServer:
             lambda: machine.caught_up_image,
             at_controller=True,
             former_grants=config.former_spelling_grants,
-            hook=load_custom_authorizer(config),
+            hook=authorizer_hook or load_custom_authorizer(config),
             on_denied=self._on_denied,
         )
         self._migration_requests = migration_requests

@@ -1,20 +1,58 @@
 """The owner and mode of files and directories that are created or replaced.
 
 Operators run offline tools as root, and nodes as a user of their own. So what root creates belongs to the owner of the
-directory that it is in, and what replaces a file has that file's owner and mode.
+directory that it is in, and what replaces a file has that file's owner and mode. A command that knows the node's user
+names it with `owned_by`.
 
 Changes go through descriptors of files that this process created: in another user's directory a name may have become
 a link to any file.
 """
 
 import contextlib
+import contextvars
 import os
 import stat
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple, Self
 
 _OPEN: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _FILE_MODE: Final = 0o640
+
+
+class Owner(NamedTuple):
+    uid: int
+    gid: int
+
+    @classmethod
+    def of(cls, path: Path) -> Self:
+        stats = path.stat()
+        return cls(stats.st_uid, stats.st_gid)
+
+
+_OWNERS: Final[contextvars.ContextVar[Mapping[Path, Owner]]] = contextvars.ContextVar("owners")
+
+
+@contextlib.contextmanager
+def owned_by(owners: Mapping[Path, Owner]) -> Iterator[None]:
+    """Gives what root creates during the block in one of these directories, or on the way to it, to its owner."""
+    token = _OWNERS.set(owners)
+    try:
+        yield
+    finally:
+        _OWNERS.reset(token)
+
+
+def give(path: Path, owner: Owner) -> None:
+    """Changes the owner of a file or directory if this is root. It follows no link."""
+    with contextlib.suppress(OSError):
+        fd = os.open(path, _OPEN)
+        try:
+            stats = os.fstat(fd)
+            if os.geteuid() == 0 and (stat.S_ISDIR(stats.st_mode) or stats.st_nlink == 1):
+                os.fchown(fd, *owner)
+        finally:
+            os.close(fd)
 
 
 def open_file(path: Path, flags: int) -> int:
@@ -27,7 +65,7 @@ def open_file(path: Path, flags: int) -> int:
         if flags & os.O_EXCL:
             raise
         return os.open(path, flags, _FILE_MODE)
-    _inherit(fd, path.parent)
+    _inherit(fd, path)
     return fd
 
 
@@ -41,7 +79,7 @@ def make_directory(path: Path) -> None:
         return
     if os.geteuid() == 0:
         fd = os.open(path, _OPEN | os.O_DIRECTORY)
-        _inherit(fd, path.parent)
+        _inherit(fd, path)
         os.close(fd)
 
 
@@ -68,10 +106,16 @@ def _access(stats: os.stat_result) -> tuple[int, int, int]:
     return stats.st_uid, stats.st_gid, stat.S_IMODE(stats.st_mode)
 
 
-def _inherit(fd: int, directory: Path) -> None:
+def _inherit(fd: int, path: Path) -> None:
     """Gives a new file its directory's owner, or the group through which root shares it, as in a Kubernetes volume."""
     with contextlib.suppress(OSError):  # a file system without owners
-        parent = directory.stat()
+        owners = _OWNERS.get({})
+        below = [directory for directory in owners if directory.is_relative_to(path)]
+        for directory in (*below, *path.parents):
+            if directory in owners:
+                os.fchown(fd, *owners[directory])
+                return
+        parent = path.parent.stat()
         if parent.st_mode & stat.S_ISVTX:
             return  # such as /tmp: everything in it belongs to its creator
         if parent.st_uid != 0:

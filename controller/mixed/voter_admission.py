@@ -22,9 +22,9 @@ _SHORTEST_WAIT_MS: Final = 30_000
 """A request counts for at least this long, so that no new job begins before a refused client has asked again."""
 
 
-def kafka_voter_obstacle(image: MetadataImage) -> str | None:
+def kafka_voter_obstacle(image: MetadataImage, *, is_recovered: bool = False) -> str | None:
     """Returns why Kafka controllers could not replay this log or lead this cluster, or None."""
-    if image.recoveries:
+    if image.recoveries or is_recovered:
         return (
             "this quorum was recovered or restored, and Kafka does not know the recovery id of its log. "
             "`quorate storage export-kraft` converts the log for Kafka"

@@ -76,7 +76,8 @@ class RetiredDirectory(ForeignDirectory):
             remedy = (
                 f"use the {owner} controller on that directory. To go back, stop it and run\n"
                 f"`quorate storage {back}`.\n"
-                "If that directory is lost, treat it as a lost disk (docs/recovery.md)"
+                "If that directory is lost for good, run `quorate storage set-aside CONFIG` with\n"
+                "--other-directory-lost, and then replace the lost disk (docs/recovery.md)"
             )
         else:
             what = f"The {mark.command} of this voter is not finished"

@@ -119,7 +119,7 @@ def export_dynamic(
             cluster_id=source.meta.cluster_id,
             node_id=node_id,
             directory_id=directory_id,
-            bootstrap=bootstrap_checkpoint(source.image),
+            bootstrap=bootstrap_checkpoint(source.image.features.metadata_version),
             snapshot=snapshot,
             log_start=LOG_START.offset if source.snapshot_id is None else source.snapshot_id.offset,
             log=map(in_kafka_format, chain(source.batches(), opening)),
@@ -181,7 +181,7 @@ def export_static(
             cluster_id=source.meta.cluster_id,
             node_id=node_id,
             directory_id=directory_id,
-            bootstrap=bootstrap_checkpoint(source.image),
+            bootstrap=bootstrap_checkpoint(source.image.features.metadata_version),
             snapshot=(snapshot_id, map(in_kafka_format, sealed(snapshot_id, image, None))),
             log_start=snapshot_id.offset,
             log=(),
@@ -248,8 +248,7 @@ def epoch_start_offsets(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Of
     return tuple(start_offsets.items())
 
 
-def bootstrap_checkpoint(image: MetadataImage) -> bytes:
-    level = image.features.metadata_version
+def bootstrap_checkpoint(level: int) -> bytes:
     snapshot = first_snapshot(None, features.format_records(level))
     return b"".join(in_kafka_format(batch) for batch in decode_batches(snapshot))
 

@@ -22,7 +22,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.errors import AlreadyFormatted
-from quorate.raft.log.identity import DirectoryLock, MetaProperties, staging_meta
+from quorate.raft.log.identity import DirectoryLock, MetaProperties, refuse_retired, staging_meta
 from quorate.raft.log.layout import (
     STAGED_META,
     occupants,
@@ -86,6 +86,7 @@ def is_unfinished(files: Files, directory: Path) -> bool:
 
 
 def check_is_empty(files: Files, target: Path) -> None:
+    refuse_retired(target)
     if names := occupants(files.names(target)):
         raise occupied(target, f"it holds {names[0]}")
 

@@ -63,15 +63,22 @@ def set_aside(files: Files, directory: Path) -> Path | None:
     if not directory.is_dir() or not _was_used(files, directory):
         return None
     with failing_storage("Setting the files aside", directory), _lock_directory(files, directory):
-        _check_has_no_partitions(directory)
         names = [name for name in files.names(directory) if is_node_file(name)]
         if not names and SETTING_ASIDE not in files.names(directory):
+            _check_has_no_partitions(directory)
             return None
-        folder = _begin(files, directory)
         # Neither Kafka nor an earlier release knows the folder, but they refuse a log without meta.properties.
-        move_files(files, [name for name in names if name == META_PROPERTIES], directory, folder)
-        move_files(files, [name for name in names if name != META_PROPERTIES], directory, folder)
-        return _commit(files, directory)
+        first = [name for name in names if name == META_PROPERTIES]
+        return move_aside(files, directory, first, [name for name in names if name not in first])
+
+
+def move_aside(files: Files, directory: Path, *groups: Iterable[str]) -> Path:
+    """Runs the three steps on a locked directory. Each group of files is flushed before the next one moves."""
+    _check_has_no_partitions(directory)
+    folder = _begin(files, directory)
+    for names in groups:
+        move_files(files, names, directory, folder)
+    return _commit(files, directory)
 
 
 def set_aside_for_kafka_broker(files: Files, directory: Path, epoch: int) -> Path | None:

@@ -18,7 +18,9 @@ command only commits the copy that it has made.
 import contextlib
 import os
 import secrets
+import shlex
 import shutil
+import stat
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
@@ -30,6 +32,7 @@ from quorate.admin.metadata_logs.kraft_log import PARTITION, read_identity
 from quorate.admin.metadata_logs.set_aside import is_node_file, move_files
 from quorate.metadata import ownership, system
 from quorate.metadata.files import RealFiles, replace_file
+from quorate.metadata.ownership import Owner
 from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.identity import MetaProperties, is_kafka_directory, read_meta, read_swap_mark
 from quorate.raft.log.layout import (
@@ -62,6 +65,40 @@ class Swap:
     @property
     def _vote_file(self) -> Path:
         return (self.source / PARTITION if self.command == TAKE_OVER else self.source) / QUORUM_STATE
+
+    def owner(self) -> Owner:
+        """Returns the user who is to run the controller on the target. A node rewrites its vote, so it owns that file.
+
+        A directory says less: many volumes belong to root, and are shared by their mode.
+        """
+        if self.command == TAKE_OVER:
+            return Owner.of(self._vote_file)
+        mark = read_swap_mark(self.target)
+        folders = [self.target] if mark is not None and mark.stage is Stage.RETIRED else []
+        votes = [folder / PARTITION / QUORUM_STATE for folder in (*self.old_logs(), *folders)]
+        if retired_votes := [vote for vote in votes if os.path.exists(vote)]:
+            return Owner.of(max(retired_votes, key=os.path.getmtime))
+        existing = next(path for path in (self.target, *self.target.parents) if os.path.exists(path))
+        stats = existing.stat()
+        is_shared = stats.st_mode & (stat.S_IWGRP | stat.S_IWOTH) != 0
+        is_prepared = stats.st_uid != 0 or (existing == self.target and not is_shared)
+        return Owner.of(existing if is_prepared else self._vote_file)
+
+    def keeping_owners(self) -> contextlib.AbstractContextManager[None]:
+        """Makes root create each directory's files for the user of its controller, including the locks."""
+        if not os.path.exists(self._vote_file):  # the swap is refused
+            return ownership.owned_by({})
+        return ownership.owned_by({self.source: Owner.of(self._vote_file), self.target: self.owner()})
+
+    def owner_warnings(self) -> list[str]:
+        """Warns if a user other than root has written the target for another user."""
+        desired, actual = self.owner(), Owner.of(self.target / META_PROPERTIES)
+        if desired.uid in (actual.uid, 0):
+            return []
+        chown = shlex.join(["chown", "-R", f"{desired.uid}:{desired.gid}", str(self.target)])
+        return [
+            f"the new files belong to user {actual.uid}. If the controller runs as user {desired.uid}, run: {chown}"
+        ]
 
     def decided(self) -> SwapMark | None:
         """Returns the source's mark if an earlier run has passed the point of no return."""
@@ -103,7 +140,7 @@ class Swap:
                 "it is the source" if is_same else f"{PARTITION} is reserved for Kafka's log"
             )
         mark = read_swap_mark(target)
-        if mark is not None:
+        if mark is not None:  # reading its identity refuses a directory that is half set aside
             owner = read_meta(_FILES, target, RETIRED_FORMAT)
             self._check_owner(owner, meta)
             is_own_copy = (mark.stage, owner.directory_id) == (Stage.UNFINISHED, meta.directory_id)
@@ -112,7 +149,7 @@ class Swap:
             return
         names = os.listdir(target) if target.exists() else []
         if META_PROPERTIES in names or SETTING_ASIDE in names:
-            if (occupant := _readable_identity(target)) is not None:
+            if (occupant := readable_identity(target)) is not None:
                 self._check_owner(occupant, meta)
             raise self._unusable(
                 "it is formatted, and a log is never overwritten",
@@ -135,10 +172,11 @@ class Swap:
 
     def move(self, meta: MetaProperties, end_offset: int, write: Callable[[], bytes]) -> None:
         """Runs all steps on a locked source. `write` fills the target, and returns its meta.properties."""
+        owner = self.owner()
         if not self.target.exists():
             _FILES.make_directory(self.target)
-            if self.target.stat().st_uid == os.geteuid():  # no other user has prepared its parent
-                ownership.copy_access(self.source, self.target)
+            ownership.copy_access(self.source, self.target)
+            ownership.give(self.target, owner)
         attempt = f"{end_offset}-{secrets.token_hex(4)}"
         mark = SwapMark(Stage.RETIRING, self.command, attempt, str(self.target))
         with locked(self.target):
@@ -146,6 +184,7 @@ class Swap:
             self._keep_old_log()
             _mark(self.target, meta, attrs.evolve(mark, stage=Stage.UNFINISHED, peer=str(self.source)))
             _block_lock(self.target)
+            self._give_existing_files(owner)
             self._remove_copy()
             try:
                 replace_file(_FILES, self.target / STAGED_META, write())
@@ -171,6 +210,15 @@ class Swap:
         _FILES.rename(self.target / STAGED_META, self.target / META_PROPERTIES)
         _FILES.sync_directory(self.target)
 
+    def _give_existing_files(self, owner: Owner) -> None:
+        """Gives away what another user has left in the target, and the target itself unless it is shared already."""
+        ownership.give(self.target / META_PROPERTIES, owner)  # its replacement inherits that
+        ownership.give(self.target / _COMMAND_LOCK, owner)
+        stats = self.target.stat()
+        shared = stat.S_IWOTH | (stat.S_IWGRP if stats.st_gid == owner.gid else 0)
+        if stats.st_uid != owner.uid and not stats.st_mode & shared:
+            ownership.give(self.target.resolve(), owner)
+
     def _keep_old_log(self) -> None:
         """Moves the files of a retired target into a folder inside it, since it may be a mount point."""
         mark = read_swap_mark(self.target)
@@ -193,7 +241,7 @@ class Swap:
         return [name for name in _FILES.names(self.target) if is_node_file(name) and name != META_PROPERTIES]
 
 
-def _readable_identity(directory: Path) -> MetaProperties | None:
+def readable_identity(directory: Path) -> MetaProperties | None:
     try:
         return read_identity(directory) if is_kafka_directory(directory) else read_meta(_FILES, directory)
     except (StorageRefused, Refused):

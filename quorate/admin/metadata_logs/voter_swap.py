@@ -15,17 +15,15 @@ import attrs
 
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs import kraft_export, kraft_import, kraft_log
-from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.kraft_directory import KraftPlan, write_kraft_files
 from quorate.admin.metadata_logs.offline_log import LogFiles, read_consistently
 from quorate.admin.metadata_logs.swap_steps import Swap, locked
+from quorate.admin.metadata_logs.voter_replay import Replayed, ReplayFailure, replay, replay_until_failure
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import LOG_START, ZERO_UUID, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.runs import records_and_runs
-from quorate.metadata.records import FeatureLevelRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, METADATA_VERSION
@@ -75,6 +73,8 @@ class StoppedVoter:
     image: MetadataImage
     highest_levels: Mapping[str, int]
     """The highest level of each feature that a replay of the copy passes through."""
+    replay_failure: ReplayFailure | None = None
+    """Set if `image` lacks the newest batches, which only a hand-back tolerates."""
 
     @property
     def is_static(self) -> bool:
@@ -95,7 +95,7 @@ def swap_voter(swap: Swap, check: Callable[[StoppedVoter], None], *, dry_run: bo
     """Runs or finishes a swap. `check` may refuse it before anything has changed. A dry run takes no lock."""
     with _explaining_failures(swap):
         source_identity(swap)  # no lock file is created in a wrong directory
-        with contextlib.nullcontext() if dry_run else locked(swap.source):
+        with swap.keeping_owners(), contextlib.nullcontext() if dry_run else locked(swap.source):
             meta = source_identity(swap)
             if (mark := swap.decided()) is not None:
                 return _finish(swap, meta, mark, dry_run=dry_run)
@@ -110,9 +110,17 @@ def swap_voter(swap: Swap, check: Callable[[StoppedVoter], None], *, dry_run: bo
 
 @contextlib.contextmanager
 def _explaining_failures(swap: Swap) -> Iterator[None]:
-    """Replaces the advice for I/O errors, which is written for a running node."""
+    """Explains an undecodable record, and replaces the advice for I/O errors, which is written for a running node."""
     try:
         yield
+    except MalformedRecord as error:
+        raise Refused(
+            "The log cannot be converted.",
+            where=str(swap.source),
+            why=f"this release cannot decode one of its records: {error}",
+            remedy="run the command with the release that wrote it. Otherwise replace the voter like a lost disk "
+            "(docs/recovery.md); this directory is unchanged",
+        ) from error
     except (OSError, StorageFailed) as error:
         cause = error if isinstance(error, OSError) else error.__cause__
         if not isinstance(cause, OSError):
@@ -202,12 +210,12 @@ def _read_voter(swap: Swap, meta: MetaProperties) -> StoppedVoter:
     if state.end.offset == 0 or state.election.has_lost_log:
         raise Refused("This controller has not caught up yet.", where=str(swap.source), remedy=_CATCH_UP)
     files = LogFiles.at(swap.source)
-    image, levels = _replay(files, state)
+    replayed = _replay(files, state)
     is_static = len(state.voters) == 0
     if files.is_kafka:
         # The list outlives an upgrade of kraft.version, and applies again if that upgrade is truncated.
         ids = kraft_log.read_election(files.path)[1].ids
-        meta = attrs.evolve(meta, static_voters=ids, kafka_level=_kafka_level(image, meta))
+        meta = attrs.evolve(meta, static_voters=ids, kafka_level=_kafka_level(replayed.image, meta))
     if is_static:
         is_voter = meta.node_id in meta.static_voters or state.election.was_voter
     else:
@@ -219,7 +227,14 @@ def _read_voter(swap: Swap, meta: MetaProperties) -> StoppedVoter:
             why="it belongs to a broker, a standby or a replaced controller",
             remedy="name a voter's directory; `quorate quorum status` lists the voters",
         )
-    return StoppedVoter(meta=meta, files=files, state=state, image=image, highest_levels=levels)
+    return StoppedVoter(
+        meta=meta,
+        files=files,
+        state=state,
+        image=replayed.image,
+        highest_levels=replayed.highest_levels,
+        replay_failure=replayed.failure,
+    )
 
 
 def _kafka_level(image: MetadataImage, meta: MetaProperties) -> int | None:
@@ -245,20 +260,12 @@ def _log_batches(files: LogFiles, state: RaftState) -> Iterator[RecordBatch]:
     return map(RecordBatch.wrap, batches) if files.is_kafka else batches
 
 
-def _replay(files: LogFiles, state: RaftState) -> tuple[MetadataImage, dict[str, int]]:
-    """Returns the image and the highest feature levels. Uncommitted records count, as they may yet be committed."""
-    builder = ImageBuilder()
+def _replay(files: LogFiles, state: RaftState) -> Replayed:
+    """Replays the log. Only a take-over needs all of it."""
+    if not files.is_kafka:
+        return replay_until_failure(files, state.snapshot_id, partial(_log_batches, files, state))
     try:
-        if state.snapshot_id.offset > 0:
-            builder.load_snapshot(state.snapshot_id, files.snapshot_batches(state.snapshot_id))
-        levels = dict(builder.image().features.levels)
-        for batch in _log_batches(files, state):
-            records = () if batch.is_control else records_and_runs(batch)
-            builder.add_records(batch, records)
-            for record in records:
-                if isinstance(record, FeatureLevelRecord):
-                    levels[record.name] = max(record.feature_level, levels.get(record.name, 0))
-        return builder.image(), levels
+        return replay(files, state.snapshot_id, _log_batches(files, state))
     except (ReplayError, MalformedRecord) as error:
         raise kraft_import.unreadable(files.path, error) from error
 
@@ -332,7 +339,9 @@ def _write_for_kafka(voter: StoppedVoter, election: ElectionState, target: Path)
             cluster_id=voter.meta.cluster_id,
             node_id=voter.meta.node_id,
             directory_id=voter.meta.directory_id,
-            bootstrap=kraft_export.bootstrap_checkpoint(voter.image),
+            bootstrap=kraft_export.bootstrap_checkpoint(
+                max(voter.image.features.metadata_version, DEFAULT_METADATA_VERSION)
+            ),
             snapshot=snapshot,
             log_start=snapshot_id.offset,
             log=map(in_kafka_format, _log_batches(voter.files, voter.state)),

@@ -28,7 +28,7 @@ from quorate.admin.mixed_quorum.nodes import (
 )
 from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import kerberos_findings, settings_with_stores
-from quorate.admin.mixed_quorum.take_over_check import directory_findings, voter_list_findings
+from quorate.admin.mixed_quorum.take_over_check import directory_findings, host_findings, voter_list_findings
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image, try_fetch
 from quorate.controller.config import ControllerConfig
 from quorate.controller.fitness.drift import conflicts
@@ -49,9 +49,9 @@ from quorate.controller.mixed.findings import (
     unreadable_log,
     worst_first,
 )
-from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION, check_voter_authentication
+from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION
 from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
-from quorate.controller.policy_loading import load_policies
+from quorate.controller.start_check import StartCheck, check_start
 from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -66,7 +66,6 @@ from quorate.network.connection import CallFailed, ClientSecurity, ConnectFailed
 from quorate.network.security.certificates import FaultKind
 from quorate.network.security.tls import TlsConfigError
 from quorate.raft.log.identity import read_meta
-from quorate.server.authorizer_loading import load_custom_authorizer
 from quorate.server.config.files import read
 from quorate.server.config.settings import InvalidSettings
 from quorate.server.node_certificates import NodeCertificates
@@ -77,6 +76,7 @@ class ControllerFile:
     """A valid controller configuration, with the credentials and settings that were loaded from it."""
 
     config: ControllerConfig
+    start: StartCheck
     client_security: ClientSecurity
     warnings: tuple[str, ...]
     settings: ComparedSettings
@@ -131,11 +131,7 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
     raw = read(path)
     try:
         config, warnings = ControllerConfig.from_file(raw, os.environ, socket.gethostname())
-        load_policies(config)
-        load_custom_authorizer(config)
-        certificates = NodeCertificates(config)
-        if config.auto_join:
-            check_voter_authentication(config)
+        start = check_start(config)
     except InvalidSettings as error:
         # A problem's value is left out: a misspelt key may have a password.
         problems = [(f"{problem.key} in {problem.origin}", problem.why) for problem in error.problems]
@@ -146,10 +142,14 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
         settings = settings_with_stores(config.node_id, texts, is_kafka=False)
         return ControllerFile(
             config=config,
-            client_security=certificates.client_security(),
+            start=start,
+            client_security=start.certificates.client_security(),
             warnings=tuple(map(str, warnings)),
             settings=settings,
-            certificate_findings=(*_certificate_findings(certificates, settings), *kerberos_findings(config)),
+            certificate_findings=(
+                *_certificate_findings(start.certificates, settings),
+                *kerberos_findings(config),
+            ),
         )
     findings = [
         Incompatibility(
@@ -214,8 +214,10 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
     if replaced is not None and replaced.kind is not Kind.QUORATE:
         findings += await _stop_findings(session, report, voters, replaced)
     if replaced is not None and _runs_kafka(replaced, file.config):
-        take_over, obstacles = _plan_take_over(file.config, kafka, report, cluster_id)
+        take_over, obstacles = _plan_take_over(file, kafka, report, cluster_id)
         findings += obstacles
+    if not any(finding.code == "target-directory" for finding in findings):
+        findings += host_findings(file.config, file.start)
     if verdict.allows(voting=False):  # otherwise the controller's own connection would only time out
         is_mixed = any(voter.kind is not Kind.QUORATE for voter in voters)
         findings += await _log_findings(session, file, cluster_id, is_mixed=is_mixed)
@@ -287,10 +289,10 @@ def _replaced_file(
 
 
 def _plan_take_over(
-    config: ControllerConfig, kafka: KafkaFile | None, report: VoterReport, cluster_id: str | None
+    file: ControllerFile, kafka: KafkaFile | None, report: VoterReport, cluster_id: str | None
 ) -> tuple[TakeOver | None, list[Incompatibility]]:
     """Checks both directories. Their problems are warnings in a dynamic quorum, which has `replace-controller` too."""
-    kafka_dir = None
+    config, kafka_dir = file.config, None
     with contextlib.suppress(Refused):  # a config provider has the path
         kafka_dir = None if kafka is None else kafka.metadata_directory
     plan = TakeOver(kafka_dir=kafka_dir, directory=config.metadata_log_dir, is_offline=_are_too_few(report))
@@ -303,7 +305,7 @@ def _plan_take_over(
             remedy="repeat the check on that controller's host, with --kafka-config",
         )
         return (plan, [unchecked]) if report.is_static else (None, [])
-    findings = list(directory_findings(kafka_dir, config, cluster_id))
+    findings = list(directory_findings(kafka_dir, config, file.start, cluster_id))
     if report.is_static or not any(finding.severity.forbids(voting=True) for finding in findings):
         return plan, findings
     return None, [

@@ -1,7 +1,7 @@
 """Checks that a Kafka controller can continue from a Quorate voter's log, and gets the leader's admission for it."""
 
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 import trio
 
@@ -11,32 +11,71 @@ from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.voter_swap import StoppedVoter
 from quorate.controller.handlers.unfinished_jobs import brokers_with_unfinished_jobs
 from quorate.controller.mixed.voter_admission import kafka_voter_obstacle
-from quorate.controller.wording import listed
+from quorate.controller.wording import listed, one_line
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest, Feature, Listener
-from quorate.metadata.records.features import METADATA_VERSION, RETURNING_TO_KAFKA, describe_level
+from quorate.metadata.records.features import (
+    METADATA_VERSION,
+    RETURNING_TO_KAFKA,
+    SUPPORTED,
+    describe_level,
+    kafka_levels,
+)
 
 
-def check_log(voter: StoppedVoter, supported: Mapping[str, int], *, is_offline: bool) -> None:
-    """Refuses a log that a Kafka release with these feature levels could not replay, or lead from."""
-    obstacle = kafka_voter_obstacle(voter.image)
+def check_log(
+    voter: StoppedVoter, supported: Mapping[str, int], *, is_offline: bool, accepts_unchecked: bool
+) -> list[str]:
+    """Refuses a log that a Kafka release with these feature levels could not replay, or lead from. Returns warnings."""
+    failure = voter.replay_failure
+    unknown = (
+        [] if failure is None or not failure.is_admission_unknown else ["records that only Quorate supports"]
+    )
+    image = voter.image if failure is None else failure.image
+    obstacle = kafka_voter_obstacle(image, is_recovered=voter.meta.recovery_id is not None)
     if obstacle is not None:
         raise _refused(obstacle, "start the Quorate controller again, and resolve that first")
-    for feature, level in sorted(voter.highest_levels.items()):
-        if level > supported.get(feature, 0):
-            is_downgraded = voter.image.features.levels.get(feature, 0) < level
+    warnings = list(_check_levels(voter, supported))
+    if is_offline and not voter.is_static:
+        brokers = brokers_with_unfinished_jobs(voter.image)
+        if failure is not None and (failure.changes_partitions if brokers else failure.has_quorate_writes):
+            unknown.append("partitions that are only partly updated, which a Kafka leader would not finish")
+        elif brokers:
             raise _refused(
-                f"the log has {feature} {level}, which is too high for a Kafka release whose newest "
-                f"metadata.version is {describe_level(supported[METADATA_VERSION])}",
-                "use a newer Kafka release, and name it with --kafka-release"
-                + (". Or run the Quorate controller until its next snapshot" if is_downgraded else ""),
+                f"the partitions of broker {listed(brokers)} are only partly updated, and a Kafka leader would not "
+                "finish that",
+                "start this controller and a majority of the voters, let their leader finish, and try again",
             )
-    if is_offline and not voter.is_static and (brokers := brokers_with_unfinished_jobs(voter.image)):
+    if failure is None:
+        return warnings
+    doubt = f"the log may have {' or '.join(unknown)}"
+    if unknown and not accepts_unchecked:
+        raise Refused(
+            "It is unknown whether Kafka can take over from this controller.",
+            why=f"{one_line(failure.reason)}. So {doubt}",
+            remedy="to copy the log anyway, add --accept-unchecked-records. Then run `quorate cluster health`",
+        )
+    copied = f"{one_line(failure.reason)}. The whole log is copied, but not all of it was checked"
+    return [copied, *([doubt] if unknown else []), *warnings]
+
+
+def _check_levels(voter: StoppedVoter, supported: Mapping[str, int]) -> Iterator[str]:
+    """Refuses a level that is too high. Warns of one that Quorate does not know, which only Kafka can have enabled."""
+    for feature, level in sorted(voter.highest_levels.items()):
+        if level <= supported.get(feature, 0):
+            continue
+        if level > kafka_levels(SUPPORTED[METADATA_VERSION].highest).get(
+            feature, 0
+        ) and level not in SUPPORTED.get(feature, ()):
+            yield f"the log has {one_line(feature)} {level}; start a Kafka release that supports it"
+            continue
+        is_downgraded = voter.replay_failure is None and voter.image.features.levels.get(feature, 0) < level
         raise _refused(
-            f"the partitions of broker {listed(brokers)} are only partly updated, and a Kafka leader would not "
-            "finish that",
-            "start this controller and a majority of the voters, let their leader finish, and try again",
+            f"the log has {feature} {level}, which is too high for a Kafka release whose newest "
+            f"metadata.version is {describe_level(supported[METADATA_VERSION])}",
+            "use a newer Kafka release, and name it with --kafka-release"
+            + (". Or run the Quorate controller until its next snapshot" if is_downgraded else ""),
         )
 
 

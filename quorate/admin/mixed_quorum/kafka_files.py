@@ -26,6 +26,7 @@ from quorate.controller.mixed.findings import broker_id
 from quorate.metadata.configs.java_values import listener_name, split_list, split_listener
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.ids import Endpoint
+from quorate.metadata.ownership import Owner
 from quorate.network.addresses import (
     Address,
     canonical_voters,
@@ -35,6 +36,7 @@ from quorate.network.addresses import (
 )
 from quorate.network.security import jaas
 from quorate.network.security.settings import listener_prefix
+from quorate.raft.log.layout import QUORUM_STATE
 from quorate.server.config import jaas_file, providers
 from quorate.server.config.files import read_as_kafka
 from quorate.server.config.settings import InvalidSettings, RawSettings, Reader, settings_of
@@ -98,6 +100,12 @@ class KafkaFile:
         with contextlib.suppress(Refused, OSError):
             return len(kraft_log.read_election(self.metadata_directory / kraft_log.PARTITION)[1]) > 0
         return False
+
+    def owner(self) -> Owner | None:
+        """Returns the user who runs the controller, if its quorum-state is on this machine."""
+        with contextlib.suppress(Refused, OSError):
+            return Owner.of(self.metadata_directory / kraft_log.PARTITION / QUORUM_STATE)
+        return None
 
     def is_inside_log_dirs(self, directory: pathlib.Path) -> bool:
         """Tells whether this resolved path is known to be in a log directory of the node's broker."""
@@ -380,7 +388,7 @@ def _create(path: pathlib.Path, content: str) -> None:
             "The controller's file exists already.",
             where=str(path),
             why="--write-from never overwrites a file",
-            remedy="to check this file, use --kafka-config in place of --write-from; to write it again, delete it",
+            remedy="name a new file for the Quorate controller",
         ) from None
     with open(descriptor, "w", encoding="ascii") as file:
         file.write(content)

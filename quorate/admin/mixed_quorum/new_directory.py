@@ -5,17 +5,21 @@ The default stays on Kafka's volume, because a sibling of a mount point is on th
 writable layer. It is never inside a broker's log directory, where every folder is treated as a partition.
 """
 
+import grp
 import os
-from collections.abc import Iterator
+import pwd
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 from quorate.admin.errors import WrongUsage
+from quorate.metadata.ownership import Owner
 from quorate.metadata.system import mount_point
 
 UNIT_FILE: Final = Path("/etc/quorate/controller.toml")
 UNIT_DIRECTORY: Final = Path("/var/lib/quorate/controller")
 """The only directory in which the shipped systemd unit, which reads `UNIT_FILE`, can write."""
+_UNIT_USER: Final = "quorate"
 
 
 def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partitions: bool) -> Path:
@@ -55,9 +59,11 @@ def _is_confined_to(directory: Path) -> bool:
     return os.access(directory, os.W_OK) and not os.access(directory.parent, os.W_OK)
 
 
-def unit_advice(file: Path, directory: Path) -> Iterator[str]:
-    """Yields the overrides that the shipped systemd unit needs for this configuration, if any."""
+def unit_advice(file: Path, directory: Path, owner: Owner | None = None) -> Iterator[str]:
+    """Yields the overrides that the shipped systemd unit needs for this configuration and its user, if any."""
     lines = []
+    if owner is not None and (user := _name(pwd.getpwuid, owner.uid)) != _UNIT_USER:
+        lines += [f"User={user}", f"Group={_name(grp.getgrgid, owner.gid)}"]
     if file.absolute() != UNIT_FILE:
         lines += ["ExecStart=", f"ExecStart=/opt/quorate/bin/quorate controller start {_quoted(file)}"]
     if not directory.is_relative_to(UNIT_DIRECTORY):
@@ -65,6 +71,13 @@ def unit_advice(file: Path, directory: Path) -> Iterator[str]:
     if lines:
         yield "For the shipped systemd unit, add these lines with `systemctl edit quorate@controller`:"
         yield from (f"  {line}" for line in ("[Service]", *lines))
+
+
+def _name(look_up: Callable[[int], Sequence[object]], id: int) -> str:
+    try:
+        return str(look_up(id)[0])
+    except KeyError:
+        return str(id)
 
 
 def _quoted(path: Path) -> str:

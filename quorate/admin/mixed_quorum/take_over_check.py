@@ -1,7 +1,6 @@
 """Finds what would make `storage take-over` or the following start fail, while the Kafka controller still runs."""
 
 import os
-import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
@@ -11,9 +10,9 @@ from quorate.admin.metadata_logs import kraft_log
 from quorate.admin.metadata_logs.swap_steps import Swap
 from quorate.admin.metadata_logs.voter_swap import source_identity
 from quorate.admin.mixed_quorum.nodes import DescribedNode
-from quorate.controller.audit.file import check_audit_path
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
+from quorate.controller.start_check import StartCheck
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.explained import ExplainedError
 from quorate.network.addresses import Address
@@ -23,8 +22,8 @@ from quorate.raft.log.retired import TAKE_OVER
 from quorate.server.service_manager import probe_directory
 
 _VOTERS: Final = "controller.quorum.voters"
-_MIB: Final = 2**20
-_SPARE_BYTES: Final = 64 * _MIB
+_SEGMENT_GROWTH: Final = 2
+"""Quorate stores each Kafka batch with a header of its own, which nearly doubles a log of no-op records."""
 
 
 def voter_list_findings(
@@ -74,7 +73,7 @@ def voter_list_findings(
 
 
 def directory_findings(
-    kafka_dir: Path, config: ControllerConfig, cluster_id: str | None
+    kafka_dir: Path, config: ControllerConfig, start: StartCheck, cluster_id: str | None
 ) -> Iterator[Incompatibility]:
     """Checks that this user can retire the Kafka controller's directory, and copy it to metadata.log.dir."""
     swap = Swap(TAKE_OVER, kafka_dir, config.metadata_log_dir.absolute())
@@ -108,33 +107,42 @@ def directory_findings(
                 why="the controller would not start on the copy",
                 remedy="correct cluster.id, or CLUSTER_ID in a container",
             )
-    yield from _audit_findings(config.audit_log_file, swap.target)
-    if problem := _target_problem(swap, meta, size + _SPARE_BYTES):
+    yield from _audit_findings(config, start)
+    if problem := _directory_problem(start) or _target_problem(swap, meta) or start.shortage(size):
         yield _blocking(
             "target-directory",
             f"The log cannot be copied to {swap.target}: {problem}.",
-            why="the take-over would fail while the Kafka controller is stopped",
+            why="the take-over or the new controller would fail while the Kafka controller is stopped",
             remedy="set metadata.log.dir to an empty directory that this user owns, on a volume with enough space",
         )
 
 
-def _audit_findings(path: Path | None, target: Path) -> Iterator[Incompatibility]:
-    if path is None or target.is_relative_to(path.absolute().parent):  # the take-over creates that folder
-        return
-    try:
-        check_audit_path(path)
-    except ExplainedError as error:
+def host_findings(config: ControllerConfig, start: StartCheck) -> Iterator[Incompatibility]:
+    """Warns of what would fail here. Without a take-over, the controller may have another host or user."""
+    yield from _audit_findings(config, start)
+    if problem := _directory_problem(start) or start.shortage():
+        yield Incompatibility(
+            "target-directory",
+            VoterSeverity.WARNING,
+            f"The controller cannot use {config.metadata_log_dir} on this host: {problem}.",
+            why="it needs to write there, and rejects writes while it leads below its free-space floor",
+            remedy="make sure that the controller's user can write there, on a volume with enough space",
+        )
+
+
+def _audit_findings(config: ControllerConfig, start: StartCheck) -> Iterator[Incompatibility]:
+    if start.audit_error is not None:
         yield Incompatibility(
             "audit-log",
             VoterSeverity.WARNING,  # the service may have another user, or create the folder
-            f"User {os.getuid()} cannot open the audit log {path}: {error.why}.",
+            f"User {os.getuid()} cannot open the audit log {config.audit_log_file}: {start.audit_error.why}.",
             why="the controller does not start without its audit log",
             remedy="make sure that the controller's user can write there",
         )
 
 
 def _readable_bytes(partition: Path) -> int:
-    """Returns the size of the newest snapshot and the segments after it. Raises OSError if one is unreadable."""
+    """Returns the size of a copy of the newest snapshot and the later log. Raises OSError if one is unreadable."""
     names = sorted(os.listdir(partition))
     snapshots = [id for id in map(layout.snapshot_id_of, names) if id is not None][-1:]
     bases = [base for base in map(layout.segment_base, names) if base is not None]
@@ -143,23 +151,24 @@ def _readable_bytes(partition: Path) -> int:
     size = 0
     for name in (layout.QUORUM_STATE, *map(layout.snapshot_name, snapshots), *segments):
         with (partition / name).open("rb") as file:
-            size += os.fstat(file.fileno()).st_size
+            size += os.fstat(file.fileno()).st_size * (_SEGMENT_GROWTH if name in segments else 1)
     return size
 
 
-def _target_problem(swap: Swap, meta: MetaProperties | None, needed_bytes: int) -> str | None:
-    existing = next(path for path in (swap.target, *swap.target.parents) if os.path.lexists(path))
+def _directory_problem(start: StartCheck) -> str | None:
+    if start.directory_error is None:
+        return None
+    return f"user {os.getuid()} cannot write there ({getattr(start.directory_error.__cause__, 'strerror', None)})"
+
+
+def _target_problem(swap: Swap, meta: MetaProperties | None) -> str | None:
     try:
-        probe_directory(existing)
-        free = shutil.disk_usage(existing).free
         if meta is not None:
             swap.check_target(meta)
     except ExplainedError as error:
         return error.why or error.what
     except OSError as error:
-        return f"user {os.getuid()} cannot write in {existing} ({error.strerror})"
-    if free < needed_bytes:
-        return f"it needs {needed_bytes // _MIB} MiB, and {free // _MIB} MiB are free"
+        return f"user {os.getuid()} cannot read it ({error.strerror})"
     return None
 
 

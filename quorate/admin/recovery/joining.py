@@ -12,6 +12,7 @@ import attrs
 import trio
 
 from quorate.admin.errors import Refused
+from quorate.admin.metadata_logs.retired_logs import retirement, set_aside_retired
 from quorate.admin.metadata_logs.set_aside import set_aside
 from quorate.controller.config import ControllerConfig
 from quorate.controller.succession import generation_at
@@ -25,6 +26,7 @@ from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.identity import read_meta
 from quorate.raft.log.layout import JOINS
 from quorate.raft.log.quorum_state_file import QuorumStateFile
+from quorate.raft.log.retired import HAND_BACK
 from quorate.server.node_certificates import NodeCertificates
 
 _WAIT_S: Final = 10
@@ -107,7 +109,11 @@ def join(files: Files, config: ControllerConfig, quorum: Generation, rng: random
     was_prepared = _belongs_to(files, directory, quorum)
     old_files = None
     if not was_prepared:
-        old_files = set_aside(files, directory)
+        if (retired := retirement(directory)) is not None and retired[0].command == HAND_BACK:
+            _check_cluster(quorum, retired[1].cluster_id, str(directory))
+            old_files = set_aside_retired(directory)
+        else:
+            old_files = set_aside(files, directory)
         plan = FormatPlan(
             directory=directory,
             cluster_id=cluster_id,

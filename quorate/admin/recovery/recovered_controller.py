@@ -15,6 +15,7 @@ from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.metadata_logs.identity import controller_endpoint
 from quorate.admin.metadata_logs.kraft_log import is_quorate_directory
 from quorate.admin.metadata_logs.new_directory import check_is_empty, is_unfinished
+from quorate.admin.metadata_logs.retired_logs import is_retired_quorate_directory, set_aside_retired
 from quorate.admin.metadata_logs.salvage import UNKNOWN_NODE, salvage
 from quorate.admin.recovery.attempts import RECOVER, RESTORE
 from quorate.admin.recovery.initial_metadata import InitialMetadata
@@ -36,7 +37,7 @@ from quorate.metadata.ownership import copy_access
 from quorate.metadata.records import QuorumRecoveryRecord, Voter, VotersRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.raft.log.errors import AlreadyFormatted
-from quorate.raft.log.identity import DirectoryLock, MetaProperties
+from quorate.raft.log.identity import DirectoryLock, MetaProperties, refuse_retired
 
 
 @attrs.frozen(kw_only=True)
@@ -47,7 +48,8 @@ class NewVoter:
     endpoints: tuple[Endpoint, ...]
     directory: pathlib.Path
     has_old_directory: bool
-    """The directory is among the given ones, so the new one is made beside it and then takes its name."""
+    """The directory is among the given ones, so the new one is made beside it and then takes its name. A retired
+    one is reused in place."""
     was_voter: bool
     """Whether it was a voter. If not, as for a standby, its id has not been compared with the brokers' ids yet."""
 
@@ -58,7 +60,7 @@ class Recovered:
 
     directory: pathlib.Path
     aside: pathlib.Path | None
-    """The new name of the voter's old directory, if one was renamed."""
+    """The new name of the voter's old directory, if one was renamed, or the folder with a retired one's files."""
     record: QuorumRecoveryRecord
 
 
@@ -80,12 +82,15 @@ def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | Non
             endpoints=() if endpoint is None else (endpoint,),
             directory=directory,
             has_old_directory=any(
-                source.directory.resolve() == directory.resolve() for source in controllers
+                source.directory.resolve() == directory.resolve() and not source.is_retired
+                for source in controllers
             ),
             was_voter=config.node_id in choice.info.voters.ids,
         )
     for source in sorted(
-        controllers, key=lambda source: (source is choice.chosen, source.rank), reverse=True
+        controllers,
+        key=lambda source: (not source.is_retired, source is choice.chosen, source.rank),
+        reverse=True,
     ):
         if source.info is not None and source.info.meta.node_id != UNKNOWN_NODE:
             node_id = source.info.meta.node_id
@@ -94,7 +99,7 @@ def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | Non
                 node_id=node_id,
                 endpoints=endpoints,
                 directory=source.directory,
-                has_old_directory=True,
+                has_old_directory=not source.is_retired,
                 was_voter=node_id in choice.info.voters.ids,
             )
     return None
@@ -129,7 +134,10 @@ def checked_voter(
                 remedy="run `quorate storage set-aside CONFIG`, and repeat this command with --config CONFIG.\n"
                 "Or name a new directory with --into, and set metadata.log.dir to it",
             )
-    elif (target := into or voter.directory).is_dir() and not is_unfinished(RealFiles(), target):
+    elif is_retired_quorate_directory(target := into or voter.directory):
+        return voter
+    elif target.is_dir() and not is_unfinished(RealFiles(), target):
+        refuse_retired(target)
         if into is None and is_quorate_directory(target):
             raise AlreadyFormatted(
                 "The directory is not empty",
@@ -162,6 +170,7 @@ def recover(
     is_prepared_for_a_user = target.is_dir() and target.stat().st_uid != 0
     copies_access = voter.has_old_directory and not is_prepared_for_a_user
     with _lock_if_unchanged(choice.chosen):
+        retired_files = set_aside_retired(target)
         if copies_access:  # before the credentials are written there
             with failing_storage("Creating the directory", target):
                 RealFiles().make_directory(target)
@@ -170,7 +179,7 @@ def recover(
         if copies_access:
             copy_access_of_files(home, target)
     if not replaces:
-        return Recovered(directory=target, aside=None, record=record)
+        return Recovered(directory=target, aside=retired_files, record=record)
     aside = home.with_name(f"{home.name}.before-{name}")
     with _locked(home):
         exchange(home, target, aside)
@@ -195,7 +204,7 @@ def _lock_if_unchanged(source: Source) -> Iterator[None]:
     if source.backup is not None:
         yield
         return
-    is_quorate_controller = source.is_controller and not source.is_kafka
+    is_quorate_controller = source.is_controller and not source.is_kafka and not source.is_retired
     with _locked(source.directory) if is_quorate_controller else contextlib.nullcontext():
         end = salvage(source.directory).info.log.end
         if source.info is not None and end != source.info.log.end:

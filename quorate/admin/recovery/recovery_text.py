@@ -160,7 +160,7 @@ def _missing_voters(choice: Choice) -> list[NodeId]:
         for source in choice.sources
         if source.info is not None
         and source.is_complete
-        and not (source.salvage is not None and source.salvage.is_retired)
+        and not source.is_retired
         and not _is_replaced_disk(source.info)
         and not _have_different_histories(source.info.election, choice.info.election)
         and voters.contains(ReplicaKey(source.info.meta.node_id, source.info.meta.directory_id))

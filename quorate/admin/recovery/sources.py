@@ -24,6 +24,7 @@ from quorate.admin.metadata_logs.offline_log import (
     read_consistently,
     running_on,
 )
+from quorate.admin.metadata_logs.retired_logs import is_retired_quorate_directory
 from quorate.admin.metadata_logs.salvage import (
     UNKNOWN_CLUSTER,
     UNKNOWN_NODE,
@@ -131,6 +132,10 @@ class Source:
         return self.salvage is not None and self.salvage.files.is_kafka
 
     @property
+    def is_retired(self) -> bool:
+        return self.salvage is not None and self.salvage.is_retired
+
+    @property
     def has_identity(self) -> bool:
         return self.backup is not None if self.salvage is None else self.salvage.has_identity
 
@@ -169,9 +174,9 @@ class Source:
     def rank(self) -> tuple[int, ...]:
         """The key that ranks sources by Raft's rule: the last epoch, then the length.
 
-        Ties prefer, in this order: an original over an attempt made from it, a log over a backup, a Quorate log
-        over a Kafka log (which lacks Quorate's own records), a controller's log, and the log that is flushed
-        furthest.
+        Ties prefer, in this order: an original over an attempt made from it, a log over a backup, a live log
+        over a retired one, a Quorate log over a Kafka log (which lacks Quorate's own records), a controller's log, and
+        the log that is flushed furthest.
         """
         if self.info is None:
             return (-1,)
@@ -180,6 +185,7 @@ class Source:
             self.history_end.offset,
             self.attempt is None,
             self.backup is None,
+            not self.is_retired,
             not self.is_kafka,
             self.is_controller,
             self.info.log.flushed_to,
@@ -334,6 +340,13 @@ def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[Source]:
         ]
     sources = (attrs.evolve(_read_source(path), is_set_aside=True) for path in dict.fromkeys(paths))
     return [source for source in sources if source.may_be_chosen and not source.is_member]
+
+
+def holds_a_retired_log(directory: pathlib.Path) -> bool:
+    """Tells whether a Quorate directory is retired, or was so until an interrupted recovery set its files aside."""
+    if is_unfinished(RealFiles(), directory):
+        return any(map(is_retired_quorate_directory, set_aside.set_aside_folders(directory)[-1:]))
+    return is_retired_quorate_directory(set_aside.current_or_set_aside_log(directory))
 
 
 def holds_a_recovery(directory: pathlib.Path) -> bool:

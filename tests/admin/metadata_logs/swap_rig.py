@@ -3,23 +3,32 @@
 import json
 import pathlib
 import shutil
+import uuid
 
 from quorate.admin.metadata_logs import kraft_log
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.metadata_logs.swap_steps import Swap
 from quorate.admin.metadata_logs.voter_swap import swap_voter
 from quorate.admin.text.config_text import properties_text
-from quorate.metadata.records import RemoveTopicRecord, UnregisterBrokerRecord
+from quorate.metadata.records import (
+    NoOpRecord,
+    RegisterBrokerRecord,
+    RemoveTopicRecord,
+    UnregisterBrokerRecord,
+)
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
+from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch, seal_entries
+from quorate.metadata.records.kafka_records import encode_entries
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.retired import HAND_BACK, TAKE_OVER
 from quorate.server.kafka_brokers.fetch import in_kafka_format
+from tests.admin.metadata_logs.crash_states import read_tree
 from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.rigs.commands import Ran, call_main
 from tests.rigs.ports import free_port
 
 STATIC, DYNAMIC = "log-3.9.2", "upgraded-4.4.0"
+ID = uuid.UUID(int=7_000)
 
 
 class Host:
@@ -34,13 +43,11 @@ class Host:
                 shutil.copyfile(file, (self.kafka if is_outside else self.partition) / file.name)
         self.meta = kraft_log.read_identity(self.kafka)
         if recording == DYNAMIC:  # it was recorded in combined mode
-            broker = LogFiles.at(self.kafka).image().cluster.broker(self.meta.node_id)
+            own = LogFiles.at(self.kafka).image().cluster.broker(self.meta.node_id)
             topics = [
                 RemoveTopicRecord(topic_id=topic.id) for topic in LogFiles.at(self.kafka).image().topics
             ]
-            append_in_kafka(
-                self, *topics, UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch)
-            )
+            append_in_kafka(self, *topics, UnregisterBrokerRecord(broker_id=own.id, broker_epoch=own.epoch))
         addresses = {id: f"127.0.0.1:{free_port()}" for id in kraft_log.describe(self.partition).voters.ids}
         self.settings = {
             "process.roles": "controller",
@@ -72,12 +79,20 @@ class Host:
     def open_quorate(self):
         return open_directory(self.quorate, node_id=self.meta.node_id, is_controller=True)
 
-    def append_in_quorate(self, *records) -> None:
+    def append_in_quorate(self, *records, kafka_entry: bytes | None = None, by_kafka: bool = False) -> None:
+        """Appends a batch of a Quorate or a Kafka leader. `kafka_entry` is an encoded record of the latter."""
         opened = self.open_quorate()
         summary = opened.log.summary()
         batch = RecordBatch.seal(
-            records, base_offset=summary.end.offset, epoch=summary.end.epoch, append_time_ms=1
+            records or [NoOpRecord()],
+            base_offset=summary.end.offset,
+            epoch=summary.end.epoch,
+            append_time_ms=1,
         )
+        if kafka_entry is not None:
+            batch = RecordBatch.wrap(read_batch(seal_entries(batch, 1, encode_entries(0, [kafka_entry]))))
+        elif by_kafka:
+            batch = RecordBatch.wrap(read_batch(in_kafka_format(batch)))
         opened.log.append([batch], summary.start)
         opened.log.flush()
         opened.close()
@@ -90,6 +105,22 @@ def append_in_kafka(host, *records, is_control=False, cut=None):
     )
     with next(host.partition.glob("*.log")).open("ab") as file:
         file.write(encode_batch(batch)[:cut])
+
+
+def assert_refused(host, run, text):
+    def files():
+        return {name: content for name, content in read_tree(host.disk).items() if not name.endswith("lock")}
+
+    before, ran = files(), run()
+    assert ran.code != 0, ran.transcript
+    assert text in " ".join(ran.output.split()), ran.transcript
+    assert files() == before
+
+
+def broker(id, *features):
+    return RegisterBrokerRecord(
+        broker_id=id, incarnation_id=ID, broker_epoch=1, end_points=(), features=features
+    )
 
 
 def contents(directory: pathlib.Path) -> list[bytes]:

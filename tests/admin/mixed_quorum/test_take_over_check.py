@@ -1,17 +1,27 @@
 """`quorum check-controller` before a take-over: what it finds while Kafka runs, and the commands that it prints."""
 
+import os
 import shlex
 import shutil
 
 import pytest
+import trio
+from structlog.testing import capture_logs
 
+from quorate.admin.cli.node_files import load_controller
+from quorate.admin.text.config_text import properties_text
+from quorate.controller.main import run_controller
+from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import ZERO_UUID
+from quorate.metadata.ownership import Owner, give
+from quorate.raft.log.errors import NotFormatted, StorageRefused
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
 from tests.controller.recorded_kafka import CLUSTER_ID
 from tests.rigs.ports import free_port
 
 CHECK = ("quorum", "check-controller")
 IDENTITY = f"version=1\ncluster.id={CLUSTER_ID}\ndirectory.id=AbcdefghijklmnopqrstuA\n"
+FLOOR = "quorate.free.space.floor.bytes"
 KAFKA_DIR = "kafka's data"
 
 
@@ -138,3 +148,68 @@ async def test_settings_that_would_fail_the_first_start_are_found(run, tmp_path)
         ({audit: tmp_path / "quorate/audit.log"}, (0, [])),
     ):
         assert await findings(run, tmp_path, kafka, changes) == expected
+
+
+@pytest.mark.parametrize(("spare_mib", "expected"), [(25, (10, ["target-directory"])), (27, (0, []))])
+async def test_the_volume_needs_the_copy_the_floor_and_the_first_allocations(
+    run, tmp_path, monkeypatch, spare_mib, expected
+):
+    kafka = kafka_voter(tmp_path)
+    (tmp_path / KAFKA_DIR / f"__cluster_metadata-0/{0:020}.log").write_bytes(bytes(2**20))
+    monkeypatch.setattr(RealFiles, "free_bytes", lambda *_: (500 + spare_mib) * 2**20)
+
+    assert await findings(run, tmp_path, kafka, {FLOOR: 500 * 2**20}) == expected
+
+
+async def test_a_standby_is_warned_of_what_its_start_would_find(run, tmp_path):
+    changes = {
+        "node.id": 5,
+        "listeners": f"C0://127.0.0.1:{free_port()}",
+        FLOOR: 2**60,
+        "quorate.audit.log.file": tmp_path / "missing/audit.log",
+    }
+    kafka = kafka_voter(tmp_path, is_static=False)
+
+    assert await findings(run, tmp_path, kafka, changes) == (0, ["audit-log", "target-directory"])
+
+
+async def test_the_start_stops_at_the_shared_check_but_only_warns_of_space(tmp_path):
+    def config(**values):
+        values = DescribedKafka().file | {"metadata.log.dir": str(tmp_path), FLOOR: str(2**60), **values}
+        (tmp_path / "file.properties").write_text(properties_text(values))
+        return load_controller(tmp_path / "file.properties")
+
+    with capture_logs() as logs, pytest.raises(NotFormatted):
+        await run_controller(config(), stop=trio.Event())
+    assert any("short of space" in entry["event"] for entry in logs)
+    with pytest.raises(StorageRefused, match="audit log"):
+        await run_controller(
+            config(**{"quorate.audit.log.file": f"{tmp_path}/missing/log"}), stop=trio.Event()
+        )
+
+
+@pytest.mark.parametrize("options", [(), ("--write-only",)])
+async def test_the_first_step_can_be_repeated_and_keeps_the_users_edits(run, tmp_path, options):
+    kafka, path = kafka_voter(tmp_path), tmp_path / "written.properties"
+    source = kafka.saved(tmp_path / "kafka.properties")
+    async with kafka.serving():
+        await run_beside(run, *CHECK, path, "--write-from", source, *options)
+        path.write_text(edited := path.read_text() + f"metadata.log.dir={tmp_path}/edited\n")
+        ran = await run_beside(run, *CHECK, path, "--write-from", source, *options)
+        assert (await run_beside(run, *CHECK, source, "--write-from", source, *options)).code == 1
+
+    assert (ran.code, path.read_text()) == (0, edited)
+    assert ran.out.startswith(f"Kept {path}")
+    assert f"ReadWritePaths={tmp_path}/edited" in ran.out
+    assert (f"hand-back {tmp_path}/edited" in ran.out) == (not options)
+
+
+async def test_the_override_names_kafkas_user_who_gets_the_file(run, tmp_path):
+    kafka, path = kafka_voter(tmp_path), tmp_path / "written.properties"
+    vote = tmp_path / KAFKA_DIR / "__cluster_metadata-0/quorum-state"
+    give(vote, Owner(54321, 54322))
+    async with kafka.serving():
+        ran = await run_beside(run, *CHECK, path, "--write-from", kafka.saved(tmp_path / "kafka.properties"))
+
+    assert Owner.of(path) == Owner.of(vote)
+    assert ("  User=54321\n  Group=54322\n" if os.geteuid() == 0 else "  User=") in ran.out

@@ -81,12 +81,14 @@ async def swap(cluster: MixedCluster, old: Node, *, crashes: bool = False) -> No
     """
     former = [node for node in cluster.all_nodes if node.id == old.id and node.kind is not old.kind]
     new = former[-1] if former else await configured_from(cluster, old)
-    await (old.crash() if crashes else old.stop())
     if old.kind is Kind.KAFKA:
-        await cluster.quorate("storage", "take-over", old.files.data, "--config", new.files.config)
+        command = ("storage", "take-over", old.files.data, "--config", new.files.config)
     else:
         options = () if cluster.is_static else ("--config", old.files.config)
-        await cluster.quorate("storage", "hand-back", old.files.data, "--into", new.files.data, *options)
+        command = ("storage", "hand-back", old.files.data, "--into", new.files.data, *options)
+        await cluster.quorate(*command, "--dry-run")
+    await (old.crash() if crashes else old.stop())
+    await cluster.quorate(*command)
     cluster.nodes[new.id] = new
     await new.start()
     return new

@@ -15,6 +15,7 @@ import typer
 
 from quorate.admin.cli.command import command_session, with_cluster_options
 from quorate.admin.cli.command_line import with_target
+from quorate.admin.cli.connection import target_of
 from quorate.admin.cli.options import AcceptOption, ConfigArgument
 from quorate.admin.cli.output import Printer
 from quorate.admin.client.quorum_voters import VoterReport, describe_voters
@@ -30,9 +31,10 @@ from quorate.admin.mixed_quorum.kafka_files import (
 from quorate.admin.mixed_quorum.new_directory import unit_advice
 from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import printable
-from quorate.controller.mixed.findings import VoterSeverity
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.metadata.explained import ExplainedError, error_text
-from quorate.network.addresses import parse_server
+from quorate.metadata.ownership import Owner, give
+from quorate.network.addresses import SecurityProtocol, parse_server
 
 _LABELS: Final = {
     VoterSeverity.REFUSED: "Refused",
@@ -52,7 +54,9 @@ KafkaConfigOption = Annotated[
 WriteFromOption = Annotated[
     pathlib.Path | None,
     typer.Option(
-        "--write-from", metavar="FILE", help="First generate CONFIG from this Kafka controller configuration."
+        "--write-from",
+        metavar="FILE",
+        help="First generate CONFIG from this Kafka controller configuration, unless CONFIG exists.",
     ),
 ]
 NodeIdOption = Annotated[
@@ -120,14 +124,22 @@ def check_controller(
     written = None
     if source is not None:
         kafka_files.append(read_kafka_file(source))
-        written = _write(
-            printer, common, kafka_files[-1], config, location, accept or (), write_only=write_only
-        )
+        is_take_over = node_id in (None, kafka_files[-1].node_id) and not write_only
+        owner = kafka_files[-1].owner() if is_take_over else None
+        if os.path.isfile(config) and not config.samefile(source):
+            lines = _kept_lines(config, owner, has_options=location != ControllerLocation())
+        else:
+            written = _write(
+                printer, common, kafka_files[-1], config, location, accept or (), write_only=write_only
+            )
+            if owner is not None:
+                give(config, owner)
+            lines = _written_lines(config, written, owner)
         if write_only:
-            printer.show({"written": written.document()}, *_written_lines(config, written))
+            printer.show({"written": None if written is None else written.document()}, *lines)
             return
         if printer.is_text:  # now, because the cluster may not respond
-            printer.show({}, *_written_lines(config, written))
+            printer.show({}, *lines)
     verdict = _verdict(printer, common, config, kafka_files, accept or ())
     unsaved = () if written else accept or ()
     _report(printer, verdict, written, _next_steps(verdict, config, unsaved))
@@ -205,7 +217,26 @@ async def _check(
     printer: Printer, common: dict[str, Any], file: ControllerFile, kafka_files: Sequence[KafkaFile]
 ) -> Verdict:
     async with command_session(printer, common, file.client_settings) as session:
-        return await check_file(session, file, kafka_files)
+        verdict = await check_file(session, file, kafka_files)
+    findings = [_with_connection(finding, common, file) for finding in verdict.findings]
+    return attrs.evolve(verdict, findings=findings)
+
+
+def _with_connection(
+    finding: Incompatibility, common: dict[str, Any], file: ControllerFile
+) -> Incompatibility:
+    """Completes a suggested upgrade, which cannot take its servers and credentials from CONFIG as the check does."""
+    target, remedy = target_of(common), finding.remedy
+    if finding.code != "feature-level" or not remedy.endswith("`") or target.profile is not None:
+        return finding
+    if target.bootstrap is None:
+        remedy = f"{remedy[:-1]} --bootstrap {quote(','.join(map(str, file.config.bootstrap_servers)))}`"
+    if (
+        common["command_config"] is None
+        and file.config.controller_security.protocol is not SecurityProtocol.PLAINTEXT
+    ):
+        remedy += ", with an administrator's client settings in --command-config"
+    return attrs.evolve(finding, remedy=remedy)
 
 
 def _report(printer: Printer, verdict: Verdict, written: WrittenFile | None, steps: Sequence[str]) -> None:
@@ -239,7 +270,7 @@ def _next_steps(verdict: Verdict, config: pathlib.Path, accepted: Sequence[str])
         f"Next, stop Kafka controller {verdict.node_id}, disable its service, and run:",
         _command("storage", "take-over", kafka_dir, *options, *(f"--accept={key}" for key in accepted)),
         _command("controller", "start", file),
-        "To go back, stop the Quorate controller, run this, and start the Kafka controller:",
+        "To go back, try this with --dry-run, stop the Quorate controller, run it, and start the Kafka controller:",
         _command("storage", "hand-back", plan.directory.absolute(), "--into", kafka_dir, *options),
     ]
 
@@ -248,7 +279,16 @@ def _command(*args: object) -> str:
     return "  " + with_target(f"`quorate {' '.join(map(quote, args))}`")[1:-1]
 
 
-def _written_lines(config: pathlib.Path, written: WrittenFile) -> Iterator[str]:
+def _kept_lines(config: pathlib.Path, owner: Owner | None, *, has_options: bool) -> Iterator[str]:
+    yield printable(f"Kept {config}, which exists already. To write it again, delete it.")
+    if has_options:
+        yield "--node-id, --address and --metadata-log-dir apply only to a new file."
+    if isinstance(file := load_file(config), ControllerFile):
+        yield from map(printable, unit_advice(config, file.config.metadata_log_dir, owner))
+    yield ""
+
+
+def _written_lines(config: pathlib.Path, written: WrittenFile, owner: Owner | None) -> Iterator[str]:
     yield f"Wrote {config} from {written.source}. Only its owner can read it."
     for key, value in written.changed.items():
         yield printable(f"  set {key} = {value}")
@@ -257,7 +297,7 @@ def _written_lines(config: pathlib.Path, written: WrittenFile) -> Iterator[str]:
         keys_by_reason.setdefault(why, []).append(key)
     for why, keys in keys_by_reason.items():
         yield printable(f"  dropped {', '.join(keys)}: {why}")
-    yield from map(printable, unit_advice(config, written.directory))
+    yield from map(printable, unit_advice(config, written.directory, owner))
     yield ""
 
 

@@ -19,6 +19,7 @@ from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.kafka_disks.log_dirs import read_settings
+from quorate.admin.metadata_logs.retired_logs import peer_warnings, set_aside_if_peer_is_lost
 from quorate.admin.metadata_logs.set_aside import set_aside, set_aside_folders, set_aside_for_kafka_broker
 from quorate.admin.recovery.joining import find_recovered_quorum, join
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
@@ -28,8 +29,9 @@ from quorate.metadata.ids import ReplicaKey, uuid_to_text
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.directory import describe_directory
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.identity import ENSEMBLE_FORMAT, FORMAT, is_kafka_directory, read_meta
+from quorate.raft.log.identity import ENSEMBLE_FORMAT, FORMAT, is_kafka_directory, read_meta, read_swap_mark
 from quorate.raft.log.layout import SETTING_ASIDE, SUCCESSOR
+from quorate.raft.log.retired import TAKE_OVER
 from quorate.raft.log.successors import forget_successors
 from quorate.zookeeper.lineage import is_successor
 
@@ -48,6 +50,13 @@ _EpochOption = Annotated[
 ]
 _ForceOption = Annotated[
     bool, typer.Option("--force", help="Proceed even on the only voter of a recovered quorum.")
+]
+_OtherLostOption = Annotated[
+    bool,
+    typer.Option(
+        "--other-directory-lost",
+        help="For a retired directory: declare that the one to which its voter has moved is lost for good.",
+    ),
 ]
 
 
@@ -79,7 +88,11 @@ class _Node(NamedTuple):
 
 @offline_command
 def set_aside_storage(
-    printer: Printer, config: _AnyConfigArgument, epoch: _EpochOption = None, force: _ForceOption = False
+    printer: Printer,
+    config: _AnyConfigArgument,
+    epoch: _EpochOption = None,
+    force: _ForceOption = False,
+    other_directory_lost: _OtherLostOption = False,
 ) -> None:
     """Moves a stopped node's metadata log aside.
 
@@ -93,7 +106,8 @@ def set_aside_storage(
     else:
         if not force:
             _reject_sole_recovered_voter(node)
-        results = [set_aside(files, path) for path in (node.directory, node.data_dir) if path is not None]
+        results = [set_aside_if_peer_is_lost(node.directory, is_declared_lost=other_directory_lost)]
+        results += [set_aside(files, path) for path in (node.directory, node.data_dir) if path is not None]
     moved = [str(path) for path in results if path is not None]
     lines = [f"The old files are in {path}. Keep them until the cluster is healthy." for path in moved]
     printer.show(
@@ -112,7 +126,9 @@ def join_storage(printer: Printer, config: ConfigArgument) -> None:
     """
     node = load_controller(config)
     quorum = trio.run(find_recovered_quorum, node)
+    warnings = peer_warnings(node.metadata_log_dir)
     result = join(RealFiles(), node, quorum, random.SystemRandom())
+    printer.warn(warnings)
     recovery_id = uuid_to_text(result.recovery_id)
     document = {
         "directory": str(node.metadata_log_dir),
@@ -164,9 +180,7 @@ def _read_node(config: pathlib.Path) -> _Node:
     roles = set(split_list(settings.get("process.roles")))
     if named and roles == {"controller"}:
         identities = (directory, directory / SETTING_ASIDE, *set_aside_folders(directory)[-1:])
-        if next(
-            (is_kafka for path in identities if (is_kafka := is_kafka_directory(path)) is not None), False
-        ):
+        if next((is_kafka for path in identities if (is_kafka := _was_kafkas(path)) is not None), False):
             return _Node(_Kind.KAFKA_CONTROLLER, directory)
     elif named and is_kafka_directory(directory):
         if roles != {"broker"}:
@@ -178,6 +192,11 @@ def _read_node(config: pathlib.Path) -> _Node:
             )
         return _Node(_Kind.KAFKA_BROKER, directory)
     return _Node(_Kind.NODE, load_either(config).metadata_log_dir)
+
+
+def _was_kafkas(directory: pathlib.Path) -> bool | None:
+    mark = read_swap_mark(directory)
+    return is_kafka_directory(directory) if mark is None else mark.command == TAKE_OVER
 
 
 def _check_epoch(node: _Node, epoch: int | None) -> None:

@@ -2,6 +2,7 @@
 majority, from surviving metadata directories or from a backup, and print the operator's next steps.
 """
 
+import os
 import pathlib
 import random
 from collections.abc import Sequence
@@ -39,6 +40,11 @@ from quorate.admin.kafka_disks.checked_files import has_file_header
 from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.metadata_logs.backup_file import BackupFile, read_backup_file
 from quorate.admin.metadata_logs.identity import check_cluster_id, controller_endpoint
+from quorate.admin.metadata_logs.retired_logs import (
+    is_retired_quorate_directory,
+    peer_warnings,
+    set_aside_retired,
+)
 from quorate.admin.recovery import old_voters, plan, recover, recovered_controller, restore, sources
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.initial_metadata import InitialMetadata, NoInventoryPolicy
@@ -62,6 +68,7 @@ from quorate.metadata.clock import wall_ms
 from quorate.metadata.ids import Endpoint
 from quorate.network.addresses import Address
 from quorate.raft.log.initial_voters import InitialVoter
+from quorate.raft.log.layout import SETTING_ASIDE
 from quorate.zookeeper.state import ServerState
 
 EpochAboveOption = Annotated[
@@ -217,17 +224,19 @@ def _read_sources(
 ) -> tuple[sources.Source, ...]:
     """Reads the given logs and backups.
 
-    An earlier attempt in the new controller's directory is included, so that the command can be repeated.
+    An earlier attempt in the new controller's directory is included, so that the command can be repeated. So is a
+    retired log there, which may be the newest that is left.
     """
     paths = [source for source in named if source not in order.inventories]
     if not order.dry_run:
         for path in paths if order.node is None else [*paths, order.node.metadata_log_dir]:
             undo_interrupted_exchange(path)
+            if os.path.isdir(path / SETTING_ASIDE) and is_retired_quorate_directory(path):
+                set_aside_retired(path)
     if order.node is not None and order.into is None:
         new_directory = order.node.metadata_log_dir
-        if sources.holds_a_recovery(new_directory) and new_directory.resolve() not in {
-            source.resolve() for source in paths
-        }:
+        has_log = sources.holds_a_recovery(new_directory) or sources.holds_a_retired_log(new_directory)
+        if has_log and new_directory.resolve() not in {source.resolve() for source in paths}:
             paths.append(new_directory)
     inspected = (
         read_inventory(order.inventories[0], "storage inspect").cluster_id if order.inventories else None
@@ -269,6 +278,7 @@ def _recover_controller(
         printer.show({**controller_document(choice, beginning, voter, None), "next_steps": []}, *report)
         return
     voter = recovered_controller.checked_voter(voter, beginning, order.into)
+    printer.warn(peer_warnings(order.into or voter.directory))
     unprinted = _approve(choice, order, report)
     result = recovered_controller.recover(choice, beginning, voter, order.into, random.SystemRandom())
     printer.warn(recovered_controller.owner_warnings(voter, result))

@@ -50,6 +50,13 @@ KafkaReleaseOption = Annotated[
         help="The Kafka release that will start, such as 4.1. Default: the one that was taken over, or 3.9.",
     ),
 ]
+AcceptUncheckedOption = Annotated[
+    bool,
+    typer.Option(
+        "--accept-unchecked-records",
+        help="Proceed even if records that Quorate cannot replay may hide a reason to refuse.",
+    ),
+]
 OfflineOption = Annotated[
     bool, typer.Option("--offline", help="Do not ask the other voters, because they have no leader.")
 ]
@@ -103,7 +110,7 @@ def take_over_storage(
         findings = refuse_take_over(image_findings(voter.image, voter.meta.node_id))
         check_config(voter, file.config)
         if not swap.has_partial_copy():  # its space would count as used
-            findings += refuse_take_over(directory_findings(swap.source, file.config, None))
+            findings += refuse_take_over(directory_findings(swap.source, file.config, file.start, None))
         if offline:
             findings += await check_take_over(None, file, kafka_files, voter.meta.cluster_id)
         else:
@@ -145,6 +152,7 @@ def hand_back_storage(
         ),
     ] = None,
     kafka_release: KafkaReleaseOption = None,
+    accept_unchecked_records: AcceptUncheckedOption = False,
     offline: OfflineOption = False,
     dry_run: DryRunOption = False,
 ) -> None:
@@ -152,7 +160,7 @@ def hand_back_storage(
 
     Copies its log, vote and directory id into KAFKA_DIR, so the other voters see only a restart. An old log there moves
     into a hidden folder. QUORATE_DIR is retired until the next `storage take-over`.
-    If the command is interrupted, repeat it.
+    If the command is interrupted, repeat it. Records that Quorate cannot replay are copied too, with a warning.
 
     In a dynamic quorum, the leader must first admit a Kafka voter. A static quorum is not asked.
     """
@@ -164,7 +172,9 @@ def hand_back_storage(
 
     async def check(voter: StoppedVoter) -> None:
         supported = kafka_levels(level or replaced_kafka_level(swap, voter))
-        check_log(voter, supported, is_offline=offline)
+        printer.warn(
+            check_log(voter, supported, is_offline=offline, accepts_unchecked=accept_unchecked_records)
+        )
         if offline and not voter.is_static:
             printer.warn([_NOT_ADMITTED])
         elif not voter.is_static:
@@ -211,12 +221,8 @@ async def _quorum(
 
 def _show(printer: Printer, swap: Swap, result: Swapped, next_step: str, *, dry_run: bool) -> None:
     meta, state = result.meta, result.state
-    if not dry_run and (owner := swap.target.stat().st_uid) != swap.source.stat().st_uid:
-        printer.warn(
-            [
-                f"{swap.target} belongs to user {owner}, unlike the source. Its controller must be able to write it"
-            ]
-        )
+    if not dry_run and not result.was_finished:
+        printer.warn(swap.owner_warnings())
     document = {
         "source": str(swap.source),
         "directory": str(swap.target),

@@ -27,7 +27,6 @@ from quorate.metadata.records import (
     FeatureRange,
     KRaftVersionRecord,
     PartitionRecord,
-    RegisterBrokerRecord,
     TopicRecord,
     Voter,
     VotersRecord,
@@ -38,31 +37,22 @@ from quorate.raft.log.identity import DirectoryLock
 from quorate.raft.log.retired import TAKE_OVER
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.metadata_logs.crash_states import read_tree
-from tests.admin.metadata_logs.swap_rig import DYNAMIC, STATIC, Host, append_in_kafka, contents
+from tests.admin.metadata_logs.swap_rig import (
+    DYNAMIC,
+    ID,
+    STATIC,
+    Host,
+    append_in_kafka,
+    assert_refused,
+    broker,
+    contents,
+)
 from tests.rigs.commands import call_main
-
-ID = uuid.UUID(int=7_000)
 
 
 @pytest.fixture
 def host(tmp_path):
     return Host(tmp_path)
-
-
-def assert_refused(host, run, text):
-    def files():
-        return {name: content for name, content in read_tree(host.disk).items() if not name.endswith("lock")}
-
-    before, ran = files(), run()
-    assert ran.code != 0, ran.transcript
-    assert text in " ".join(ran.output.split()), ran.transcript
-    assert files() == before
-
-
-def broker(id, *features):
-    return RegisterBrokerRecord(
-        broker_id=id, incarnation_id=ID, broker_epoch=1, end_points=(), features=features
-    )
 
 
 @pytest.mark.sampled(2)

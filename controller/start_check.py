@@ -1,0 +1,113 @@
+"""Checks every condition of a controller's start that needs neither its ports nor its log (shell).
+
+The start and `quorum check-controller` both call `check_start`, so that the latter cannot approve a controller that
+then fails.
+"""
+
+import os
+from pathlib import Path
+from typing import Final
+
+import attrs
+import structlog
+
+from quorate.controller.audit.file import check_audit_path
+from quorate.controller.config import ControllerConfig
+from quorate.controller.handlers.policy_checks import Policies
+from quorate.controller.mixed.scram_restriction import check_voter_authentication
+from quorate.controller.policy_loading import load_policies
+from quorate.metadata.files import RealFiles, failing_storage
+from quorate.raft.core.log_interface import StorageFailed
+from quorate.raft.log.errors import StorageRefused
+from quorate.raft.log.layout import LOCK, RESERVE
+from quorate.raft.log.segments import LogConfig
+from quorate.server.access.hook import AuthorizerHook
+from quorate.server.authorizer_loading import load_custom_authorizer
+from quorate.server.node_certificates import NodeCertificates
+from quorate.server.service_manager import check_writable
+from quorate.zookeeper.client.tls_settings import tls_settings
+
+_MIB: Final = 2**20
+
+_log = structlog.get_logger("controller")
+
+
+@attrs.frozen(kw_only=True)
+class StartCheck:
+    """What a controller has loaded, and the problems of its host, which may depend on the user who asks."""
+
+    policies: Policies
+    authorizer: AuthorizerHook | None
+    certificates: NodeCertificates
+    audit_error: StorageRefused | None
+    directory_error: StorageFailed | None
+    """Why this user cannot write or create the metadata directory."""
+    free_bytes: int
+    needed_bytes: int
+    """The free-space floor, and what a new log allocates at once."""
+
+    def shortage(self, added_bytes: int = 0) -> str | None:
+        """Describes the lack of space that would make the controller reject writes, once these bytes are added."""
+        needed = self.needed_bytes + added_bytes
+        if self.free_bytes >= needed:
+            return None
+        return (
+            f"it needs {-(-needed // _MIB)} MiB to stay above quorate.free.space.floor.bytes, "
+            f"and {self.free_bytes // _MIB} MiB are free"
+        )
+
+    def raise_or_warn(self, config: ControllerConfig) -> None:
+        """Stops a start at a problem. A missing directory gets better advice later, and a full disk still votes."""
+        if self.audit_error is not None:
+            raise self.audit_error
+        if self.directory_error is not None and os.path.isdir(config.metadata_log_dir):
+            raise self.directory_error
+        if self.directory_error is None and (shortage := self.shortage()):
+            _log.warning(f"the metadata disk is short of space: {shortage}", node=config.node_id)
+
+
+def check_start(config: ControllerConfig) -> StartCheck:
+    """Loads the plugins and credentials, and probes the paths. It changes nothing.
+
+    Raises:
+        InvalidSettings, TlsConfigError: the controller cannot start on any host.
+    """
+    policies = load_policies(config)
+    authorizer = load_custom_authorizer(config)
+    to_zookeeper = tls_settings(config.zookeeper) if config.migration_enabled else None
+    certificates = NodeCertificates(config, zookeeper=to_zookeeper)
+    if config.auto_join:
+        check_voter_authentication(config)
+    directory, log, problem, free_bytes = config.metadata_log_dir.absolute(), LogConfig(), None, 0
+    existing = next(path for path in (directory, *directory.parents) if os.path.lexists(path))
+    try:
+        check_writable(directory)
+        with failing_storage("Measuring the free space", existing):
+            free_bytes = RealFiles().free_bytes(existing)
+    except StorageFailed as error:
+        problem = error
+    has_log = os.path.exists(directory / RESERVE) and not os.path.isdir(directory / LOCK)  # not a retired one
+    return StartCheck(
+        policies=policies,
+        authorizer=authorizer,
+        certificates=certificates,
+        audit_error=_audit_error(config.audit_log_file, directory),
+        directory_error=problem,
+        free_bytes=free_bytes,
+        needed_bytes=config.free_space_floor_bytes
+        + (0 if has_log else log.preallocate_bytes + log.reserve_bytes),
+    )
+
+
+def _audit_error(path: Path | None, directory: Path) -> StorageRefused | None:
+    if (
+        path is not None
+        and directory.is_relative_to(path.absolute().parent)
+        and not os.path.isdir(path.parent)
+    ):
+        return None  # that folder is created with the metadata directory
+    try:
+        check_audit_path(path)
+    except StorageRefused as error:
+        return error
+    return None
