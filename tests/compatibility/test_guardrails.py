@@ -31,6 +31,7 @@ async def test_0_6_0_keeps_guardrails_and_the_status_warns_about_it(tmp_path, ru
         await node.start()
         await cluster.ready()
         assert "1 (Quorate before 0.7.0)" in str((await quorate(f"quorum status {at}"))["warnings"])
+        assert (await quorate(f"guardrails list {at}"))["guardrails"][0]["state"] == "inactive"
         voter = cluster.new_voter_list()
         await quorate(f"snapshot save {tmp_path}/backup {at}")
         await node.crash()

@@ -18,12 +18,7 @@ _Kind = Literal["profiles", "topics", "brokers"]
 
 MAX_CANDIDATES: Final = 1000
 _BROKER_OPTIONS: Final = ("--broker", "--broker-list", "--replica-assignment")
-_GUARDRAILS: Final[Mapping[str, _Kind]] = {
-    "protect.topic.": "topics",
-    "replace.unreachable.leader.topic.": "topics",
-    "no.replicas.": "brokers",
-    "leads.last.": "brokers",
-}
+_GUARDRAIL_SUBJECTS: Final[Mapping[str, _Kind]] = {"TOPIC": "topics", "ID": "brokers"}
 _WORD_BREAK: Final = re.compile(r"[:=@]+")
 """The characters of a value that bash passes as words of their own."""
 _ATTACHED_VALUE: Final = re.compile(r" (--[a-z-]+)=\S*\Z")
@@ -96,8 +91,11 @@ def _complete(
     kind = _kind_of(line, option, given)
     head = incomplete[: max(map(incomplete.rfind, ",:")) + 1]
     if line.path[:1] == ("guardrails",) and not option:
-        head = next(filter(incomplete.startswith, _GUARDRAILS), "")
-        kind = _GUARDRAILS.get(head)
+        from quorate.metadata.image.guardrails import DEFINITIONS
+
+        subjects = {f"{name}.": definition.subject or "" for name, definition in DEFINITIONS.items()}
+        head = next(filter(incomplete.startswith, subjects), "")
+        kind = _GUARDRAIL_SUBJECTS.get(subjects.get(head, ""))
     if kind is None or incomplete.startswith("-"):
         return default(ctx, incomplete)
     if os.environ.get("_TYPER_COMPLETE_FISH_ACTION") == "is-args":

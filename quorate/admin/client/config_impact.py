@@ -56,10 +56,11 @@ async def topic_config_impact(session: Session, names: Sequence[str], changes: _
     changes = [change for change in changes if change.name in LOSSES]
     if not names or not changes:
         return Impact()
-    topics, warnings = await _topics(session, names)
+    topics, unread = await describe_topics(session, names)
+    warnings = _unread_warnings(unread)
     brokers, is_complete = await _brokers(session)
     fallbacks = [inherited(layers) for layers in brokers.values()]
-    assumed = {} if fallbacks else inherited(await _cluster_defaults(session))
+    assumed = {} if fallbacks else inherited(await cluster_defaults(session))
     deleted = {change.name for change in changes if change.config_operation == AlterOperation.DELETE}
     topics_by_loss: defaultdict[str, set[str]] = defaultdict(set)
     for name, topic in topics.items():
@@ -72,7 +73,7 @@ async def topic_config_impact(session: Session, names: Sequence[str], changes: _
     return Impact(
         warnings=[
             *warnings,
-            *(f"{_topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
+            *(f"{topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
         ]
     )
 
@@ -88,9 +89,9 @@ async def broker_config_impact(session: Session, names: Sequence[str], changes: 
     for (topic, _), partition in (await read_partitions(session)).items():
         for holder in (_ALL_BROKERS, *map(str, partition.replica_nodes)):
             topics_by_broker[holder].add(topic)
-    topics, unread = await _topics(session, sorted(topics_by_broker[_ALL_BROKERS]))
-    warnings += [*unread, *await hidden_topic_warnings(session)]
-    assumed = dict.fromkeys(names, await _cluster_defaults(session))
+    topics, unread = await describe_topics(session, sorted(topics_by_broker[_ALL_BROKERS]))
+    warnings += [*_unread_warnings(unread), *await hidden_topic_warnings(session)]
+    assumed = dict.fromkeys(names, await cluster_defaults(session))
     if is_complete:
         assumed.pop(_ALL_BROKERS, None)
     topics_by_loss: dict[str, set[str]] = {}
@@ -112,29 +113,35 @@ async def broker_config_impact(session: Session, names: Sequence[str], changes: 
     return Impact(
         warnings=[
             *warnings,
-            *(f"{_topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
+            *(f"{topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
         ]
     )
 
 
-def _topics_text(topics: Collection[str]) -> str:
+def topics_text(topics: Collection[str]) -> str:
     if not topics:
         return "new topics"
     return f"{'topic' if len(topics) == 1 else 'topics'} {first_names(sorted(topics))}"
 
 
-async def _topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _Topic], list[str]]:
-    """Returns the topics that could be described, and a warning about those that could not but may exist."""
+async def describe_topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _Topic], list[str]]:
+    """Returns the topics that could be described, and the names of those that could not but may exist."""
     topics, unread = {}, []
     for part in in_parts(names):
-        for result in (await session.write(_request(ResourceType.TOPIC, part, LOSSES))).results:
+        for result in (await session.write(configs_request(ResourceType.TOPIC, part, LOSSES))).results:
             if result.error_code is ErrorCode.none:
                 effective = {config.name: config.value or "" for config in result.configs}
-                topics[result.resource_name] = _Topic(_layers(result).get(ConfigSource.TOPIC, {}), effective)
+                topics[result.resource_name] = _Topic(
+                    layers_of(result).get(ConfigSource.TOPIC, {}), effective
+                )
             elif result.error_code is not ErrorCode.unknown_topic_or_partition:
                 unread.append(result.resource_name)
-    warning = f"could not read what this destroys in {_topics_text(unread)}: that needs DESCRIBE_CONFIGS"
-    return topics, [warning] if unread else []
+    return topics, unread
+
+
+def _unread_warnings(topics: Collection[str]) -> list[str]:
+    warning = f"could not read what this destroys in {topics_text(topics)}: that needs DESCRIBE_CONFIGS"
+    return [warning] if topics else []
 
 
 async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
@@ -142,10 +149,12 @@ async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
     addresses = await broker_addresses(session)
     configs = {}
     for part in in_parts(sorted(addresses), _MAX_CONCURRENT_REQUESTS):
-        requests = {id: (addresses[id], _request(ResourceType.BROKER, [id], broker_keys())) for id in part}
+        requests = {
+            id: (addresses[id], configs_request(ResourceType.BROKER, [id], broker_keys())) for id in part
+        }
         for id, response in (await call_nodes(requests, session.request_options)).items():
             if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:
-                configs[id] = _layers(response.results[0])
+                configs[id] = layers_of(response.results[0])
     return configs, bool(configs) and len(configs) == len(addresses)
 
 
@@ -160,12 +169,12 @@ async def broker_addresses(session: Session) -> Mapping[str, Address]:
     return {}
 
 
-async def _cluster_defaults(session: Session) -> Layers:
-    response = await session.write(_request(ResourceType.BROKER, [_ALL_BROKERS], broker_keys()))
-    return _layers(response.results[0])
+async def cluster_defaults(session: Session) -> Layers:
+    response = await session.write(configs_request(ResourceType.BROKER, [_ALL_BROKERS], broker_keys()))
+    return layers_of(response.results[0])
 
 
-def _layers(result: DescribeConfigsResult) -> Layers:
+def layers_of(result: DescribeConfigsResult) -> Layers:
     layers: defaultdict[int, dict[str, str]] = defaultdict(dict)
     for config in result.configs:
         if config.value is not None and not config.synonyms:
@@ -176,7 +185,9 @@ def _layers(result: DescribeConfigsResult) -> Layers:
     return layers
 
 
-def _request(kind: ResourceType, names: Sequence[str], keys: Collection[str]) -> DescribeConfigsRequest:
+def configs_request(
+    kind: ResourceType, names: Sequence[str], keys: Collection[str]
+) -> DescribeConfigsRequest:
     resources = tuple(
         DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=tuple(keys))
         for name in names

@@ -1,30 +1,61 @@
-"""Words the costs of guardrails that are about to be set, and finds the configs that they lack to work."""
+"""Checks guardrails against a cluster for `guardrails set` and `list`: which cannot act, and what they lack to work."""
 
 import contextlib
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping
 from typing import Final
 
-from quorate.admin.client.config_impact import broker_addresses
-from quorate.admin.client.guardrails import REQUEST_ERRORS, described, leader_address, node_configs_request
-from quorate.admin.client.session import Session
-from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.text.wording import first_names, plural
-from quorate.metadata.configs.codes import ConfigSource, ResourceType
-from quorate.metadata.image.guardrails import Guardrails, Kind
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+import attrs
 
-_MIN_ISR: Final = "min.insync.replicas"
+from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.guardrail_pins import inheritance_warnings
+from quorate.admin.client.guardrails import (
+    REQUEST_ERRORS,
+    Values,
+    described,
+    leader_address,
+    node_configs_request,
+    voter_reports,
+)
+from quorate.admin.client.impact import hidden_topic_warnings
+from quorate.admin.client.min_isr import MIN_ISR, ask_brokers, read_topic_settings
+from quorate.admin.client.session import Session
+from quorate.admin.text.guardrails import Row, guardrail_rows
+from quorate.admin.text.wording import first_names, plural
+from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.image.guardrails import PREFIX, Guardrails, Kind
+from quorate.metadata.isr_conditions import parse_min_isr
+from quorate.metadata.protocol.cluster import MetadataRequest
+
 _SET_DEFAULT: Final = "`quorate configs alter --broker-defaults --add-config min.insync.replicas={}`"
 _WITH_FAILOVER: Final = 1.25
 """A new active controller delays a shutdown by a further quarter of the limit."""
 
 
-async def setting_warnings(session: Session, new: Guardrails, topics: Sequence[str]) -> list[str]:
-    """Returns the warnings for these new guardrails. `topics` has all topics of the cluster."""
+@attrs.define
+class _Cluster:
+    """What this client can see of a cluster."""
+
+    factors: dict[str, int] = attrs.Factory(dict)
+    """The most replicas that a partition has, by topic, in the order of the names."""
+    partitions: int = 0
+    holders: set[int] = attrs.Factory(set)
+    """The brokers with replicas. They include stopped ones, which Kafka 3.9 does not list."""
+    has_all_topics: bool = False
+    brokers: BrokerList = attrs.Factory(lambda: BrokerList(by_id={}, has_fenced=False))
+
+
+@attrs.define
+class _Findings:
+    warnings: list[str] = attrs.Factory(list)
+    obstacles: dict[str, str] = attrs.Factory(dict)
+    """Why a guardrail cannot act, by its key."""
+
+
+def cost_warnings(new: Guardrails) -> list[str]:
+    """Returns what an operator accepts by setting these guardrails."""
     warnings = []
-    replaces_leaders = new.subjects(Kind.REPLACE_LEADER_TOPIC) or new.subjects(Kind.REPLACE_LEADER_PREFIX)
-    if replaces_leaders:
+    if new.subjects(Kind.REPLACE_LEADER_TOPIC) or new.subjects(Kind.REPLACE_LEADER_PREFIX):
         warnings.append(
             "replacing an unreachable leader truncates the acks=1 and acks=0 writes that it accepted while its "
             "followers could not fetch, for replica.lag.time.max.ms or longer. Writes with acks=all are kept"
@@ -35,70 +66,136 @@ async def setting_warnings(session: Session, new: Guardrails, topics: Sequence[s
             "with a controller failover. Add that to the supervisor's timeout (TimeoutStopSec, "
             "terminationGracePeriodSeconds), or it kills the broker and turns a clean stop into a crash"
         )
-    if replaces_leaders or new.shutdown_delay_ms or new.limit(Kind.MIN_INSYNC_REPLICAS):
-        with contextlib.suppress(*REQUEST_ERRORS):
-            return warnings + await _min_isr_warnings(session, new, topics)
-        warnings.append(f"could not compare the brokers' {_MIN_ISR} with the controller's")
     return warnings
 
 
-def limit_warnings(new: Guardrails, *, partitions: int, brokers: int) -> list[str]:
-    """Returns a warning for each limit that no new topic can satisfy. An unknown count is 0."""
-    cap, floor = new.limit(Kind.MAX_PARTITIONS), new.limit(Kind.MIN_REPLICATION_FACTOR)
+async def check_guardrails(session: Session, values: Values) -> tuple[list[Row], list[str]]:
+    """Returns a row for each of these guardrails, and the warnings about them."""
+    guardrails, cluster, findings = Guardrails.of(values), await _read_cluster(session), _Findings()
+    replaces = any(map(guardrails.subjects, (Kind.REPLACE_LEADER_TOPIC, Kind.REPLACE_LEADER_PREFIX)))
+    if replaces or guardrails.shutdown_delay_ms or guardrails.limit(Kind.MIN_INSYNC_REPLICAS):
+        try:
+            await _check_min_isr(session, guardrails, cluster, findings)
+        except REQUEST_ERRORS:
+            findings.warnings.append(f"could not compare the brokers' {MIN_ISR} with the controller's")
+    if protected := [*filter(guardrails.protection, cluster.factors)]:
+        ids = cluster.holders.union(cluster.brokers.by_id)
+        try:
+            findings.warnings += await inheritance_warnings(session, protected, ids, cluster.brokers.running)
+        except REQUEST_ERRORS:
+            findings.warnings.append("could not check whether protected topics inherit dynamic defaults")
+    _check_limits(guardrails, cluster, findings)
+    voters = await voter_reports(session)
+    if voters.does_leader_ignore:
+        findings.obstacles = dict.fromkeys(values, "the active controller does not enforce guardrails")
+    rows = guardrail_rows(
+        values,
+        [*cluster.factors] if cluster.has_all_topics else None,
+        cluster.brokers.by_id if cluster.brokers.has_fenced else None,
+        findings.obstacles,
+    )
+    if unused := [row.name for row in rows if row.state == "unused"]:
+        findings.warnings.append(f"no topic or broker matches {first_names(unused)} yet; check the spelling")
+    return rows, findings.warnings + voters.warnings
+
+
+async def _read_cluster(session: Session) -> _Cluster:
+    cluster = _Cluster()
+    with contextlib.suppress(*REQUEST_ERRORS):
+        response = await session.write(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+        for topic in sorted(response.topics, key=lambda topic: topic.name):
+            replicas = [partition.replica_nodes for partition in topic.partitions]
+            cluster.factors[topic.name] = max(map(len, replicas), default=0)
+            cluster.partitions += len(replicas)
+            cluster.holders.update(*replicas)
+        cluster.has_all_topics = not await hidden_topic_warnings(session)
+    with contextlib.suppress(*REQUEST_ERRORS):
+        cluster.brokers = await read_brokers(session)
+    return cluster
+
+
+def _check_limits(guardrails: Guardrails, cluster: _Cluster, findings: _Findings) -> None:
+    """Finds the limits that refuse every new topic, and the floors and marks that change nothing."""
+    cap, floor = guardrails.limit(Kind.MAX_PARTITIONS), guardrails.limit(Kind.MIN_REPLICATION_FACTOR)
+    brokers = cluster.brokers.by_id.keys() if cluster.brokers.has_fenced else set[int]()
     counts = {}
-    if cap is not None and partitions >= cap:
-        counts[Kind.MAX_PARTITIONS] = plural(partitions, "partition")
-    if floor is not None and 0 < brokers < floor:
-        counts[Kind.MIN_REPLICATION_FACTOR] = plural(brokers, "broker")
-    return [f"the cluster has {count}, so {kind} refuses every new topic" for kind, count in counts.items()]
+    if cap is not None and cluster.partitions >= cap:
+        counts[Kind.MAX_PARTITIONS] = plural(cluster.partitions, "partition")
+    if floor is not None and 0 < len(brokers) < floor:
+        counts[Kind.MIN_REPLICATION_FACTOR] = plural(len(brokers), "broker")
+    for kind, count in counts.items():
+        findings.warnings.append(f"the cluster has {count}, so {kind} refuses every new topic")
+    for kind in (Kind.MIN_REPLICATION_FACTOR, Kind.MIN_INSYNC_REPLICAS):
+        if guardrails.limit(kind) == 1:
+            findings.obstacles[kind.key()] = "no value is below 1"
+    if brokers <= guardrails.leads_last:
+        findings.obstacles |= dict.fromkeys(map(Kind.LEADS_LAST.key, brokers), "every broker has this mark")
 
 
-async def _min_isr_warnings(session: Session, new: Guardrails, topics: Sequence[str]) -> list[str]:
+async def _check_min_isr(
+    session: Session, guardrails: Guardrails, cluster: _Cluster, findings: _Findings
+) -> None:
     """Compares each broker's min.insync.replicas with the controller's, which cannot see a broker's own file."""
-    brokers = {int(id): address for id, address in (await broker_addresses(session)).items()}
-    leader = await leader_address(session)
-    responses = await session.call_each(brokers | leader, lambda id: node_configs_request(id, _MIN_ISR))
-    values = {id: value for id, response in responses.items() if (value := _min_isr(response))}
-    cluster_wide = _min_isr(await session.write(node_configs_request("", _MIN_ISR)))
-    seen = next((values[id] for id in leader if id in values), cluster_wide or 1)
-    floor = new.limit(Kind.MIN_INSYNC_REPLICAS) or 1
+    patient = attrs.evolve(session, probe_ms=session.timeout_ms)
+    values = await ask_brokers(patient, cluster.brokers.running)
+    cluster_wide = (described(await session.write(node_configs_request("", MIN_ISR))) or {}).get(MIN_ISR)
+    at_leader = await ask_brokers(patient, await leader_address(session))
+    seen = max(at_leader.values(), default=parse_min_isr(cluster_wide))
+    floor = guardrails.limit(Kind.MIN_INSYNC_REPLICAS) or 1
     command = _SET_DEFAULT.format(max(floor, seen, *values.values()))
-    warnings = []
-    if differing := [
-        f"{values[id]} on broker {id}" for id in sorted(brokers) if values.get(id, seen) != seen
-    ]:
+    if differing := [f"{value} on broker {id}" for id, value in sorted(values.items()) if value != seen]:
         remedy = "Delete those brokers' own dynamic values" if cluster_wide else f"Run {command}"
-        warnings.append(f"{_MIN_ISR} is {first_names(differing)}, but the controller sees {seen}. {remedy}")
+        findings.warnings.append(
+            f"{MIN_ISR} is {first_names(differing)}, but the controller sees {seen}. {remedy}"
+        )
     elif seen < floor:
         outcome = "are refused" if cluster_wide else "stay below the floor"
-        warnings.append(
-            f"the default {_MIN_ISR} is {seen}, so new topics without their own {outcome}. Run {command}"
+        findings.warnings.append(
+            f"the default {MIN_ISR} is {seen}, so new topics without their own {outcome}. Run {command}"
         )
-    if not brokers or brokers.keys() - values.keys():
-        warnings.append(f"not every broker has described its {_MIN_ISR}; the controller sees {seen}")
-    if lax := await _topics_below_two(session, [*filter(new.leader_replacement, topics)], seen):
-        warnings.append(
-            f"no leader of {first_names(lax)} is replaced until the controller sees a {_MIN_ISR} above 1"
-        )
-    return warnings
+    if not values or cluster.brokers.running.keys() - values.keys():
+        findings.warnings.append(f"not every broker has described its {MIN_ISR}; the controller sees {seen}")
+
+    topics = [
+        name
+        for name in cluster.factors
+        if guardrails.shutdown_delay_ms or guardrails.leader_replacement(name)
+    ]
+    settings = await read_topic_settings(session, topics)
+    own = {name: setting.value for name, setting in settings.items() if setting.source == ConfigSource.TOPIC}
+    minimums = {name: own.get(name, seen) for name in settings}
+    _check_replacements(guardrails, cluster, minimums, findings)
+    if guardrails.shutdown_delay_ms and cluster.has_all_topics and len(minimums) == len(topics):
+        spare = [name for name in topics if minimums[name] < cluster.factors[name]]
+        key = Kind.SHUTDOWN_DELAY_MS.key()
+        if seen < min(values.values(), default=seen) and own.keys().isdisjoint(spare):
+            findings.obstacles[key] = f"the controller sees a lower {MIN_ISR} than the brokers"
+        elif topics and not spare:
+            findings.obstacles[key] = f"no topic has more replicas than its {MIN_ISR}"
 
 
-async def _topics_below_two(session: Session, topics: Sequence[str], default: int) -> list[str]:
-    values = dict.fromkeys(topics, default)
-    for part in in_parts(topics):
-        resources = tuple(
-            DescribeConfigsResource(
-                resource_type=ResourceType.TOPIC, resource_name=name, configuration_keys=(_MIN_ISR,)
+def _check_replacements(
+    guardrails: Guardrails, cluster: _Cluster, minimums: Mapping[str, int], findings: _Findings
+) -> None:
+    """Finds the topics whose leaders are never replaced, and the rules that cover no other topic."""
+    covered = [*filter(guardrails.leader_replacement, cluster.factors)]
+    known = [name for name in covered if name in minimums]
+    lax = [name for name in known if minimums[name] < 2]
+    thin = [name for name in known if max(2, cluster.factors[name]) <= minimums[name]]
+    for names, condition in (
+        (lax, f"the controller sees a {MIN_ISR} above 1"),
+        (thin, f"it has more replicas than its {MIN_ISR}"),
+    ):
+        if names:
+            findings.warnings.append(f"no leader of {first_names(names)} is replaced until {condition}")
+    able = sorted({*covered}.difference(lax, thin))
+    rules = {Kind.REPLACE_LEADER_TOPIC.key(name): None for name in covered}
+    if cluster.has_all_topics:
+        rules |= dict.fromkeys(
+            map(Kind.REPLACE_LEADER_PREFIX.key, guardrails.subjects(Kind.REPLACE_LEADER_PREFIX))
+        )
+    for row in guardrail_rows(rules, able, None):
+        if row.state == "unused":
+            findings.obstacles[PREFIX + row.name] = (
+                f"that needs a {MIN_ISR} above 1 and below the replication factor"
             )
-            for name in part
-        )
-        for result in (await session.write(DescribeConfigsRequest(resources=resources))).results:
-            for config in result.configs:
-                if config.config_source == ConfigSource.TOPIC and (config.value or "").isdecimal():
-                    values[result.resource_name] = int(config.value)
-    return [topic for topic in topics if values[topic] < 2]
-
-
-def _min_isr(response: object) -> int | None:
-    text = (described(response) or {}).get(_MIN_ISR) or ""
-    return int(text) if text.isdecimal() else None

@@ -54,6 +54,7 @@ class VoterReports:
     """They name the voters that would not enforce guardrails, or may not."""
     refusals: list[dict[str, Any]] = attrs.Factory(list)
     """The latest refusals, newest first."""
+    does_leader_ignore: bool = False
 
 
 async def read_guardrails(session: Session) -> StoredGuardrails:
@@ -116,33 +117,40 @@ async def ask_voters(session: Session, view: QuorumView) -> VoterReports:
         if voter.address is not None and voter.can_vote and voter.not_asked is None
     }
     responses = await call_nodes(requests, session.request_options)
-    ignoring, unknown, refusals = [], [], []
+    ignoring, unknown, refusals = {}, [], []
     for voter in view.voters:
         values = described(responses.get(voter.id))
         if voter.kind is Kind.KAFKA:
-            ignoring.append(f"{voter.id} (Kafka)")
+            ignoring[voter.id] = f"{voter.id} (Kafka)"
         elif values is None:
             unknown.append(str(voter.id))
         elif text := values.get(OBSERVED_REFUSALS):
             refusals += json.loads(text)
         else:
-            ignoring.append(f"{voter.id} (Quorate before 0.7.0)")
+            ignoring[voter.id] = f"{voter.id} (Quorate before 0.7.0)"
     warnings = []
     if ignoring:
         warnings.append(
-            f"guardrails are not enforced while one of these voters leads: {first_names(ignoring)}. "
+            f"guardrails are not enforced while one of these voters leads: {first_names([*ignoring.values()])}. "
             "Replace or upgrade them"
         )
     if unknown:
         warnings.append(f"could not ask voter {first_names(unknown)} whether it enforces guardrails")
-    return VoterReports(warnings, sorted(refusals, key=lambda refusal: -refusal["time_ms"]))
+    does_leader_ignore = any(voter.leads and voter.id in ignoring for voter in view.voters)
+    return VoterReports(
+        warnings, sorted(refusals, key=lambda refusal: -refusal["time_ms"]), does_leader_ignore
+    )
+
+
+async def voter_reports(session: Session) -> VoterReports:
+    with contextlib.suppress(*REQUEST_ERRORS):
+        return await ask_voters(session, await quorum_view(session))
+    return VoterReports(["could not ask the voters whether they enforce guardrails"])
 
 
 async def enforcement_warnings(session: Session) -> list[str]:
     """Returns no warning only if every voter enforces guardrails."""
-    with contextlib.suppress(*REQUEST_ERRORS):
-        return (await ask_voters(session, await quorum_view(session))).warnings
-    return ["could not ask the voters whether they enforce guardrails"]
+    return (await voter_reports(session)).warnings
 
 
 async def with_guardrail_warnings(session: Session, view: QuorumView) -> QuorumView:

@@ -1,30 +1,25 @@
 """`quorate guardrails`: lists, sets and removes the rules by which the controller refuses dangerous changes."""
 
-import contextlib
+import itertools
 from typing import Annotated
 
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.client.brokers import read_brokers
-from quorate.admin.client.guardrail_warnings import limit_warnings, setting_warnings
+from quorate.admin.client.guardrail_warnings import check_guardrails, cost_warnings
 from quorate.admin.client.guardrails import (
-    REQUEST_ERRORS,
     Values,
-    enforcement_warnings,
     read_guardrails,
 )
-from quorate.admin.client.impact import hidden_topic_warnings
 from quorate.admin.client.results import check_response
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
 from quorate.admin.text.guardrails import guardrail_rows
 from quorate.admin.text.table import Table
-from quorate.admin.text.wording import first_names, printable
+from quorate.admin.text.wording import printable
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
-from quorate.metadata.image.guardrails import ON, PREFIX, Guardrails, Kind, why_invalid
-from quorate.metadata.protocol.cluster import MetadataRequest
+from quorate.metadata.image.guardrails import DEFINITIONS, ON, PREFIX, Guardrails, Kind, why_invalid
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
@@ -41,10 +36,9 @@ _DryRun = Annotated[
 @app.command("list")
 @cluster_command
 async def list_guardrails(session: CommandSession) -> None:
-    """Lists the guardrails. Warns about voters that would not enforce them."""
+    """Lists the guardrails. Warns about those that cannot act or protect."""
     values = (await read_guardrails(session)).values
-    rows = guardrail_rows(values, (await _topics(session))[0], await _brokers(session)) if values else []
-    warnings = await enforcement_warnings(session) if values else []
+    rows, warnings = await check_guardrails(session, values) if values else ([], [])
     if None in values.values():
         warnings.append(
             "Kafka and Quorate before 0.7.0 hide the values; name a newer controller with --bootstrap"
@@ -57,23 +51,19 @@ async def list_guardrails(session: CommandSession) -> None:
     session.printer.warn(warnings)
 
 
-@app.command("set")
+def _set_help() -> str:
+    groups = itertools.groupby(Kind, lambda kind: DEFINITIONS[kind].group)
+    paragraphs = (f"{group}: {', '.join(kind.usage for kind in kinds)}." for group, kinds in groups)
+    return "\n\n".join(("Sets guardrails, all or none (docs/guardrails.md).", *paragraphs))
+
+
+@app.command("set", help=_set_help())
 @cluster_command
 async def set_guardrails(
     session: CommandSession,
     guardrails: Annotated[list[str], typer.Argument(metavar="NAME[=N]…", help="Guardrails to set.")],
     dry_run: _DryRun = False,
 ) -> None:
-    """Sets guardrails, all or none (docs/guardrails.md).
-
-    Protected topics: protect.topic.TOPIC, protect.prefix.PREFIX.
-
-    Limits: max.partitions=N, max.topic.partitions=N, min.replication.factor=N, min.insync.replicas=N.
-
-    Broker marks: no.replicas.ID, leads.last.ID.
-
-    Failover: replace.unreachable.leader.topic.TOPIC, replace.unreachable.leader.prefix.PREFIX, shutdown.delay.ms=N.
-    """
     parsing.reject_duplicates([_key(text.partition("=")[0]) for text in guardrails])
     values: Values = {}
     for text in guardrails:
@@ -86,14 +76,8 @@ async def set_guardrails(
                 remedy="see `quorate guardrails set --help`",
             )
     await _alter(session, values, dry_run=True)
-    topics, partitions = await _topics(session)
-    brokers, new = await _brokers(session), Guardrails.of(values)
-    rows = guardrail_rows(values, topics, brokers)
-    warnings = await setting_warnings(session, new, topics or ())
-    warnings += limit_warnings(new, partitions=partitions, brokers=len(brokers or ()))
-    if unused := [row.name for row in rows if row.state == "unused"]:
-        warnings.append(f"no topic or broker matches {first_names(unused)} yet; check the spelling")
-    warnings += await enforcement_warnings(session)
+    rows, warnings = await check_guardrails(session, values)
+    warnings[:0] = cost_warnings(Guardrails.of(values))
     if not dry_run:
         await _alter(session, values, dry_run=False)
     session.printer.show(
@@ -162,22 +146,3 @@ async def _alter(session: CommandSession, values: Values, *, dry_run: bool) -> N
     )
     for result in response.responses:
         check_response("The guardrails were not changed.", result.error_code, result.error_message)
-
-
-async def _topics(session: CommandSession) -> tuple[list[str] | None, int]:
-    """Returns the sorted names of all topics and their partition count, or None and 0 if some may be hidden."""
-    with contextlib.suppress(*REQUEST_ERRORS):
-        if not await hidden_topic_warnings(session):
-            response = await session.write(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-            names = sorted(topic.name for topic in response.topics)
-            return names, sum(len(topic.partitions) for topic in response.topics)
-    return None, 0
-
-
-async def _brokers(session: CommandSession) -> set[int] | None:
-    """Returns the ids of all brokers, or None if the cluster does not list the fenced ones."""
-    with contextlib.suppress(*REQUEST_ERRORS):
-        brokers = await read_brokers(session)
-        if brokers.has_fenced:
-            return set(brokers.by_id)
-    return None

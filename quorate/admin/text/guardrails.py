@@ -17,7 +17,9 @@ from quorate.metadata.image.guardrails import (
 
 
 class Row(NamedTuple):
-    """One guardrail. Its state is `active`, `unused` if its topic or broker does not exist, or `ignored`."""
+    """One guardrail. Its state is `active`, `unused` if its topic or broker does not exist, `inactive` if it cannot
+    act for another reason, or `ignored` if it is invalid.
+    """
 
     name: str
     value: str | None
@@ -26,9 +28,15 @@ class Row(NamedTuple):
 
 
 def guardrail_rows(
-    configs: Mapping[str, str | None], topics: Sequence[str] | None, brokers: Container[int] | None
+    configs: Mapping[str, str | None],
+    topics: Sequence[str] | None,
+    brokers: Container[int] | None,
+    obstacles: Mapping[str, str] | None = None,
 ) -> list[Row]:
-    """Describes the guardrails among cluster-wide configs. `topics` is sorted, and None stands for unknown."""
+    """Describes the guardrails among cluster-wide configs. `topics` is sorted, and None stands for unknown.
+
+    `obstacles` says by key why a guardrail cannot act.
+    """
     rows = []
     for key in sorted(key for key in configs if key.startswith(PREFIX)):
         name, value, parts = key.removeprefix(PREFIX), configs[key], split_key(key)
@@ -42,9 +50,11 @@ def guardrail_rows(
             is_used = brokers is None or int(subject) in brokers
         else:
             is_used = kind in LIMITS or topics is None or _matches_any(kind, subject, topics)
-        rows.append(
-            Row(name, value, "active" if is_used else "unused", DEFINITIONS[kind].effect.format(subject))
-        )
+        effect = DEFINITIONS[kind].effect.format(subject)
+        if is_used and obstacles and key in obstacles:
+            rows.append(Row(name, value, "inactive", f"{effect}, but cannot act: {obstacles[key]}"))
+        else:
+            rows.append(Row(name, value, "active" if is_used else "unused", effect))
     return rows
 
 

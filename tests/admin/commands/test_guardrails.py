@@ -1,6 +1,8 @@
 """`quorate guardrails`, and refusals in the dry runs of other commands."""
 
 import json
+import re
+import shlex
 
 import pytest
 
@@ -15,7 +17,7 @@ pytestmark = pytest.mark.e2e
 def cluster(tmp_path_factory):
     spec = ClusterSpec(
         controllers=1,
-        brokers=2,
+        brokers=3,
         controller_settings={"broker.session.timeout.ms": "120000"},
         broker_settings={"min.insync.replicas": "2"},
     )
@@ -39,6 +41,7 @@ def test_guardrails_are_set_listed_named_in_dry_runs_and_removed(ask, settled, t
         (floor, "2", "active"),
         (protect, "true", "active"),
     ]
+    assert listed["warnings"] == result["warnings"]
     assert "guardrails" not in str(ask("quorum status")[1]["warnings"])
 
     plan = {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [101]}]}
@@ -72,13 +75,81 @@ def test_set_states_the_costs_of_failover_rules_and_the_missing_config(ask, sett
     expected = ("acks=1", "75 s longer", "--add-config min.insync.replicas=2", f"no leader of {topic}")
     for text, warning in zip(expected, result["warnings"], strict=True):
         assert text in warning
+    assert [row["state"] for row in result["guardrails"]] == ["inactive"] * 2
     assert ask("guardrails list")[1]["guardrails"] == []
+
+
+def test_list_shows_the_rules_that_cannot_act(ask, settled):
+    ask("topics create lax.a lax.b mixed.lax --replication-factor 3")
+    ask("topics create thin --replication-factor 2")
+    ask("topics create mixed.good --replication-factor 3 --config min.insync.replicas=+2")
+    ask("configs alter --broker-defaults --add-config min.insync.replicas=2")
+    rules = [f"replace.unreachable.leader.{name}" for name in ("prefix.lax.", "prefix.mixed", "topic.thin")]
+    rules.append("shutdown.delay.ms")
+    ask("guardrails set", *rules[:-1], "shutdown.delay.ms=9")
+
+    def warnings_once(*states):
+        listed = settled(
+            "guardrails list", lambda listed: tuple(row["state"] for row in listed["guardrails"]) == states
+        )
+        check_documented("guardrails list", listed)
+        return " ".join(listed["warnings"])
+
+    assert "no leader of thin is replaced until it has more replicas" in warnings_once(
+        "active", "active", "inactive", "active"
+    )
+    ask("configs alter --broker-defaults --delete-config min.insync.replicas")
+    warnings = warnings_once("inactive", "active", "inactive", "active")
+    assert "no leader of lax.a, lax.b, mixed.lax, thin is replaced" in warnings
+    assert "but the controller sees 1" in warnings
+    ask("topics delete mixed.good")
+    warnings_once(*["inactive"] * 4)
+    ask("configs alter --broker-defaults --add-config min.insync.replicas=3")
+    settled(
+        "guardrails list", lambda listed: "no topic has more replicas" in listed["guardrails"][-1]["effect"]
+    )
+    ask("guardrails remove", *rules)
+    ask("configs alter --broker-defaults --delete-config min.insync.replicas")
+    ask("topics delete lax.a lax.b mixed.lax thin")
+
+
+@pytest.mark.parametrize(
+    ("names", "state"),
+    [
+        ("min.replication.factor=1 min.insync.replicas=1", "inactive"),
+        ("leads.last.101 leads.last.102 leads.last.103", "inactive"),
+        ("leads.last.101 leads.last.102", "active"),
+    ],
+)
+def test_a_floor_or_mark_that_changes_nothing_is_inactive(ask, names, state):
+    assert {row["state"] for row in ask(f"guardrails set {names} --dry-run")[1]["guardrails"]} == {state}
+
+
+def test_the_guard_accepts_the_printed_command_that_pins_inherited_defaults(ask, settled, run):
+    ask("topics create --topic=-a --topic=-b.c")
+    ask("topics create --topic=-own --config retention.ms=1,cleanup.policy=delete")
+    ask("configs alter --broker-defaults --add-config log.retention.ms=7,log.cleanup.policy=[compact,delete]")
+    ask("configs alter --broker 102 --add-config log.retention.ms=90")
+    settled(
+        "guardrails set protect.prefix.-", lambda document: "retention.ms=90" in str(document["warnings"])
+    )
+
+    (warning,) = settled("guardrails list", lambda document: document["guardrails"])["warnings"]
+    assert warning.startswith("protected topics -a, -b.c inherit cleanup.policy, retention.ms from")
+    (command,) = re.findall("`quorate (.*)`", warning)
+    assert "--add-config 'cleanup.policy=[compact,delete],retention.ms=90'" in command
+    run(*shlex.split(command)).checked()
+    settled("guardrails list", lambda document: not document["warnings"])
+    ask("guardrails remove protect.prefix.-")
+    ask("topics delete --topic=-a --topic=-b.c --topic=-own")
+    ask("configs alter --broker 102 --delete-config log.retention.ms")
+    ask("configs alter --broker-defaults --delete-config log.retention.ms,log.cleanup.policy")
 
 
 def test_set_warns_of_limits_that_refuse_every_new_topic(ask, settled, topic):
     ask(f"topics create --topic {topic} --partitions 50")
     settled(f"topics describe --topic {topic}", bool)
-    _, result = ask("guardrails set max.partitions=50 min.replication.factor=3 --dry-run")
+    _, result = ask("guardrails set max.partitions=50 min.replication.factor=4 --dry-run")
     assert ["refuses every new topic" in warning for warning in result["warnings"]] == [True, True]
     assert ask("guardrails set max.partitions=999 min.replication.factor=2 --dry-run")[1]["warnings"] == []
 

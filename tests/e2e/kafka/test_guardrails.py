@@ -46,10 +46,9 @@ async def test_kafka_tools_set_and_lift_guardrails_and_show_refusals(
         ran = await quorate(cluster, f"guardrails set {floor}=2 {cap}=3 shutdown.delay.ms=1000")
         assert "--add-config min.insync.replicas=2" in ran.checked().err
         listed = (await quorate(cluster, "guardrails list -o json")).json()
-        assert ([row["value"] for row in listed["guardrails"]], listed["warnings"]) == (
-            ["3", "2", "true", "1000"],
-            [],
-        )
+        assert [row["value"] for row in listed["guardrails"]] == ["3", "2", "true", "1000"]
+        assert [row["state"] for row in listed["guardrails"]] == ["active"] * 3 + ["inactive"]
+        assert "--add-config min.insync.replicas=2" in str(listed["warnings"])
         for run, line, name in (
             (tool, "kafka-topics --delete --topic orders", protect),
             (tool, "kafka-configs --alter --topic orders --add-config retention.ms=1", protect),
@@ -81,4 +80,5 @@ async def test_commands_warn_that_a_kafka_controller_enforces_nothing(
         (await tool(cluster, "kafka-topics --create --topic orders --replication-factor 1")).checked()
         for line in ("guardrails set protect.topic.orders", "guardrails list", "quorum status"):
             assert "these voters leads: 1 (Kafka)" in (await quorate(cluster, line)).checked().err
+        assert "inactive" in (await quorate(cluster, "guardrails list")).checked().out
         assert "does not enforce" in (await quorate(cluster, "topics delete orders --dry-run")).checked().err
