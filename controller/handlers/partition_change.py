@@ -142,10 +142,11 @@ def change_partition(
     goal = attrs.evolve(
         goal, eligible=tuple([member for member in candidates if served_until(member) != NEVER])
     )
-    last_known = partition.last_known_elr if target.last_known is None else target.last_known
+    last_known = _or_else(target.last_known, partition.last_known_elr)
     last_resort = last_known[0] if last_known and min_isr is not None else NO_LEADER
-    incumbent = partition.leader if target.leader is None else target.leader
-    elected = _elect(incumbent, goal, may_lead, election, last_resort, leads_last)
+    elected = _elect(
+        _or_else(target.leader, partition.leader), goal, may_lead, election, last_resort, leads_last
+    )
     leader: int | None = None if elected.leader == partition.leader else elected.leader
     isr, eligible = _after_election(goal, elected, min_isr)
     recovery = RECOVERING if elected.unclean else target.leader_recovery_state
@@ -285,10 +286,10 @@ def _last_member(
 
 def _target_assignment(partition: PartitionRegistration, target: Target, isr: tuple[int, ...]) -> _Assignment:
     return _Assignment(
-        partition.replicas if target.replicas is None else target.replicas,
+        _or_else(target.replicas, partition.replicas),
         isr,
-        partition.removing_replicas if target.removing is None else target.removing,
-        partition.adding_replicas if target.adding is None else target.adding,
+        _or_else(target.removing, partition.removing_replicas),
+        _or_else(target.adding, partition.adding_replicas),
     )
 
 
@@ -393,6 +394,10 @@ def _after_election(
     commits_alone = min_isr is None or min_isr <= 1
     still_eligible = () if commits_alone else without(goal.eligible, elected.leader)
     return (elected.leader,), still_eligible
+
+
+def _or_else(requested: _T | None, present: _T) -> _T:
+    return present if requested is None else requested
 
 
 def _if_changed(new: _T, old: _T) -> _T | Unchanged:
