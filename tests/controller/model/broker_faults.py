@@ -5,6 +5,7 @@ The leaders on each side ask for the ISRs that Kafka's brokers would. The real c
 """
 
 import contextlib
+import itertools
 
 import attrs
 
@@ -14,7 +15,7 @@ from tests.controller.model.cluster import ALL_TOPICS, Partition
 from tests.controller.model.deployment import Deployment, Host
 from tests.controller.model.early_fencing import connected, exchange, may_fence_early
 from tests.controller.model.plain_controller import PlainController, without
-from tests.controller.model.sick_brokers import REPLACE, alter_isrs, forget_replacements, prepare
+from tests.controller.model.sick_brokers import REPLACE, alter_isrs, catch_up, forget_replacements, prepare
 
 _LAG_PERIODS = 4
 """A replacement, a return and a shrink take three. The fourth must be quiet."""
@@ -122,11 +123,11 @@ class _Faults:
         return [(real, control[key]) for key, real in self.deployment.cluster.partitions.items()]
 
     def settle(self) -> None:
-        """Passes lag periods until no leader asks. A partition without writes then has the control's leader."""
+        """Passes lag periods until no leader asks. No stalled ISR may then lack the control's working leader."""
         assert not all(self.pass_lag_period() for _ in range(_LAG_PERIODS)), "the leadership never rests"
         for real, control in self.pairs():
             accepts_writes = len(real.isr) >= max(2, self.deployment.cluster.min_isr(real.topic))
-            assert accepts_writes or control.leader in (*real.isr, real.leader), (
+            assert accepts_writes or control.leader in {*real.isr, real.leader, *self.hung}, (
                 f"a wrong guess ends with {real}, and waiting with {control}"
             )
 
@@ -142,12 +143,25 @@ def _guarded(history, hosts: list[Host]):
     forget_replacements(deployment)
 
 
+def _create_topic_with_all_orders(history, healthy: Host, sick: list[Host]) -> None:
+    """A replacement in one partition changes the failovers of others. That shows only in some orders of replicas."""
+    history.create([*itertools.permutations([healthy.id, sick[0].id, sick[1].id])])
+    if history.rng.random() < 0.5:  # a restart leaves leaders that are not the preferred ones
+        sick[0].wants_to_stop = True
+        history.deployment.settle()
+        history.start(sick[0])
+        history.deployment.settle()
+        catch_up(history.deployment)
+
+
 def hang_disks(history) -> None:
     """One broker stays healthy. The disks of the others hang, and they are reset, alone or together."""
     hosts, rng, deployment = prepare(history), history.rng, history.deployment
     if len(hosts) < 3:
         return
     healthy, *sick = rng.sample(hosts, len(hosts))
+    if len(deployment.cluster.topics) < 4 and rng.random() < 0.5:
+        _create_topic_with_all_orders(history, healthy, sick)
     with _guarded(history, hosts) as faults:
         faults.hung = {host.id for host in sick}
         faults.stuck = set(history.some(sorted(faults.hung), rng.choice([0, 0, 0.5, 1])))

@@ -321,9 +321,12 @@ class History:
         count = 66 if rng.random() < 0.02 else rng.choice([2, 2, 2, 3, 4, 7, 10])
         factor = rng.choice([1, 2, self.factor, self.factor, self.factor])
         layouts = [self.replicas(factor) for _ in range(rng.choice([1, 1, 2, count]))]
+        self.create([rng.choice(layouts) for _ in range(count)])
+
+    def create(self, replica_lists: list[tuple[int, ...]]) -> None:
         assignments = [
-            topics.CreatableReplicaAssignment(partition_index=index, broker_ids=rng.choice(layouts))
-            for index in range(count)
+            topics.CreatableReplicaAssignment(partition_index=index, broker_ids=replicas)
+            for index, replicas in enumerate(replica_lists)
         ]
         self.topics_created += 1
         topic = topics.CreatableTopic(name=f"t{self.topics_created}", assignments=tuple(assignments))

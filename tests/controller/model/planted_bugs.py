@@ -112,38 +112,41 @@ BUGS = {
 
 SICK_BROKER_BUGS = {
     "a follower is elected without the barrier": Bug(
-        alter_partition._replace_leader, "alive.issuperset(followers)", "True", 9
+        alter_partition._replace_leader, "alive.issuperset(followers)", "True", 3
     ),
     "a rebooted follower passes the barrier": Bug(
         evidence.BrokerEvidence.has_fetched, " and self.owns_fetch_connection", "", 9
     ),
     "a replacement also writes the shrink": Bug(
-        alter_partition._replace_leader, "reject(", "RequestRejected(", 0
+        alter_partition._replace_leader, "reject(", "RequestRejected(", 2
     ),
     "a replacement removes the old leader from the ISR": Bug(
-        alter_partition._replace_leader, "Target(leader=", "Target(isr=followers, leader=", 0
+        alter_partition._replace_leader, "Target(leader=", "Target(isr=followers, leader=", 2
     ),
-    "the leadership never returns": Bug(alter_partition._return_leadership, "if is_too_small", "if False", 0),
+    "the leadership never returns": Bug(alter_partition._return_leadership, "if is_too_small", "if False", 4),
     "the leadership returns again and again": Bug(
-        replaced_leaders.ReplacedLeaders.add, "_Move(now_ms, None)", "_Move(now_ms, replacement.broker_id)", 0
+        replaced_leaders.ReplacedLeaders.add, "_Move(now_ms, None)", "_Move(now_ms, replacement.broker_id)", 4
     ),
     "a broker that was passed over is dropped": Bug(
-        replaced_leaders.ReplacedLeaders.displaced, "return passed_over", "return []", 0
+        replaced_leaders.ReplacedLeaders.displaced, "return passed_over", "return []", 60
     ),
     "a replaced broker gets leaderships that it would not have had": Bug(
-        replaced_leaders.ReplacedLeaders.displaced, "old is None or old.leader != partition.leader", "True", 0
+        replaced_leaders.ReplacedLeaders.displaced,
+        "old is None or old.leader != partition.leader",
+        "True",
+        61,
     ),
     "a failover elects a replaced broker": Bug(
-        context.Context.leads_last.fget, " | self.replaced_brokers", "", 0
+        context.Context.leads_last.fget, " | self.replaced_brokers", "", 9
     ),
     "replacements are not limited": Bug(
-        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 25
+        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 4
     ),
-    "balancing undoes a replacement": Bug(elections._balance, "not in avoided", "not in ()", 0),
+    "balancing undoes a replacement": Bug(elections._balance, "not in avoided", "not in ()", 9),
     "nobody waits for a broker that has just stopped": Bug(
-        shutdown_check._may_catch_up, "context.broker(replica) is None", "not context.is_active(replica)", 3
+        shutdown_check._may_catch_up, "context.broker(replica) is None", "not context.is_active(replica)", 2
     ),
     "a broker waits although writes have already stopped": Bug(
-        shutdown_check._awaited_replicas, "len(in_sync) != min_isr", "len(in_sync) > min_isr", 13
+        shutdown_check._awaited_replicas, "len(in_sync) != min_isr", "len(in_sync) > min_isr", 4
     ),
 }
