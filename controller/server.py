@@ -150,8 +150,6 @@ class ControllerServer:
         self._kafka = kafka
         self._older_readers = older_readers
         self._cluster_id = cluster_id
-        self._authenticates_with_scram = config.authenticates_with_scram
-        self._request_timeout_ms = config.request_timeout_ms
         self._authorizer = RequestAuthorizer(
             config.authorizer,
             lambda: machine.caught_up_image,
@@ -209,7 +207,7 @@ class ControllerServer:
             (*self.serves, cluster.ApiVersionsRequest.api_key),
             kraft_version=self._node.voters.kraft_version,
         )
-        if self._node.replay_problem is not None or self._authenticates_with_scram:
+        if self._node.replay_problem is not None or self._config.authenticates_with_scram:
             # A leader of either kind adds no voter that lacks this feature. As a voter this node could not run.
             supported = tuple(
                 feature for feature in response.supported_features if feature.name != KRAFT_VERSION
@@ -281,7 +279,7 @@ class ControllerServer:
             self._change_voters(call)  # Raft rejects it, and its voter must not count as joining
             return
         voter = ReplicaKey(NodeId(request.voter_id), request.voter_directory_id)
-        wait_ms = max(request.timeout_ms, self._request_timeout_ms)
+        wait_ms = max(request.timeout_ms, self._config.request_timeout_ms)
         rejection = self._voter_id_conflict(voter) or self._machine.on_add_voter(voter, wait_ms)
         if rejection is None:
             self._change_voters(call)

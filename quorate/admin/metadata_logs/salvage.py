@@ -205,7 +205,8 @@ def _salvage(directory: pathlib.Path) -> Salvage:
     walk = _LogScan(files, snapshot, intact.get(snapshot, VoterHistory()), flushed_to, damage)
     walk.read_log()
     election, static_voters = format.read_election(path)
-    if election is None:
+    is_retired = meta is not None and META_PROPERTIES in damage
+    if election is None and not is_retired:
         damage[QUORUM_STATE] = "it is missing or unreadable"
     if meta is not None and meta.static_voters:
         static_voters = pinned_voters(meta)
@@ -222,10 +223,13 @@ def _salvage(directory: pathlib.Path) -> Salvage:
             process=process,
         ),
         has_identity=meta is not None,
-        is_retired=meta is not None and META_PROPERTIES in damage,
+        is_retired=is_retired,
         snapshot=snapshot,
         known_epoch=max(walk.known_epoch, election.epoch if election else Epoch(0)),
-        damage=tuple(f"{name} is damaged: {why}" for name, why in damage.items()),
+        damage=tuple(
+            f"it is retired: {why}" if is_retired and name == META_PROPERTIES else f"{name} is damaged: {why}"
+            for name, why in damage.items()
+        ),
         cut_short=walk.cut_short(),
         unknown_record=walk.unknown_record,
     )

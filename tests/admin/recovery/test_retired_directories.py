@@ -83,6 +83,8 @@ def test_recover_reuses_the_directory_and_the_newest_log(host, sources):
     assert_is_new_voter(host)
     assert f"a Kafka controller can still start on {host.kafka}" in ran.err
     assert "trial" in call_main("image", "ls", "/topics/byName", "--directory", host.quorate).checked().out
+    assert "it is retired" in ran.out
+    assert "damaged" not in ran.out
     (chosen,) = [line.split()[-1] for line in ran.out.splitlines() if line.startswith("chosen")]
     assert chosen == str(host.kafka if "kafka" in sources else host.quorate)
 
