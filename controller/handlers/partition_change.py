@@ -139,14 +139,11 @@ def change_partition(
         isr = (_last_member(partition, target, served_until, stopped_uncleanly),)
     goal = _complete_reassignment(_target_assignment(partition, target, isr))
     candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
-    goal = attrs.evolve(
-        goal, eligible=tuple([member for member in candidates if served_until(member) != NEVER])
-    )
+    goal = attrs.evolve(goal, eligible=tuple([id for id in candidates if served_until(id) != NEVER]))
     last_known = _or_else(target.last_known, partition.last_known_elr)
     last_resort = last_known[0] if last_known and min_isr is not None else NO_LEADER
-    elected = _elect(
-        _or_else(target.leader, partition.leader), goal, may_lead, election, last_resort, leads_last
-    )
+    incumbent = _or_else(target.leader, partition.leader)
+    elected = _elect(incumbent, goal, may_lead, election, last_resort, leads_last)
     leader: int | None = None if elected.leader == partition.leader else elected.leader
     isr, eligible = _after_election(goal, elected, min_isr)
     recovery = RECOVERING if elected.unclean else target.leader_recovery_state

@@ -5,7 +5,13 @@ import pytest
 from quorate.controller.handlers.shutdown_check import Obstacle, ShutdownCheck
 from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.image.table import PAGE_ROWS
-from quorate.metadata.records import NO_LEADER, ConfigRecord, PartitionChangeRecord, UnregisterBrokerRecord
+from quorate.metadata.records import (
+    NO_LEADER,
+    ConfigRecord,
+    PartitionChangeRecord,
+    RemoveTopicRecord,
+    UnregisterBrokerRecord,
+)
 from tests.controller.cluster_state import ClusterState, directory
 
 PAGE_WORK = 8
@@ -151,6 +157,16 @@ def test_an_obstacle_is_found_in_any_page_and_stays_until_it_is_gone(three_pages
     assert check.obstacle == Obstacle(f"t-{page * PAGE_ROWS}", 2, (3,))
     set_isr(three_pages, "t", page * PAGE_ROWS, (1, 2, 3))
     assert (steps_until_done(three_pages, check), check.obstacle) == (3 - page, None)
+
+
+def test_an_obstacle_is_gone_with_its_topic(cluster):
+    topic = cluster.add_topic("t", (1, 2, 3), isr=(1, 2))
+    check = ShutdownCheck(1)
+    check.advance(cluster.context())
+
+    cluster.replay([RemoveTopicRecord(topic_id=topic.id)])
+
+    assert (steps_until_done(cluster, check), check.obstacle) == (1, None)
 
 
 def test_an_isr_that_shrinks_behind_the_search_is_noticed(three_pages):

@@ -80,6 +80,9 @@ class _Faults:
         token = quorum.submit(request)
         quorum.finish()
         exchange(deployment, network, running)
+        if quorum.response(token) is None:  # a broker whose id another process has claimed passes no barrier
+            quorum.pass_time(2_000)
+            quorum.finish()
         deployment.laws.dropping = set()
         errors = [topic.partitions[0].error_code for topic in quorum.response(token).topics]
         replacements = counters.leaders_replaced - replaced_before
