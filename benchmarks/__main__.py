@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from benchmarks import ensemble_backup, failover, handoff, health, offline, planner, swap
+from benchmarks import ensemble_backup, failover, handoff, health, move_leader, offline, planner, swap
 from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
@@ -99,6 +99,12 @@ BENCHMARKS: Final = {
         stall_options.add_to,
         stall_options.run,
         lambda results: stall_options.table(results["cases"]),
+    ),
+    "move-leader": Benchmark(
+        "`quorum move-leader` between Kafka voters and one Quorate voter, and a broker crash under each leader",
+        move_leader.add_options,
+        move_leader.run,
+        _outline,
     ),
     "handoff": Benchmark(
         "how often a lock passes between processes, with quorate.Coordinator and with kazoo's Lock",

@@ -5,7 +5,7 @@ import itertools
 import pathlib
 import random
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final
 
 import trio
@@ -129,10 +129,12 @@ class Cluster:
 
     async def start(self, partitions: int) -> None:
         """Starts all servers, and creates the topic with every order of the three replicas in turn."""
-        await self.quorum.format(VOTERS)
-        await self.quorum.start(VOTERS)
+        await self.quorum.format(self.quorum.voters)
+        await self.quorum.start(self.quorum.voters)
         # A Kafka broker that starts during the first elections may never register.
-        await find_writer([Address(LOOPBACK, self.quorum.ports[id]) for id in VOTERS], within_s=WITHIN_S)
+        await find_writer(
+            [Address(LOOPBACK, self.quorum.ports[id]) for id in self.quorum.voters], within_s=WITHIN_S
+        )
         for broker in self.brokers:
             await broker.start()
         await self._until(self._are_brokers_unfenced, "all brokers are unfenced")
@@ -238,12 +240,17 @@ class Cluster:
 
 @contextlib.asynccontextmanager
 async def open_cluster(
-    side: Side, directory: pathlib.Path, class_path: str, settings: Mapping[str, str], replica_lag_ms: int
+    side: Side,
+    directory: pathlib.Path,
+    class_path: str,
+    settings: Mapping[str, str],
+    replica_lag_ms: int,
+    voters: Sequence[int] = VOTERS,
 ) -> AsyncIterator[tuple[Cluster, trio.Nursery]]:
     """Yields a cluster that does not run yet, and a nursery for its clients. Kills all servers at the end."""
-    quorum = Quorum(side, directory, {**_DEFAULTS, **settings})
+    quorum = Quorum(side, directory, {**_DEFAULTS, **settings}, voters)
     with HeldPorts() as ports:
-        for id in VOTERS:
+        for id in voters:
             ports.hold(quorum.ports[id], f"controller {id}")
         cluster = Cluster(quorum, class_path, ports, replica_lag_ms)
         try:

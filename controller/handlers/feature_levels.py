@@ -155,8 +155,9 @@ def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, in
         _reject(
             update,
             "Only a Kafka controller of release 4.1 or newer can upgrade a static quorum, and the leader runs Quorate. "
-            "If no voter runs Kafka, return one with `quorate storage hand-back`. Restart the leader until a Kafka "
-            "voter leads, and repeat this request (docs/static-quorum.md#upgrade-to-a-dynamic-quorum).",
+            "If no voter runs Kafka, return one with `quorate storage hand-back`. Let it lead with "
+            "`quorate quorum move-leader`, and repeat this request "
+            "(docs/static-quorum.md#upgrade-to-a-dynamic-quorum).",
         )
     if name == KRAFT_VERSION and level < current:
         _reject(

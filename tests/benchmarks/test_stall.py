@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from benchmarks import move_leader
 from benchmarks.__main__ import parse
 from benchmarks.load import LoadFailed
 from benchmarks.options import InvalidOptions
@@ -73,3 +74,16 @@ async def test_both_producers_recover_from_a_crash_on_both_sides(tmp_path):
         assert [set(figures) for figures in case["rounds"][side]] == [{"java", "librdkafka", NO_FAULT}]
     logs = "".join(log.read_text() for log in tmp_path.glob("6/quorate/controller-*/server.log"))
     assert "fence broker 103 early" in logs
+
+
+@pytest.mark.full
+async def test_the_leadership_moves_and_kafka_continues_after_the_quorate_leader_is_killed(tmp_path):
+    needs("java")
+    needs("mvn")
+
+    results = await move_leader.run(tmp_path, parse(["move-leader", "--times", "5", "--crashes", "1"]))
+
+    assert results["moves"]["to Quorate"]["attempts"] == 5
+    assert results["moves"]["to Quorate"]["moved"] > 0
+    assert results["the Quorate leader is killed"]["leader"] in (1, 2)
+    assert "fence broker 103 early" in (tmp_path / "quorate" / "server.log").read_text()

@@ -27,6 +27,8 @@ class Model:
     writes: int = 0
     restarts: bool = False
     """Whether voters restart, any number of times."""
+    leader_moves: bool = False
+    """Whether an operator asks any voter for any leader, any number of times. A leader then parks idle Fetches."""
     fault: Literal["reformat", "revert"] | None = None
     """What may happen to one voter, at any moment. It keeps its id. A revert restores the disk of the start."""
 
@@ -50,6 +52,7 @@ IN_CI: Final = {
 IN_FULL_RUN: Final = {
     "first-election": Model(start="formatted", last_epoch=1),
     "write-and-restarts": Model(writes=1, restarts=True, max_moves=15),
+    "move-leader": Model(leader_moves=True, writes=1),
     "reformat-and-write": Model(fault="reformat", writes=1),
 }
 MODELS: Final = IN_CI | IN_FULL_RUN
@@ -66,7 +69,7 @@ class Moves:
     """Finds all that can happen next to a quorum, within a model's bounds."""
 
     def __init__(self, model: Model) -> None:
-        self.model, self.voters = model, Voters()
+        self.model, self.voters = model, Voters(parks_fetches=model.leader_moves)
         self._alone = functools.cache(self._changes_alone)
         self._between = functools.cache(self._changes_between)
         self.start = tuple(self.voters.started(node_id, Disk()) for node_id in IDS)
@@ -101,6 +104,9 @@ class Moves:
         if not voter.is_running:
             return []
         changes = [self.voters.timeout(voter)]
+        if self.model.leader_moves:
+            changes += [self.voters.move_leader(voter, target) for target in IDS]
+            changes.append(self.voters.end_waits(voter))
         if self.model.restarts:
             changes.append(Change(f"{voter.facts.name} restarts", (self.voters.restarted(voter),)))
         return self._worth_trying(changes, {voter})
@@ -139,7 +145,14 @@ class Moves:
 
     def _exchange(self, quorum: Quorum, sender: int, server: int) -> Quorum:
         changes = self.voters.exchanges(quorum[sender], quorum[server])
-        return changed(quorum, changes[-1].voters) if changes else quorum
+        if not changes:
+            return quorum
+        quorum = changed(quorum, changes[-1].voters)
+        if self.model.leader_moves:
+            waited = self.voters.end_waits(quorum[server])
+            quorum = changed(quorum, waited.voters)
+            quorum = [quorum, *self._deliveries(quorum, changes[-1].released + waited.released)][-1]
+        return quorum
 
     def _time_out(self, quorum: Quorum, node_id: int) -> Quorum:
         return changed(quorum, self.voters.timeout(quorum[node_id]).voters)

@@ -17,8 +17,15 @@ from quorate.raft.core.effects import Effects, RejectClusterId, SendResponse
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.invariants import check_state, check_step, summarize
 from quorate.raft.core.log_interface import EpochStart, LogSummary
-from quorate.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse, Request, Response
-from quorate.raft.core.roles import Candidate, Follower, Prospective
+from quorate.raft.core.messages import (
+    UNKNOWN_TIME,
+    BeginQuorumEpochResponse,
+    FetchRequest,
+    FetchResponse,
+    Request,
+    Response,
+)
+from quorate.raft.core.roles import Candidate, Follower, Leader, Prospective
 from quorate.raft.core.state import QuorumConfig
 from quorate.raft.core.voters import BOOTSTRAP_OFFSET, voter_entry
 from tests.search.objects import FIRST_CORRELATION, NOW_MS, WALL_CLOCK_MS, Forms, clone, fields
@@ -100,13 +107,15 @@ class _LongestDelay:
 class Process:
     """A running voter. The token of a request is its sender's id, together with the request itself."""
 
-    def __init__(self, node_id: int, disk: Disk, *, is_intact: bool = True) -> None:
+    def __init__(
+        self, node_id: int, disk: Disk, *, is_intact: bool = True, parks_fetches: bool = False
+    ) -> None:
         wall_ms = WALL_CLOCK_MS + node_id + (0 if is_intact else len(IDS))
         config = QuorumConfig(
             replica=_KEYS[node_id],
             cluster_id="search",
             endpoints=_ENDPOINTS[node_id],
-            fetch_max_wait_ms=0,
+            fetch_max_wait_ms=500 if parks_fetches else 0,
             wall_offset_ms=wall_ms - NOW_MS,
         )
         self.name, self.disk, self.is_intact = author(wall_ms), disk, is_intact
@@ -170,6 +179,22 @@ class Process:
             append_time_ms=core.wall_ms(NOW_MS),
         )
         self._handle(events.Proposed(epoch, (batch,)))
+
+    def move_leader(self, target: int) -> None:
+        """Takes an operator's request. A leader's health reports are ignored fields, so they are set to allow it."""
+        role = self.core.role
+        if isinstance(role, Leader):
+            for progress in role.progress.values():
+                progress.last_fetch_ms = progress.last_caught_up_ms = NOW_MS
+            role.handover.reports[target] = BeginQuorumEpochResponse(leader=self.core.leader_and_epoch)
+        self._handle(events.MoveRequested(self.core.election.epoch, target, NOW_MS + 1_000))
+
+    def end_waits(self) -> None:
+        role = self.core.role
+        for progress in role.progress.values() if isinstance(role, Leader) else ():
+            if progress.parked is not None:
+                progress.parked.deadline_ms = NOW_MS
+        self._handle(events.TimePassed())
 
     def time_out(self) -> None:
         self._expire(TIMEOUTS)

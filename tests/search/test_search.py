@@ -29,6 +29,21 @@ def test_no_state_violates_an_invariant(name):
     assert result.is_complete, str(result)
 
 
+@pytest.mark.slow
+def test_requests_move_the_leadership_in_both_ways_and_violate_no_invariant(monkeypatch):
+    step, notes = Process._step, set()
+
+    def step_and_note(process, event):
+        step(process, event)
+        notes.update(note.rpartition(": ")[2] for note in process.core.effects.notes)
+
+    monkeypatch.setattr(Process, "_step", step_and_note)
+    result = search(MODELS["move-leader"], max_states=20_000)
+
+    assert result.violated is None, str(result)
+    assert {"an operator asked it to lead", "an operator asked for controller 2"} <= notes
+
+
 def test_command_searches_a_write_in_one_epoch(capsys):
     assert main(["elections", "--last-epoch", "1", "--writes", "1"]) == 0
     assert "no violation in all" in capsys.readouterr().out

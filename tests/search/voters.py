@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 from quorate.raft.core.messages import FetchRequest, Request, VoteRequest
 from tests.search.objects import Forms
-from tests.search.process import NAMES, Disk, Process, author
+from tests.search.process import IDS, NAMES, Disk, Process, author
+
+_MOVE_TO = [functools.partial(Process.move_leader, target=target) for target in IDS]
 
 
 class Batch(NamedTuple):
@@ -109,7 +111,8 @@ class Change(NamedTuple):
 class Voters:
     """The states of voters that one search has reached."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, parks_fetches: bool = False) -> None:
+        self._parks_fetches = parks_fetches
         self._forms = Forms()
         self._states: dict[Hashable, Voter] = {}
         self._numbers: dict[Hashable, int] = {}
@@ -121,7 +124,7 @@ class Voters:
         return len(self._states)
 
     def started(self, node_id: int, disk: Disk, *, is_intact: bool = True) -> Voter:
-        return self._state_of(Process(node_id, disk, is_intact=is_intact))
+        return self._state_of(Process(node_id, disk, is_intact=is_intact, parks_fetches=self._parks_fetches))
 
     def timeout(self, voter: Voter) -> Change:
         after, replies = self.step(voter, Process.time_out)
@@ -130,6 +133,14 @@ class Voters:
     def write(self, voter: Voter) -> Change:
         after, replies = self.step(voter, Process.write)
         return Change(f"{voter.facts.name} appends a write", (after,), replies)
+
+    def move_leader(self, voter: Voter, target: int) -> Change:
+        after, replies = self.step(voter, _MOVE_TO[target])
+        return Change(f"{voter.facts.name} is asked to let {NAMES[target]} lead", (after,), replies)
+
+    def end_waits(self, voter: Voter) -> Change:
+        after, replies = self.step(voter, Process.end_waits)
+        return Change(f"the parked Fetches at {voter.facts.name} expire", (after,), replies)
 
     def exchanges(self, sender: Voter, server: Voter) -> list[Change]:
         """Returns the results of each open request: first without its response, and then with it.

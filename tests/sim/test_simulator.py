@@ -14,7 +14,7 @@ import pytest
 from quorate.lab.sim.history import Ending, Kind
 from quorate.lab.sim.kinds import KINDS
 from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.options import WorldOptions, without
 from quorate.lab.sim.replica import MIN_FREE_DISK_BYTES
 from quorate.lab.sim.world import World
 from quorate.raft.core.transitions import RoleName
@@ -81,9 +81,10 @@ def test_every_kept_seed_has_a_kind_and_a_description() -> None:
 @pytest.mark.sampled(2)
 @pytest.mark.parametrize(("seed", "kind"), [*KEPT, *((seed, "any") for seed in SEEDS)])
 def test_a_simulated_cluster_stays_safe_and_recovers_after_healing(seed: int, kind: str) -> None:
-    outcome = World(seed, KINDS[kind](seed)).run()
+    """The kept seeds were found without an operator who moves the leader, and would run differently with one."""
+    outcome = World(seed, without(KINDS[kind](seed), "move-leader")).run()
 
-    replay = f"python -m tests.sim --seed {seed} --kind {kind} --steps {outcome.steps} --trace"
+    replay = f"python -m tests.sim --seed {seed} --kind {kind} --steps {outcome.steps} --without move-leader --trace"
     assert outcome.violation is None, f"{replay}: {outcome.violation}"
 
 

@@ -26,12 +26,14 @@ from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.demos.ledger import LedgerClient
 from quorate.admin.demos.runs import chapter, run_until_stopped
+from quorate.admin.errors import Refused
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 
 _RELEASES: Final = re.compile(r"3\.9\.[1-9][0-9]?|4\.[0-4]\.[0-9]{1,2}")
 _STORAGE_TOOL: Final = "kafka.tools.StorageTool"
 _QUIET: Final = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
+_MOVE_ATTEMPTS: Final = 5
 _TIMEOUT_S: Final = 1800.0
 _EVERY_NODE: Final = {
     "controller.listener.names": "CONTROLLER",
@@ -133,6 +135,11 @@ class _Demo:
             await self._take_over(controller)
             await self._report_writes(f"Voter {controller.id} runs Quorate.")
             await self._quorate(f"quorum watch --until-healthy --bootstrap {self._bootstrap}")
+            if controller == controllers[0]:
+                await self._move_leader(controller)
+                await self._report_writes(
+                    f"Voter {controller.id} leads, with two Kafka voters as its fallback."
+                )
         chapter("3. Hand them back to Kafka")
         for controller in controllers:
             self._shows_commands = controller == controllers[0]
@@ -156,6 +163,16 @@ class _Demo:
         await self._quorate(f"storage take-over {self._relative(kafka.data)} --config {config}")
         self._show(f"$ quorate controller start {config} &")
         await self._cluster.start_controllers([quorate])
+
+    async def _move_leader(self, voter: ServerFiles) -> None:
+        """Repeats the command like an operator, because a busy machine can cost the voter its election."""
+        line = f"quorum move-leader {voter.id} --bootstrap {self._bootstrap}"
+        for _ in range(_MOVE_ATTEMPTS - 1):
+            try:
+                return await self._quorate(line)
+            except Refused as error:
+                self._show(textwrap.indent(error.why or error.what, "  "))
+        return await self._quorate(line)
 
     async def _hand_back(self, kafka: ServerFiles) -> None:
         quorate = self._replacement(kafka)

@@ -23,7 +23,7 @@ from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.payloads import EnvelopePayloads, ReadTopic, read_topic
 from quorate.lab.sim.wires import Connected, Respond
-from quorate.metadata.errors import ErrorCode, InvariantViolated
+from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, envelope
@@ -106,6 +106,12 @@ class SimController(ControllerMachine):
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         super().on_active(epoch, next_offset)
         self._node.replica.after(0, self._register_voters)
+
+    def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
+        if self._node.core.handover.move is not None and self._node.replica.is_draining:
+            is_settled = self.active.active_epoch is None or self.active.is_settled
+            check(is_settled, f"{self._node.name} hands over on request while it is changing partitions")
+        return super().take_turn(log_end, now_ms)
 
     def _register_voters(self) -> None:
         """Registers the voters, in place of each controller's own task. Snapshots have format 1 until then."""

@@ -7,11 +7,17 @@ from typing import Final
 
 from quorate.lab.sim import minority, options
 from quorate.lab.sim.failover.worlds import generate_failover
+from quorate.lab.sim.leader_moves import with_leader_moves
 from quorate.lab.sim.mixed.worlds import generate_drift, generate_mixed, generate_static
 from quorate.lab.sim.options import WorldOptions
 
+
+def _with_operator(generate: Callable[[int], WorldOptions]) -> Callable[[int], WorldOptions]:
+    return lambda seed: with_leader_moves(generate(seed), seed)
+
+
 KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
-    "any": options.generate_options,
+    "any": _with_operator(options.generate_options),
     "plain": options.generate_plain,
     "bare": options.generate_bare,
     "narrow": options.generate_narrow,
@@ -25,8 +31,8 @@ KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
     "ensemble": options.generate_ensemble,
     "overload": options.generate_overload,
     "minority": minority.generate_minority,
-    "mixed": generate_mixed,
-    "static": generate_static,
+    "mixed": _with_operator(generate_mixed),
+    "static": _with_operator(generate_static),
     "drift": generate_drift,
 }
 """The option generators that `--kind` selects. The default is "any"."""

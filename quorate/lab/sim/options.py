@@ -52,6 +52,8 @@ class WorldOptions:
     stop_every_ms: int | None = None
     """Graceful shutdowns. The node restarts after `down_ms`."""
     resign_every_ms: int | None = None
+    move_leader_every_ms: int | None = None
+    """An operator asks for another leader (`leader_moves`)."""
     space_every_ms: int | None = None
     snapshot_every_ms: int | None = None
     """The interval between time-based snapshots, over all nodes together. See also `snapshot_bytes`."""
@@ -592,6 +594,7 @@ WITHOUT: Final[Mapping[str, Mapping[str, Any]]] = {
     "pause": {"pause_every_ms": None},
     "stop": {"stop_every_ms": None},
     "resign": {"resign_every_ms": None},
+    "move-leader": {"move_leader_every_ms": None},
     "space": {"space_every_ms": None},
     "snapshot": {"snapshot_every_ms": None, "snapshot_bytes": _NEVER},
     "small-slices": {"small_slices": False},

@@ -18,6 +18,7 @@ import attrs
 from quorate.lab.sim.clients import Clients
 from quorate.lab.sim.disk import Disk, SimLog
 from quorate.lab.sim.images import ImageInvariants
+from quorate.lab.sim.leader_moves import request_moves
 from quorate.lab.sim.machine import Machine, SimMachine, Values
 from quorate.lab.sim.minority import LastingFault
 from quorate.lab.sim.mixed.static_quorum import StaticFaults
@@ -390,6 +391,8 @@ class World:
         violation, leader_after = None, None
         if self.options.fitness_every_ms is not None:
             change_fitness(self, self.options.fitness_every_ms)
+        if self.options.move_leader_every_ms is not None:
+            request_moves(self, self.options.move_leader_every_ms)
         try:
             while self.trace.events < steps and self.schedule.run_next():
                 pass

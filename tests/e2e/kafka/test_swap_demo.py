@@ -15,5 +15,6 @@ def test_demo_swaps_all_voters_rolls_back_and_loses_nothing(tmp_path):
 
     assert done.code == 0, done.out + done.err
     assert (done.out.count("runs Quorate."), done.out.count("runs Kafka again.")) == (3, 3)
+    assert "Voter 1 leads, with two Kafka voters" in done.out
     assert "topics are there. No broker was restarted." in done.out
     assert not list(tmp_path.glob("quorate-*"))

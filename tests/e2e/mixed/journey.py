@@ -17,6 +17,8 @@ from tests.e2e.mixed.traffic import Traffic
 from tests.e2e.mixed.writes import Writes
 from tests.rigs.nodes import Kind, Node
 
+_MOVE_ATTEMPTS: Final = 10
+"""On a busy machine, another voter can win."""
 _FREQUENT_SNAPSHOTS: Final = {"metadata.log.max.record.bytes.between.snapshots": "8192"}
 """Every new directory then begins with a snapshot of the leader, whichever kind that is."""
 
@@ -46,6 +48,35 @@ class Journey:
         for successor in (ours, self.cluster.of_kind(Kind.KAFKA)[0]):
             await hand_over(self.cluster, self.writes, successor)
             await self.check(f"{successor} has won an election")
+
+    async def move_leader(self, target: Node) -> int:
+        """Repeats `quorum move-leader` until it succeeds, and returns the number of attempts."""
+        for attempt in range(1, _MOVE_ATTEMPTS + 1):
+            ran = await self.cluster.try_quorate(
+                "quorum", "move-leader", target.id, *manual.reach(self.cluster)
+            )
+            if ran.code == 0:
+                assert await self.cluster.leader() is target
+                return attempt
+            if "both run Kafka" in ran.checked(1).err:
+                await self.move_to_quorate()
+        raise AssertionError(f"{target} does not lead:\n{ran.transcript}")
+
+    async def move_to_quorate(self) -> int:
+        return await self.move_leader(self.cluster.of_kind(Kind.QUORATE)[0])
+
+    async def move_there_and_back(self) -> None:
+        """Needs a Kafka leader. Each direction must have been the command's work, and not a lucky election."""
+        ours = self.cluster.of_kind(Kind.QUORATE)[0]
+        assert f"move-leader {ours.id}" in await self.cluster.quorate(
+            "quorum", "status", *manual.reach(self.cluster)
+        )
+        await self.move_to_quorate()
+        await self.writes.settle()
+        await self.move_leader(self.cluster.of_kind(Kind.KAFKA)[-1])
+        assert ours.has_logged("an operator asked it to lead")
+        assert ours.has_logged("an operator asked for controller")
+        await self.check("the leadership has moved to Quorate and back")
 
     async def detach_standby(self) -> None:
         """A registration is all that a controller writes by itself, and Kafka's log must have none of the standby."""

@@ -26,6 +26,7 @@ async def test_one_voter_is_replaced_leads_and_is_rolled_back_without_losing_a_w
     async with journey_in(tmp_path, Cell(fetch_timeout_ms=4_000)) as journey:
         await journey.attach_standby()
         await journey.replace_one()
+        await journey.move_there_and_back()
         await journey.detach_standby()
         await journey.roll_back()
 

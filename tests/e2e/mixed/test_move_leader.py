@@ -1,0 +1,114 @@
+"""`quorum move-leader` with Kafka controllers and brokers. `python -m benchmarks move-leader` has the times."""
+
+import pathlib
+
+import pytest
+import trio
+
+from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.metadata import records
+from tests.compatibility.releases import check_out, command_of
+from tests.e2e.mixed import manual
+from tests.e2e.mixed.cluster import Cell
+from tests.e2e.mixed.elections import hand_over
+from tests.e2e.mixed.journey import Journey, journey_in
+from tests.rigs.nodes import Kind, Node
+
+pytestmark = [pytest.mark.e2e, pytest.mark.full]
+
+ROUNDS = 20
+SESSION = {"broker.session.timeout.ms": "30000"}
+"""Longer than a stall of a busy machine, and much shorter than the test."""
+CELLS = {
+    "3.9-static": Cell(version="3.9.2", is_static=True, brokers=2, settings=SESSION),
+    "4.4-dynamic-sasl-ssl": Cell(is_secured=True, brokers=2, settings=SESSION),
+}
+
+
+async def take_over_a_follower(journey: Journey) -> Node:
+    ours = await manual.swap(journey.cluster, await journey.next_voter(Kind.KAFKA))
+    await manual.wait_until_healthy(journey.cluster)
+    return ours
+
+
+async def refusal(journey: Journey, target: Node) -> str:
+    """Returns the error of a move that must not cause an election."""
+    cluster = journey.cluster
+    epoch = (await cluster.report()).leader_epoch
+    ran = await cluster.try_quorate("quorum", "move-leader", target.id, *manual.reach(cluster))
+    assert (await cluster.report()).leader_epoch == epoch
+    return ran.checked(1).err
+
+
+def fenced_brokers(node: Node) -> list[int]:
+    return [
+        record.broker_id
+        for batch in LogFiles.at(node.files.data).batches()
+        for record in batch.records()
+        if isinstance(record, records.BrokerRegistrationChangeRecord) and record.fenced is True
+    ]
+
+
+@pytest.mark.parametrize("cell", CELLS.values(), ids=CELLS)
+async def test_moves_lose_nothing_and_fence_no_broker_and_kafka_outlives_the_quorate_leader(
+    tmp_path: pathlib.Path, cell: Cell
+) -> None:
+    async with journey_in(tmp_path, cell) as journey:
+        cluster = journey.cluster
+        ours = await take_over_a_follower(journey)
+        kafkas = cluster.of_kind(Kind.KAFKA)
+        assert "both run Kafka" in await refusal(journey, await journey.next_voter(Kind.KAFKA))
+        attempts = 0
+        for number in range(ROUNDS):
+            for target in (ours, kafkas[number % 2]):
+                attempts += await journey.move_leader(target)
+                await journey.writes.write()
+        await journey.check(f"{2 * ROUNDS} moves took {attempts} attempts")
+        assert await trio.to_thread.run_sync(fenced_brokers, kafkas[0]) == []
+
+        await journey.move_leader(ours)
+        broker = cluster.brokers[1]
+
+        async def can_fence_early() -> bool:
+            return (await cluster.quorate("brokers", "describe", *manual.reach(cluster))).count(
+                "available"
+            ) == 2
+
+        await cluster.until(can_fence_early, "early fencing is available")
+        await broker.crash()
+        await cluster.until(lambda: ours.has_logged(f"fence broker {broker.id} early"), "an early fence")
+        await ours.crash()
+        await broker.start()
+        await cluster.ready()
+        assert await trio.to_thread.run_sync(fenced_brokers, await cluster.leader()) == [broker.id]
+        await journey.check("Kafka's controllers continue alone")
+
+
+async def test_a_paused_or_drifted_voter_or_an_earlier_release_causes_no_election(
+    tmp_path: pathlib.Path,
+) -> None:
+    async with journey_in(tmp_path, Cell(is_static=True)) as journey:
+        cluster = journey.cluster
+        ours = await take_over_a_follower(journey)
+        await ours.pause()
+        assert f"controller {ours.id} does not respond" in await refusal(journey, ours)
+        ours.resume()
+
+        right = ours.files.config.read_text()
+        await ours.stop()
+        ours.override({"unclean.leader.election.enable": "true"})
+        await ours.start()
+        await manual.wait_until_healthy(cluster)
+        await cluster.until(lambda: ours.has_logged("configuration drift"), "it finds the drift")
+        assert "declines the leadership" in await refusal(journey, ours)
+
+        await ours.stop()
+        ours.files.config.write_text(right)
+        ours.use_quorate(command_of(check_out("0.7.0", tmp_path / "0.7.0")))
+        await ours.start()
+        await manual.wait_until_healthy(cluster)
+        assert "runs a Quorate release before 0.8.0" in await refusal(journey, ours)
+
+        await hand_over(cluster, journey.writes, ours)
+        await journey.writes.settle()
+        assert "runs a Quorate release before 0.8.0" in await refusal(journey, cluster.of_kind(Kind.KAFKA)[0])
