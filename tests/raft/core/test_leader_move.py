@@ -21,7 +21,6 @@ from quorate.raft.core.events import (
 )
 from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
-    BeginQuorumEpochResponse,
     EndQuorumEpochRequest,
     FetchRequest,
     FetchResponse,
@@ -32,6 +31,7 @@ from quorate.raft.core.messages import (
 from quorate.raft.core.safeguards.handover import is_draining, move_rejection
 from quorate.raft.core.state import HandoverBackoff
 from tests.paper.rig import FIVE, KEYS, CoreRig, endpoint
+from tests.raft.core.leader_rig import leader
 
 VALID_MS = 5_000
 DRAIN_MS = 1_000
@@ -55,42 +55,15 @@ def obstacle(text):
 # ---- at the leader
 
 
-def leader(*, voters=(1, 2, 3), fetching=(2, 3), reporting=(2, 3), **report_of_3):
-    """Returns a leader whose followers were caught up a moment ago, and now lack its last batch."""
-    rig = CoreRig(voters=voters)
-    while rig.role != "prospective":
-        rig.until_timeout()
-    for _ in ("pre-vote", "vote"):
-        rig.win_votes(*voters[1 : len(voters) // 2 + 1])
-    for sent, _ in rig.sent(BeginQuorumEpochRequest):
-        if sent.peer.id in reporting:
-            report = report_of_3 if sent.peer.id == 3 else {}
-            response = BeginQuorumEpochResponse(leader=LeaderAndEpoch(rig.epoch), **report)
-            rig.step(ResponseReceived(sent.correlation, response))
-    rig.flushed()
-    for voter_id in fetching:
-        rig.fetch(voter_id)
-    rig.propose()
-    rig.flushed()
-    return rig
-
-
-def wait_at_log_end(rig, voter_id):
-    """The first Fetch commits the log, and is answered with the high watermark. The second one waits."""
-    for _ in range(2):
-        if rig.role == "leader":
-            rig.fetch(voter_id)
-
-
 def test_a_leader_drains_until_the_target_has_its_log_and_then_names_it_first():
     rig = leader()
     assert rejection(rig, 3) is None
     request(rig, 3)
-    wait_at_log_end(rig, 2)
+    rig.fetch(2)
     assert rig.role == "leader"
     assert is_draining(rig.core, rig.now_ms)
 
-    wait_at_log_end(rig, 3)
+    rig.fetch(3)
     assert rig.role == "resigned"
     assert rig.sent(EndQuorumEpochRequest)[0][1].preferred == (KEYS[3], KEYS[2])
 
@@ -100,7 +73,7 @@ def test_a_move_ignores_the_backoff_and_changes_it_at_no_voter(backoffs):
     rig = leader()
     rig.core.handover.backoffs.update(backoffs)
     request(rig, 3)
-    wait_at_log_end(rig, 3)
+    rig.fetch(3)
 
     assert not rig.sent(EndQuorumEpochRequest)[0][1].is_handover
     assert rig.core.handover.backoffs == backoffs
@@ -115,7 +88,7 @@ def test_a_leader_gives_up_after_one_drain_without_a_backoff(valid_ms, drain_ms)
 
     rig.step(TimePassed(), 1)
     assert "gives up moving the leadership to controller 3: the request has expired" in rig.last.notes
-    wait_at_log_end(rig, 3)
+    rig.fetch(3)
     assert (rig.role, is_draining(rig.core, rig.now_ms), rig.core.handover.backoffs) == ("leader", False, {})
 
 
@@ -123,7 +96,7 @@ def test_a_leader_ends_the_drain_as_soon_as_the_target_becomes_unfit():
     rig = leader()
     request(rig, 3)
     rig.core.role.handover.reports[3] = attrs.evolve(rig.core.role.handover.reports[3], unfit=True)
-    wait_at_log_end(rig, 3)
+    rig.fetch(3)
 
     assert (rig.role, is_draining(rig.core, rig.now_ms)) == ("leader", False)
 
@@ -132,8 +105,8 @@ def test_no_automatic_handover_overtakes_a_move():
     rig = leader()
     request(rig, 3)
     rig.step(FitnessChanged(Fitness.YIELDING, frozenset({2})))
-    wait_at_log_end(rig, 2)
-    wait_at_log_end(rig, 3)
+    rig.fetch(2)
+    rig.fetch(3)
 
     assert rig.sent(EndQuorumEpochRequest)[0][1].preferred[0] == KEYS[3]
 
@@ -205,7 +178,7 @@ def test_the_second_of_two_requests_loses():
     assert rejection(rig, 3)[0] is ErrorCode.request_timed_out
 
     request(rig, 2)
-    wait_at_log_end(rig, 2)
+    rig.fetch(2)
     assert rig.role == "leader"
 
 
@@ -223,7 +196,7 @@ def test_a_request_for_another_epoch_does_nothing(difference):
     assert rejection(rig, 3, rig.epoch + difference)[0] is ErrorCode.fenced_leader_epoch
 
     rig.step(MoveRequested(rig.epoch + difference, 3, rig.now_ms + VALID_MS))
-    wait_at_log_end(rig, 3)
+    rig.fetch(3)
     assert rig.role == "leader"
 
 
