@@ -52,9 +52,7 @@ class Journey:
     async def move_leader(self, target: Node) -> int:
         """Repeats `quorum move-leader` until it succeeds, and returns the number of attempts."""
         for attempt in range(1, _MOVE_ATTEMPTS + 1):
-            ran = await self.cluster.try_quorate(
-                "quorum", "move-leader", target.id, *manual.reach(self.cluster)
-            )
+            ran = await manual.move_leader(self.cluster, target)
             if ran.code == 0:
                 assert await self.cluster.leader() is target
                 return attempt

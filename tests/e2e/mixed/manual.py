@@ -5,6 +5,7 @@ from typing import Final
 from quorate.metadata.ids import uuid_to_text
 from tests.e2e.mixed.cluster import STANDBY_ID, MixedCluster
 from tests.rigs.cluster import JOINING
+from tests.rigs.commands import Ran
 from tests.rigs.nodes import WITHIN_S, Kind, Node
 
 _TIMEOUT: Final = ("--timeout", f"{WITHIN_S:g}")
@@ -96,6 +97,11 @@ async def swap(cluster: MixedCluster, old: Node, *, crashes: bool = False) -> No
 
 async def wait_until_healthy(cluster: MixedCluster) -> None:
     await cluster.quorate("quorum", "watch", "--until-healthy", *reach(cluster))
+
+
+async def move_leader(cluster: MixedCluster, target: Node) -> Ran:
+    """Makes one attempt, which may fail."""
+    return await cluster.try_quorate("quorum", "move-leader", target.id, *reach(cluster))
 
 
 async def _has_caught_up(cluster: MixedCluster, node: Node) -> bool:

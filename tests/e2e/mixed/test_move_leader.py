@@ -35,7 +35,7 @@ async def refusal(journey: Journey, target: Node) -> str:
     """Returns the error of a move that must not cause an election."""
     cluster = journey.cluster
     epoch = (await cluster.report()).leader_epoch
-    ran = await cluster.try_quorate("quorum", "move-leader", target.id, *manual.reach(cluster))
+    ran = await manual.move_leader(cluster, target)
     assert (await cluster.report()).leader_epoch == epoch
     return ran.checked(1).err
 
@@ -112,3 +112,17 @@ async def test_a_paused_or_drifted_voter_or_an_earlier_release_causes_no_electio
         await hand_over(cluster, journey.writes, ours)
         await journey.writes.settle()
         assert "runs a Quorate release before 0.8.0" in await refusal(journey, cluster.of_kind(Kind.KAFKA)[0])
+
+
+async def test_with_five_voters_the_command_warns_and_reports_whoever_wins(tmp_path: pathlib.Path) -> None:
+    async with journey_in(tmp_path, Cell(is_static=True, controllers=5)) as journey:
+        cluster = journey.cluster
+        ours = await take_over_a_follower(journey)
+        for target in cluster.of_kind(Kind.KAFKA):
+            attempts = await journey.move_leader(ours)
+            await journey.writes.write()
+            ran = await manual.move_leader(cluster, target)
+            winner = await cluster.leader()
+            journey.say(f"{ours} led after {attempts} attempts; the move to {target} elected {winner}")
+            assert "Another voter may win" in ran.err
+            assert ran.code == (0 if winner is target else 1), ran.transcript

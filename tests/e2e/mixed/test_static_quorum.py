@@ -90,7 +90,7 @@ async def test_a_kafka_leader_refills_a_lost_disk_and_upgrades_beside_quorate_vo
         refusal = await cluster.try_quorate(*UPGRADE, *manual.reach(cluster))
         assert "4.1" in refusal.checked(1).output
 
-        await hand_over(cluster, writes, kafka)
+        await journey.move_leader(kafka)
         await upgrade(journey)
         for voter in (first, kafka):  # the other one keeps controller.quorum.voters
             servers = {"controller.quorum.bootstrap.servers": cluster.bootstrap_controllers}
