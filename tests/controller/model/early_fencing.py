@@ -65,6 +65,7 @@ def lose_broker(deployment: Deployment) -> None:
     if is_fenced:
         deployment.tell_model(deployment.plain.fence, victim.id)
     if not is_killed:
+        network.ports |= dict.fromkeys(ports_of(victim.id), PortState.ACCEPTED)
         network.connect(victim.id)
         exchange(deployment, network, [victim])
     network.complete_probes()
