@@ -2,12 +2,14 @@
 
 import json
 import pathlib
+import re
 from collections.abc import Sequence
 from typing import Final, Self
 
 import attrs
 
 REPEATS: Final = 3
+_PARTITION: Final = re.compile(r"\b[a-z_]+-\d+\b")
 REPLACEMENT: Final = "replacement"
 MARK: Final = "mark"
 RULES: Final = {
@@ -59,6 +61,9 @@ class Result:
         earlier = {REPLACEMENT for played in self.rounds if played.rules.get(REPLACEMENT)}
         return earlier | {rule for rule, count in self.rounds[-1].rules.items() if count}
 
+    def harmed_partitions(self) -> set[str]:
+        return {partition for problem in self.problems for partition in _PARTITION.findall(problem)}
+
     def save(self, folder: pathlib.Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         path = folder / f"{pathlib.Path(self.directory).name}.json"
@@ -73,14 +78,21 @@ class Result:
 
 
 def judge_repeats(runs: Sequence[Result], controls: Sequence[Result]) -> tuple[bool, str]:
-    """Tells whether a seed's failure is a bug, and why. The `controls` ran under Kafka's controllers."""
+    """Tells whether a seed's failure is a bug, and why. The `controls` ran under Kafka's controllers.
+
+    They excuse only the partitions in which they failed too. Otherwise an unavoidable loss would hide an avoidable one.
+    """
     failed = [run for run in runs if run.problems]
     failed_controls = sum(bool(run.problems) for run in controls)
     counts = f"{len(failed)} of {len(runs)} runs failed, and {failed_controls} of {len(controls)} under Kafka"
     if any(run.error for run in runs):
         return True, f"{counts}; a run had an error"
-    if failed_controls:
+    harmed = {partition for run in failed for partition in run.harmed_partitions()}
+    spared = harmed.difference(*(run.harmed_partitions() for run in controls))
+    if failed_controls and not spared:
         return False, f"{counts}; Kafka shows it too"
+    if failed_controls:
+        counts += f", but never in {', '.join(sorted(spared))}"
     rules = sorted({rule for run in failed for rule in run.rules_involved()})
     if not rules:
         return False, f"{counts}; the logs show that none of Quorate's own rules took part"

@@ -99,6 +99,20 @@ def test_failure_is_a_bug_unless_kafka_shows_it_or_no_rule_took_part(rules, kafk
     assert judge_repeats(runs, controls)[0] is is_bug
 
 
+def test_loss_under_kafka_excuses_only_its_own_partitions() -> None:
+    run, control = result({"replacement": 1}), result({"replacement": 1})
+    run.problems = [
+        "2 acknowledged messages are lost: orders-0 at offsets 1 to 1, orders-2 at offsets 1 to 1"
+    ]
+    control.problems = ["1 acknowledged messages are lost: orders-0 at offsets 7 to 7"]
+
+    is_bug, reason = judge_repeats([run], [control])
+
+    assert is_bug
+    assert "but never in orders-2;" in reason
+    assert not judge_repeats([control], [run])[0]
+
+
 def test_controller_logs_the_texts_that_show_its_rules() -> None:
     """Otherwise a reworded line would excuse every loss."""
     source = "".join(path.read_text() for path in (ROOT / "controller").rglob("*.py"))
