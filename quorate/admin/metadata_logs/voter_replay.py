@@ -17,6 +17,7 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.runs import records_and_runs
 from quorate.metadata.records import (
+    AnyRecord,
     DataRecord,
     FeatureLevelRecord,
     NoOpRecord,
@@ -122,7 +123,7 @@ def _with_rest(replayed: Replayed, failure: ReplayFailure, rest: Iterable[Record
     return Replayed(replayed.image, levels, failure)
 
 
-def _apply(failure: ReplayFailure, record: DataRecord) -> None:
+def _apply(failure: ReplayFailure, record: AnyRecord) -> None:
     try:
         delta = MetadataDelta(failure.image)
         delta.replay(record)

@@ -189,6 +189,43 @@ def test_a_new_target_has_the_mode_of_the_source_and_an_existing_one_keeps_its_o
     assert swap.owner_warnings() == []
 
 
+def test_a_repeated_commit_flushes_what_a_killed_one_may_have_left_unflushed(swap, monkeypatch):
+    """A file system may also reorder the changes of one directory, which `crash_states` does not model."""
+    run(swap)
+    (swap.target / "meta.properties").rename(swap.target / ".meta.properties.new")
+    flushes = []
+    monkeypatch.setattr(
+        RealFiles,
+        "sync_directory",
+        lambda _, path: flushes.append((path, (swap.target / "meta.properties").exists())),
+    )
+
+    swap.commit(META, swap.decided())
+
+    assert flushes[0] == (swap.source / LOG, False)
+    assert flushes[-2:] == [(swap.target, False), (swap.target, True)]
+
+
+def test_the_folder_that_a_killed_run_has_made_is_flushed_before_the_old_log_moves(swap, monkeypatch):
+    mark(swap.target, Stage.RETIRED)
+    (swap.target / ".retired-1").mkdir()
+    flushes = []
+    monkeypatch.setattr(RealFiles, "sync_directory", lambda _, path: flushes.append(path))
+    run(swap)
+    assert flushes[0] == swap.target
+
+
+def test_a_source_without_a_lock_file_can_be_committed(swap):
+    swap.move(META, 7, lambda: fill(swap))
+    assert (swap.source / ".lock").is_dir()
+
+
+def test_a_quorate_identity_is_read_in_full(tmp_path):
+    meta = attrs.evolve(META, static_voters=(3,))
+    (tmp_path / "meta.properties").write_bytes(meta.encode())
+    assert readable_identity(tmp_path) == meta
+
+
 def test_a_source_without_a_vote_has_no_owner(swap):
     (swap.source / LOG / VOTE).unlink()
     with swap.keeping_owners():
@@ -202,7 +239,7 @@ def test_a_source_without_a_vote_has_no_owner(swap):
     [
         (None, None, SERVICE),
         (OTHER, 0o700, SERVICE),
-        (OTHER, 0o770, SERVICE),
+        (OTHER, 0o775, SERVICE),
         (Owner(0, SERVICE.gid), 0o750, SERVICE),
         (Owner(0, SERVICE.gid), 0o770, Owner(0, SERVICE.gid)),
         (Owner(SERVICE.uid, 0), 0o700, Owner(SERVICE.uid, 0)),
@@ -231,6 +268,15 @@ def test_new_parents_of_the_target_belong_to_that_owner_too(swap, tmp_path):
     chown_all(swap.source, SERVICE)
     run(attrs.evolve(swap, target=tmp_path / "new/quorate"))
     assert owners(tmp_path) == {SERVICE}
+
+
+@as_root
+def test_a_hand_back_uses_the_owner_of_the_retired_vote(swap):
+    chown_all(swap.source / LOG, OTHER)
+    run(swap)
+    chown_all(swap.target, SERVICE)
+    run(back(swap))
+    assert owners(swap.source / LOG) == {OTHER}
 
 
 @as_root
