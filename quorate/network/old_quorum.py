@@ -12,7 +12,8 @@ import attrs
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID
 from quorate.metadata.protocol import raft
-from quorate.metadata.protocol.cluster import SOFTWARE_NAME, ApiVersionsRequest
+from quorate.metadata.protocol.cluster import ApiVersionsRequest
+from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
 from quorate.metadata.records.features import CONTROLLER_REGISTRATION_SINCE, METADATA_VERSION
 from quorate.network.addresses import Address
 
