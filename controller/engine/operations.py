@@ -284,6 +284,7 @@ class Operations(abc.ABC, Generic[U]):
         if result.replacement is not None:
             self.sessions.replaced_leaders.add(result.replacement, outcome.now_ms)
             self.counters.leaders_replaced += len(result.replacement.partitions)
+        self.sessions.replaced_leaders.note(result.usual_leaders)
         for delta in deltas:
             for broker_id, broker in delta.changed_brokers.items():
                 self.sessions.follow(broker_id, broker, outcome.now_ms)

@@ -24,7 +24,7 @@ from quorate.controller.handlers import former_isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.partition_change import Target, ranked, without
-from quorate.controller.handlers.replaced_leaders import PartitionKey, Replacement
+from quorate.controller.handlers.replaced_leaders import PartitionKey, Replacement, UsualLeader
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.former_isrs import Entry, former_isr_records
@@ -61,7 +61,7 @@ class _Alteration:
     context: Context
     sender: int
     decisions: Decisions
-    has_replaced_brokers: bool
+    replaced_brokers: frozenset[int]
     changes: list[FlatChange] = attrs.Factory(list)
     former_isrs: list[Entry] = attrs.Factory(list)
     seen: dict[int, set[int]] = attrs.Factory(dict)
@@ -71,6 +71,8 @@ class _Alteration:
     awaited: set[int] = attrs.Factory(set)
     replacements: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
     returns: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
+    returned_to: dict[PartitionKey, int] = attrs.Factory(dict)
+    usual_leaders: list[UsualLeader] = attrs.Factory(list)
 
 
 def alter_partition(
@@ -88,7 +90,7 @@ def alter_partition(
             f"Broker {request.broker_id} is not registered with epoch {request.broker_epoch}. Register again.",
         )
     decisions = Decisions(LeaderEligibility(context))
-    alteration = _Alteration(context, request.broker_id, decisions, bool(context.replaced_brokers))
+    alteration = _Alteration(context, request.broker_id, decisions, context.replaced_brokers)
     topics = tuple([_alter_topic(alteration, topic) for topic in request.topics])
     if alteration.awaited:
         return ControllerResult((), AwaitedFollowers(frozenset(alteration.awaited)))
@@ -97,11 +99,12 @@ def alter_partition(
         Records(in_runs(changes), former_isr_records(alteration.former_isrs)),
         AlterPartitionResponse(topics=topics),
         atomic=False,
+        usual_leaders=tuple(alteration.usual_leaders),
     )
     if not alteration.replacements and not alteration.returns:
         return result
     replacement = Replacement(
-        request.broker_id, list(alteration.replacements), list(alteration.returns), context.image.topics
+        request.broker_id, list(alteration.replacements), alteration.returned_to, context.image.topics
     )
     return attrs.evolve(result, replacement=replacement, warning=" ".join(_warnings(alteration)))
 
@@ -164,8 +167,11 @@ def _alter(
     _check_epochs(alteration.sender, partition, proposal)
     _check_isr(partition, isr, recovery)
     _check_members(alteration, proposal)
-    if alteration.has_replaced_brokers:
+    if alteration.replaced_brokers:
         _return_leadership(alteration, topic, index, partition, isr)
+        # A broker that joins the ISR only now could not have been elected instead of this leader.
+        for joining in alteration.replaced_brokers.intersection(isr).difference(partition.isr):
+            alteration.usual_leaders.append(UsualLeader(joining, (topic.key, index), partition.leader))
     if len(isr) == 1 and _is_leader_replaceable(alteration.context, topic, index, partition):
         _replace_leader(alteration, topic, index, partition)
     if recovery == partition.leader_recovery_state:
@@ -271,6 +277,7 @@ def _return_leadership(
             change = alteration.decisions.decide_for_target(topic.key, index, partition, target)
             if change is not None:
                 alteration.returns[topic.key, index] = change
+                alteration.returned_to[topic.key, index] = broker_id
                 reject(ErrorCode.new_leader_elected, "The leadership returns to a replaced broker.")
 
 

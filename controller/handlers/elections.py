@@ -20,6 +20,7 @@ from quorate.controller.handlers.partition_change import (
     preferred_leaders,
     ranked,
 )
+from quorate.controller.handlers.replaced_leaders import UsualLeader
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.controller.handlers.scans import Slice, partitions_with, replicas_on
 from quorate.metadata.errors import ErrorCode
@@ -236,43 +237,46 @@ def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Elects preferred replicas that may lead."""
     electorate = LeaderEligibility(context, ignores_replacements=True)
-    return _result(_balance(electorate, _if_preferred_can_lead, candidates))
+    return _balance(electorate, _if_preferred_can_lead, candidates)
 
 
 def replace_marked_leaders(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Moves leaderships from the brokers that are marked `leads.last` to unmarked replicas."""
-    return _result(_balance(LeaderEligibility(context), _if_marked_leader_can_yield, candidates))
+    return _balance(LeaderEligibility(context), _if_marked_leader_can_yield, candidates)
 
 
 def return_leaderships(broker_id: int, context: Context, candidates: Slice) -> ControllerResult[None]:
     """Runs the preferred elections that a broker wins after its mark was lifted."""
     electorate = LeaderEligibility(context, ignores_replacements=True)
-    changes = _balance(electorate, _if_preferred_can_lead, candidates)
-    return _result([change for change in changes if change[NEW_LEADER] == broker_id])
+    return _balance(electorate, _if_preferred_can_lead, candidates, winner=broker_id)
 
 
 def _balance(
-    electorate: LeaderEligibility, rule: Callable[[LeaderEligibility], Rule], rows: Slice
-) -> list[FlatChange]:
-    """Returns the changes of the preferred elections that the controller starts by itself.
+    electorate: LeaderEligibility,
+    rule: Callable[[LeaderEligibility], Rule],
+    rows: Slice,
+    winner: int | None = None,
+) -> ControllerResult[None]:
+    """Runs the preferred elections that the controller starts by itself, or only those that `winner` wins.
 
     Safety rule: they leave a partition alone whose leadership was just returned. It is returned only once, so the next
     leader could drop the only healthy replica.
     """
     decisions = Decisions(electorate, rule(electorate), election=Election.PREFERRED)
     context = electorate.context
-    avoided = context.waiting_brokers | context.replaced_brokers
+    replaced = context.replaced_brokers
+    avoided = context.waiting_brokers | replaced
     was_just_returned = context.sessions.replaced_leaders.was_just_returned
-    return [
-        change
-        for change in filter(None, map(decisions.decide, rows))
-        if change[NEW_LEADER] not in avoided
-        and not was_just_returned((change[TOPIC_ID], change[INDEX]), context.now_ms)
-    ]
-
-
-def _result(changes: list[FlatChange]) -> ControllerResult[None]:
-    return ControllerResult(Records(in_runs(changes)), None, atomic=False)
+    changes, withheld = [], []
+    for change in filter(None, map(decisions.decide, rows)):
+        key, leader = (change[TOPIC_ID], change[INDEX]), change[NEW_LEADER]
+        if winner not in (None, leader) or was_just_returned(key, context.now_ms):
+            continue
+        if leader not in avoided:
+            changes.append(change)
+        elif leader in replaced:
+            withheld.append(UsualLeader(leader, key, leader))
+    return ControllerResult(Records(in_runs(changes)), None, atomic=False, usual_leaders=tuple(withheld))
 
 
 def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[None]:

@@ -5,7 +5,7 @@ which partitions that broker would lead without the guess, and can return them.
 """
 
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
@@ -27,22 +27,33 @@ class Replacement(NamedTuple):
     broker_id: int
     partitions: Sequence[PartitionKey]
     """The partitions in which it is replaced as unreachable."""
-    returned: Sequence[PartitionKey]
-    """The partitions that go back to a broker that was replaced earlier."""
+    returned: Mapping[PartitionKey, int]
+    """The partitions that go back to a broker that was replaced earlier, each with that broker."""
     topics: TopicsImage
     """The partitions before the request."""
 
 
+class UsualLeader(NamedTuple):
+    """The leader that a partition would have now if the broker `replaced_id` did not lead last."""
+
+    replaced_id: int
+    key: PartitionKey
+    leader: int
+
+
 class _Move(NamedTuple):
     at_ms: int
-    replaced_id: int | None
-    """None if the move has returned the leadership."""
+    broker_id: int
+    """The broker that was replaced, or to which the leadership has returned."""
+    is_return: bool
 
 
 class _ReplacedBroker(NamedTuple):
     until_ms: int
     topics: TopicsImage
     """The partitions when it began to lead last. They show which leaders were elected since."""
+    usual_leaders: dict[PartitionKey, int]
+    """Later knowledge than `topics`. The broker was not passed over for the leader that is noted here."""
 
 
 class ReplacedLeaders:
@@ -54,8 +65,8 @@ class ReplacedLeaders:
 
     def add(self, replacement: Replacement, now_ms: int) -> None:
         """Records a replacement. Each new entry displaces an expired one, which bounds both memory and work."""
-        moves = dict.fromkeys(replacement.partitions, _Move(now_ms, replacement.broker_id))
-        moves |= dict.fromkeys(replacement.returned, _Move(now_ms, None))
+        moves = dict.fromkeys(replacement.partitions, _Move(now_ms, replacement.broker_id, is_return=False))
+        moves |= {key: _Move(now_ms, id, is_return=True) for key, id in replacement.returned.items()}
         for key in list(islice(self._moves, len(moves))):
             if self._move_within(MEMORY_MS, key, now_ms) is None:
                 del self._moves[key]
@@ -64,11 +75,15 @@ class ReplacedLeaders:
             self._moves.move_to_end(key)
         self.expire(now_ms)
         if replacement.partitions:
-            earlier = self._brokers.get(replacement.broker_id)
-            topics = replacement.topics if earlier is None else earlier.topics
+            broker = self._brokers.get(replacement.broker_id, _ReplacedBroker(0, replacement.topics, {}))
             self._brokers = self._brokers | {
-                replacement.broker_id: _ReplacedBroker(now_ms + MEMORY_MS, topics)
+                replacement.broker_id: broker._replace(until_ms=now_ms + MEMORY_MS)
             }
+
+    def note(self, usual_leaders: Iterable[UsualLeader]) -> None:
+        for replaced_id, key, leader in usual_leaders:
+            if replaced_id in self._brokers:
+                self._brokers[replaced_id].usual_leaders[key] = leader
 
     def expire(self, now_ms: int) -> None:
         """Forgets the brokers that no longer lead last, which frees their old images."""
@@ -85,26 +100,30 @@ class ReplacedLeaders:
     def was_just_returned(self, key: PartitionKey, now_ms: int) -> bool:
         """Tells whether the partition's leader has got it back, and may not have had the time to shrink the ISR."""
         move = self._move_within(REPLACEMENT_INTERVAL_MS, key, now_ms)
-        return move is not None and move.replaced_id is None
+        return move is not None and move.is_return
 
     def displaced(
         self, topic: TopicImage, index: int, partition: PartitionRegistration, now_ms: int
     ) -> list[int]:
         """Returns the replaced brokers that could lead the partition now if they had not been replaced, best first.
 
-        That is its replaced leader, or else those that an election has passed over because they lead last.
-        There is none after the leadership has been returned.
+        That is its replaced leader while it is in sync, or else those that were passed over because they lead last.
+        There is none while a broker leads to which the leadership has returned, so that it comes to rest.
         """
-        move = self._move_within(MEMORY_MS, (topic.key, index), now_ms)
-        if move is not None:
-            return [] if move.replaced_id is None else [move.replaced_id]
+        key = (topic.key, index)
+        move = self._move_within(MEMORY_MS, key, now_ms)
+        if move is not None and move.broker_id == partition.leader:
+            return []
+        if move is not None and not move.is_return and move.broker_id in partition.isr:
+            return [move.broker_id]
+        just_returned = move.broker_id if move is not None and self.was_just_returned(key, now_ms) else None
         passed_over = []
         for replica in partition.replicas[: partition.replicas.index(partition.leader)]:
             broker = self._brokers.get(replica)
-            if broker is not None and now_ms < broker.until_ms:
+            if broker is not None and now_ms < broker.until_ms and replica != just_returned:
                 old_topic = broker.topics.by_id(topic.id)
                 old = None if old_topic is None else old_topic.partition(index)
-                if old is None or old.leader != partition.leader:
+                if broker.usual_leaders.get(key, None if old is None else old.leader) != partition.leader:
                     passed_over.append(replica)
         return passed_over
 

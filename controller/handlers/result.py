@@ -8,7 +8,7 @@ then replay the same records (KIP-631).
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
-from quorate.controller.handlers.replaced_leaders import Replacement
+from quorate.controller.handlers.replaced_leaders import Replacement, UsualLeader
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.runs import Run
 from quorate.metadata.records import AnyDataRecord
@@ -91,6 +91,8 @@ class ControllerResult(Generic[Response]):
     """Whether the operation lowers min.insync.replicas as a side effect."""
     replacement: Replacement | None = None
     """The leaderships that move from or back to an unreachable broker. Their changes are the first records."""
+    usual_leaders: tuple[UsualLeader, ...] = ()
+    """What the operation shows about the leaderships that may return to a replaced broker."""
 
 
 Step: TypeAlias = Callable[[Any], ControllerResult[Any]]

@@ -58,7 +58,9 @@ def cost_warnings(new: Guardrails) -> list[str]:
     if new.subjects(Kind.REPLACE_LEADER_TOPIC) or new.subjects(Kind.REPLACE_LEADER_PREFIX):
         warnings.append(
             "replacing an unreachable leader truncates the acks=1 and acks=0 writes that it accepted while its "
-            "followers could not fetch, for replica.lag.time.max.ms or longer. Writes with acks=all are kept"
+            "followers could not fetch, for replica.lag.time.max.ms or longer. For an hour, that broker can "
+            "then take leaderships back in any topic, which truncates such writes too. Writes with acks=all are "
+            "kept, but see docs/broker-failover.md for followers whose disks hang"
         )
     if new.shutdown_delay_ms is not None:
         warnings.append(

@@ -398,6 +398,90 @@ def test_a_replaced_broker_gets_no_leadership_that_it_would_not_have_had():
     assert [cluster.drop("led-before"), cluster.drop("ranked-after")] == [(3, (3,)), (3, (3,))]
 
 
+def with_rejoined_broker(**settings):
+    """Broker 1 is replaced in `t`. It is then restarted, and rejoins an unguarded topic that it has led."""
+    cluster = Cluster(broker_session_timeout_ms=10**8, **settings)
+    cluster.configure(DELAY, None)
+    cluster.create("u", (1, 3))
+    cluster.drop()
+    cluster.stop(1)
+    cluster.disconnect(1)
+    cluster.stopping.clear()
+    cluster.start(1, life=1)
+    cluster.run()
+    cluster.set_isr("u", (3, 1))
+    assert cluster.state(0, "u") == (3, (3, 1))
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("balances", "pause_ms", "state"),
+    [(True, 0, (3, (3,))), (False, 301_000, (3, (3,))), (True, 301_000, (1, (3, 1)))],
+)
+def test_a_broker_that_was_out_of_sync_gets_only_the_leaderships_that_balancing_withheld(
+    balances, pause_ms, state
+):
+    cluster = with_rejoined_broker(auto_leader_rebalance_enable=balances)
+    cluster.node.pass_time(pause_ms)
+
+    assert cluster.drop("u") == state
+
+
+def test_a_broker_that_has_rejoined_can_be_passed_over_in_the_next_failover():
+    cluster = with_rejoined_broker()
+    cluster.reassign("u", (1, 3, 4))
+    cluster.set_isr("u", (3, 1, 4))
+    cluster.stop(3)
+
+    assert cluster.drop("u") == (1, (1, 4))
+
+
+@pytest.mark.parametrize("was_returned", [False, True])
+def test_an_earlier_replacement_in_a_partition_does_not_hide_a_broker_that_was_passed_over(was_returned):
+    cluster = Cluster(broker_session_timeout_ms=10**8)
+    cluster.configure(DELAY, None)
+    cluster.create("t2", (2, 1, 3))
+    assert cluster.drop("t2")[0] == 1
+    if was_returned:
+        cluster.drop("t2")
+    else:
+        cluster.node.call(topics.ElectLeadersRequest())
+    assert (cluster.state(0, "t2"), cluster.drop()[0]) == ((2, (2, 1, 3)), 3)
+    cluster.stop(2)
+    assert cluster.state(0, "t2") == (3, (1, 3))
+
+    assert [cluster.drop("t2"), cluster.drop("t2")] == [(1, (1, 3)), (1, (1,))]
+
+
+@pytest.mark.parametrize(("pause_ms", "state"), [(599_000, (3, (3,))), (600_000, (1, (1, 3)))])
+def test_a_broker_that_is_passed_over_again_gets_a_leadership_back_once_in_ten_minutes(pause_ms, state):
+    cluster = Cluster(broker_session_timeout_ms=10**8)
+    cluster.configure(DELAY, None)
+    cluster.create("u", (4, 1, 3))
+    cluster.drop()
+    cluster.reassign("u", (1, 3))
+    assert cluster.drop("u") == (1, (1, 3))
+    cluster.reassign("u", (4, 1, 3))
+    cluster.set_isr("u", (1, 3, 4))
+    cluster.node.call(topics.ElectLeadersRequest())
+    cluster.node.pass_time(pause_ms)
+    cluster.stop(4)
+
+    assert cluster.drop("u") == state
+
+
+def test_a_returned_leadership_is_not_passed_on_to_another_replaced_broker():
+    cluster = Cluster()
+    cluster.create("t2", (2, 3, 4))
+    cluster.drop()
+    cluster.drop("t2")
+    cluster.configure(MIN_ISR, "3")
+    cluster.create("u", (1, 2, 3))
+    assert cluster.drop("u", keeping=[1]) == (2, (1, 2, 3))
+
+    assert cluster.drop("u") == (2, (2,))
+
+
 # ---- a replaced broker leads last
 
 
@@ -497,7 +581,7 @@ def test_an_operator_can_elect_a_replaced_leader():
 def test_expired_replacements_are_forgotten():
     replaced = ReplacedLeaders()
     for hour in range(5):
-        replaced.add(Replacement(hour, [(b"a", hour)], [(b"b", hour)], None), hour * 3_600_000)
+        replaced.add(Replacement(hour, [(b"a", hour)], {(b"b", hour): 1}, None), hour * 3_600_000)
 
     assert (len(replaced._moves), len(replaced._brokers)) == (2, 1)
 

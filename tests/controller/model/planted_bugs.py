@@ -125,14 +125,17 @@ SICK_BROKER_BUGS = {
     ),
     "the leadership never returns": Bug(alter_partition._return_leadership, "if is_too_small", "if False", 4),
     "the leadership returns again and again": Bug(
-        replaced_leaders.ReplacedLeaders.add, "_Move(now_ms, None)", "_Move(now_ms, replacement.broker_id)", 4
+        replaced_leaders.ReplacedLeaders.add,
+        "id, is_return=True",
+        "replacement.broker_id, is_return=False",
+        4,
     ),
     "a broker that was passed over is dropped": Bug(
         replaced_leaders.ReplacedLeaders.displaced, "return passed_over", "return []", 60
     ),
     "a replaced broker gets leaderships that it would not have had": Bug(
         replaced_leaders.ReplacedLeaders.displaced,
-        "old is None or old.leader != partition.leader",
+        "broker.usual_leaders.get(key, None if old is None else old.leader) != partition.leader",
         "True",
         61,
     ),
