@@ -228,7 +228,7 @@ class Trial:
             raise LoadFailed(done.stderr.decode())
         pause_s = await self._clients.pause_s(began)
         say(f"to {target_id}: {json.loads(done.stdout)}, pause {pause_s:.2f} s")
-        return Attempt(done.returncode == 0, b"Another voter may win" in done.stderr, pause_s)
+        return Attempt(done.returncode == 0, b"Another voter will probably win" in done.stderr, pause_s)
 
     async def _let_lead(self, target_id: int) -> None:
         """Moves the leadership to the kind of that voter, however many attempts it takes."""

@@ -124,5 +124,5 @@ async def test_with_five_voters_the_command_warns_and_reports_whoever_wins(tmp_p
             ran = await manual.move_leader(cluster, target)
             winner = await cluster.leader()
             journey.say(f"{ours} led after {attempts} attempts; the move to {target} elected {winner}")
-            assert "Another voter may win" in ran.err
+            assert "Another voter will probably win" in ran.err
             assert ran.code == (0 if winner is target else 1), ran.transcript
