@@ -190,8 +190,8 @@ def pre_vote_warnings(view: QuorumView, target: Replica, apis: Mapping[Any, Mapp
     if target not in kafka or not all_pre_vote or granting > len(view.voters) // 2:
         return []
     warning = (
-        f"Another voter will probably win: controller {target.id} needs the pre-vote of another Kafka voter, and Kafka 4 "
-        "followers reject it even after their leader has resigned."
+        f"Another voter will probably win: controller {target.id} needs the pre-vote of another Kafka voter, "
+        "and Kafka 4 followers reject it even after their leader has resigned."
     )
     return [warning]
 
