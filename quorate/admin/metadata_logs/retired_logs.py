@@ -47,18 +47,33 @@ def is_retired_quorate_directory(directory: Path) -> bool:
 
 
 def intact_peer(directory: Path) -> Path | None:
-    """Returns the directory in which a retired directory's voter has continued, if it can start on this machine."""
-    if (retired := retirement(directory)) is None or not _is_readable(peer := Path(retired[0].peer)):
+    """Returns the directory in which a retired directory's voter has continued, if it can start on this machine.
+
+    It may have moved on since, or have got a new directory id, which a static quorum ignores.
+    """
+    if (retired := retirement(directory)) is None:
         return None
-    identity = readable_identity(peer)
-    return peer if identity is not None and identity.directory_id == retired[1].directory_id else None
+    (mark, meta), visited = retired, set[Path]()
+    while (peer := Path(mark.peer)) not in visited and _is_readable(peer):
+        visited.add(peer)
+        if (later := read_swap_mark(peer)) is None:
+            identity = readable_identity(peer)
+            return peer if identity is not None and _voter_of(identity) == _voter_of(meta) else None
+        if (later.stage, later.id) == (Stage.UNFINISHED, mark.id):  # a repeated swap commits it
+            return peer
+        mark = later
+    return None
+
+
+def _voter_of(meta: MetaProperties) -> tuple[object, ...]:
+    return meta.cluster_id, meta.recovery_id, meta.node_id
 
 
 def peer_warnings(directory: Path) -> list[str]:
-    """Warns of the Kafka controller that a recovery leaves behind on this machine."""
+    """Warns of the old controller that a recovery leaves behind on this machine."""
     if (peer := intact_peer(directory)) is None:
         return []
-    danger = f"a Kafka controller can still start on {peer}, and form a quorum with other old controllers"
+    danger = f"an old controller can still start on {peer}, and form a quorum with others"
     return [f"{danger}. Run `quorate storage set-aside` with its configuration"]
 
 

@@ -11,9 +11,11 @@ from quorate.admin.cli.node_files import load_controller
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.retired_logs import set_aside_if_peer_is_lost
 from quorate.admin.metadata_logs.set_aside import set_aside_folders
+from quorate.admin.metadata_logs.swap_steps import Swap
+from quorate.admin.metadata_logs.voter_swap import swap_voter
 from quorate.admin.recovery.joining import join
 from quorate.metadata.files import RealFiles
-from quorate.metadata.ids import quorum_name
+from quorate.metadata.ids import quorum_name, uuid_to_text
 from quorate.metadata.records import TopicRecord
 from quorate.raft.core.safeguards.recovery_ids import Generation
 from quorate.raft.log import segments
@@ -81,7 +83,7 @@ def test_recover_reuses_the_directory_and_the_newest_log(host, sources):
     ran = recover(host, *(getattr(host, name) for name in sources)).checked()
 
     assert_is_new_voter(host)
-    assert f"a Kafka controller can still start on {host.kafka}" in ran.err
+    assert f"an old controller can still start on {host.kafka}" in ran.err
     assert "trial" in call_main("image", "ls", "/topics/byName", "--directory", host.quorate).checked().out
     assert "it is retired" in ran.out
     assert "damaged" not in ran.out
@@ -108,6 +110,30 @@ def test_a_lost_disk_is_replaced_only_with_the_option_and_without_the_other_dire
 
     assert read_meta(RealFiles(), host.quorate).directory_id != host.meta.directory_id
     assert [*map(contents, set_aside_folders(host.quorate))] == [host.records]
+
+
+@pytest.mark.parametrize("is_finished", [True, False])
+def test_a_voter_that_has_moved_on_is_not_lost(host, monkeypatch, is_finished):
+    third = host.disk / "third"
+    if not is_finished:
+        monkeypatch.setattr(Swap, "commit", lambda *_: None)
+    swap_voter(Swap(TAKE_OVER, host.kafka, third), lambda _: None, dry_run=False)
+    assert_refused(host, lambda: set_aside(host, LOST), f"is not lost. where: {third}")
+
+    shutil.rmtree(third)
+    set_aside(host, LOST).checked()
+
+
+def test_a_voter_with_a_new_directory_id_is_not_lost(host):
+    meta = host.kafka / "meta.properties"
+    meta.write_text(meta.read_text().replace(uuid_to_text(host.meta.directory_id), uuid_to_text(RECOVERY)))
+    assert_refused(host, lambda: set_aside(host, LOST), "is not lost")
+
+
+def test_a_recovered_controller_is_another_voter(host):
+    host.swap(TAKE_OVER)
+    recover(host, host.quorate).checked()
+    assert set_aside_if_peer_is_lost(host.kafka, is_declared_lost=True) == host.kafka / ".set-aside-1"
 
 
 def test_a_retired_kafka_directory_is_set_aside_like_a_kafka_controllers(host):
