@@ -195,11 +195,12 @@ async def test_the_first_step_can_be_repeated_and_keeps_the_users_edits(run, tmp
     async with kafka.serving():
         await run_beside(run, *CHECK, path, "--write-from", source, *options)
         path.write_text(edited := path.read_text() + f"metadata.log.dir={tmp_path}/edited\n")
-        ran = await run_beside(run, *CHECK, path, "--write-from", source, *options)
+        ran = await run_beside(run, *CHECK, path, "--write-from", source, "--accept=super.users", *options)
         assert (await run_beside(run, *CHECK, source, "--write-from", source, *options)).code == 1
 
     assert (ran.code, path.read_text()) == (0, edited)
     assert ran.out.startswith(f"Kept {path}")
+    assert "Add super.users to quorate.accepted.differences" in ran.out
     assert f"ReadWritePaths={tmp_path}/edited" in ran.out
     assert (f"hand-back {tmp_path}/edited" in ran.out) == (not options)
 

@@ -127,7 +127,9 @@ def check_controller(
         is_take_over = node_id in (None, kafka_files[-1].node_id) and not write_only
         owner = kafka_files[-1].owner() if is_take_over else None
         if os.path.isfile(config) and not config.samefile(source):
-            lines = _kept_lines(config, owner, has_options=location != ControllerLocation())
+            lines = _kept_lines(
+                config, owner, has_options=location != ControllerLocation(), accepted=accept or ()
+            )
         else:
             written = _write(
                 printer, common, kafka_files[-1], config, location, accept or (), write_only=write_only
@@ -279,10 +281,16 @@ def _command(*args: object) -> str:
     return "  " + with_target(f"`quorate {' '.join(map(quote, args))}`")[1:-1]
 
 
-def _kept_lines(config: pathlib.Path, owner: Owner | None, *, has_options: bool) -> Iterator[str]:
+def _kept_lines(
+    config: pathlib.Path, owner: Owner | None, *, has_options: bool, accepted: Sequence[str]
+) -> Iterator[str]:
     yield printable(f"Kept {config}, which exists already. To write it again, delete it.")
     if has_options:
         yield "--node-id, --address and --metadata-log-dir apply only to a new file."
+    if accepted:
+        yield printable(
+            f"--accept does not change it. Add {','.join(accepted)} to quorate.accepted.differences there."
+        )
     if isinstance(file := load_file(config), ControllerFile):
         yield from map(printable, unit_advice(config, file.config.metadata_log_dir, owner))
     yield ""
