@@ -90,12 +90,16 @@ class Swap:
             return ownership.owned_by({})
         return ownership.owned_by({self.source: Owner.of(self._vote_file), self.target: self.owner()})
 
-    def owner_warnings(self) -> list[str]:
-        """Warns if a user other than root has written the target for another user."""
-        desired, actual = self.owner(), Owner.of(self.target / META_PROPERTIES)
+    def owner_warnings(self, desired: Owner) -> list[str]:
+        """Warns if a user other than root has written the target for another user.
+
+        `desired` is the `owner` before the swap. Such a user gets the retired vote too, which the way back looks at.
+        """
+        actual = Owner.of(self.target / META_PROPERTIES)
         if desired.uid in (actual.uid, 0):
             return []
-        chown = shlex.join(["chown", "-R", f"{desired.uid}:{desired.gid}", str(self.target)])
+        paths = [self.target, *[self._vote_file] * (self.command == TAKE_OVER)]
+        chown = shlex.join(["chown", "-R", f"{desired.uid}:{desired.gid}", *map(str, paths)])
         return [
             f"the new files belong to user {actual.uid}. If the controller runs as user {desired.uid}, run: {chown}"
         ]

@@ -6,7 +6,7 @@ appended, and an open transaction stays open. So the other voters see only a res
 
 import contextlib
 import itertools
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -89,6 +89,7 @@ class Swapped:
     state: RaftState | None
     """None if an earlier run has made the copy."""
     was_finished: bool = False
+    warnings: Sequence[str] = ()
 
 
 def swap_voter(swap: Swap, check: Callable[[StoppedVoter], None], *, dry_run: bool) -> Swapped:
@@ -103,9 +104,11 @@ def swap_voter(swap: Swap, check: Callable[[StoppedVoter], None], *, dry_run: bo
             read = partial(_read_voter, swap, meta)
             voter = read_consistently(swap.source, read) if dry_run else read()
             check(voter)
-            if not dry_run:
-                swap.move(voter.meta, voter.state.end.offset, partial(_copy, voter, swap.target))
-            return Swapped(meta=voter.meta, state=voter.state)
+            if dry_run:
+                return Swapped(meta=voter.meta, state=voter.state)
+            owner = swap.owner()
+            swap.move(voter.meta, voter.state.end.offset, partial(_copy, voter, swap.target))
+            return Swapped(meta=voter.meta, state=voter.state, warnings=swap.owner_warnings(owner))
 
 
 @contextlib.contextmanager
@@ -136,10 +139,11 @@ def _explaining_failures(swap: Swap) -> Iterator[None]:
 def _finish(swap: Swap, meta: MetaProperties, mark: SwapMark, *, dry_run: bool) -> Swapped:
     """Commits the copy of an earlier run, or confirms that it was committed."""
     if swap.awaits_commit(mark):
-        if not dry_run:
-            with locked(swap.target):
-                swap.commit(meta, mark)
-        return Swapped(meta=meta, state=None)
+        if dry_run:
+            return Swapped(meta=meta, state=None)
+        with locked(swap.target):
+            swap.commit(meta, mark)
+        return Swapped(meta=meta, state=None, warnings=swap.owner_warnings(swap.owner()))
     with contextlib.suppress(StorageRefused, Refused):
         successor = _identity(swap.target, is_kafka=swap.command != TAKE_OVER)
         if successor.directory_id == meta.directory_id and not (swap.target / LOCK).is_dir():

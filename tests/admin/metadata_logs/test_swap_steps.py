@@ -186,7 +186,7 @@ def test_a_new_target_has_the_mode_of_the_source_and_an_existing_one_keeps_its_o
     swap.source.chmod(0o755)
     run(back(swap))
     assert [path.stat().st_mode & 0o777 for path in (swap.target, swap.source)] == [0o750, 0o755]
-    assert swap.owner_warnings() == []
+    assert swap.owner_warnings(swap.owner()) == []
 
 
 def test_a_repeated_commit_flushes_what_a_killed_one_may_have_left_unflushed(swap, monkeypatch):
@@ -260,7 +260,7 @@ def test_a_take_over_gives_its_files_to_the_owner_of_kafkas_vote(swap, prepared,
 
     assert owners(swap.source) == owners(swap.target) == {SERVICE}
     assert Owner.of(swap.target) == expected
-    assert swap.owner_warnings() == []
+    assert swap.owner_warnings(swap.owner()) == []
 
 
 @as_root
@@ -330,9 +330,11 @@ def test_a_hand_back_into_a_new_directory_uses_its_owner(swap, tmp_path, below, 
 def test_a_user_who_cannot_give_files_away_is_told_to(swap):
     run(swap)
     chown_all(swap.target, OTHER)
-    assert swap.owner_warnings() == []  # root can use any file
-    chown_all(swap.source, SERVICE)
-    assert swap.owner_warnings()[0].endswith(f"run: chown -R 1234:1235 {swap.target}")
+    assert swap.owner_warnings(ROOT) == []  # root can use any file
+    assert swap.owner_warnings(SERVICE)[0].endswith(
+        f"chown -R 1234:1235 {swap.target} {swap.source / LOG / VOTE}"
+    )
+    assert back(swap).owner_warnings(SERVICE)[0].endswith(f"chown -R 1234:1235 {swap.source}")
 
 
 @pytest.mark.slow

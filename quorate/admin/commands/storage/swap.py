@@ -221,8 +221,7 @@ async def _quorum(
 
 def _show(printer: Printer, swap: Swap, result: Swapped, next_step: str, *, dry_run: bool) -> None:
     meta, state = result.meta, result.state
-    if not dry_run and not result.was_finished:
-        printer.warn(swap.owner_warnings())
+    printer.warn(result.warnings)
     document = {
         "source": str(swap.source),
         "directory": str(swap.target),

@@ -312,3 +312,13 @@ def test_a_recovery_from_a_retired_directory_warns_of_lost_writes(host):
 
     assert loss_warnings(current) == []
     assert "acknowledged writes may be missing" in loss_warnings(retired)[0]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_a_take_over_by_a_third_user_names_kafkas_user(tmp_path, monkeypatch):
+    host = Host(tmp_path)
+    vote = host.partition / "quorum-state"
+    os.chown(vote, 1234, 1235)
+    monkeypatch.setattr(os, "fchown", lambda *_: None)  # as for any user but root
+
+    assert f"chown -R 1234:1235 {host.quorate} {vote}" in host.take_over().checked().err
