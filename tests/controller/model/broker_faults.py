@@ -165,6 +165,8 @@ def hang_disks(history) -> None:
     healthy, *sick = rng.sample(hosts, len(hosts))
     if len(deployment.cluster.topics) < 4 and rng.random() < 0.5:
         _create_topic_with_all_orders(history, healthy, sick)
+    if not deployment.cluster.is_active(sick[0].id):
+        return  # its new process has to wait for the old session's end
     with _guarded(history, hosts) as faults:
         faults.hung = {host.id for host in sick}
         faults.stuck = set(history.some(sorted(faults.hung), rng.choice([0, 0, 0.5, 1])))
