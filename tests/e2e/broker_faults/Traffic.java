@@ -71,7 +71,7 @@ public class Traffic {
         return producer.send(new ProducerRecord<>(partition.topic(), partition.partition(), null, value));
     }
 
-    /** Aborts every third transaction. After any error, a new producer ends the open transaction. */
+    /** Aborts every third transaction, beginning with the first. After any error, a new producer ends the open transaction. */
     static class Transactions implements Step {
         Producer<String, String> producer;
         int count;
@@ -83,7 +83,8 @@ public class Traffic {
                         "delivery.timeout.ms", 20_000, "max.block.ms", 20_000));
                     producer.initTransactions();
                 }
-                transact(++count % 3 != 0);
+                transact(count % 3 != 0);
+                count++;
             } catch (Exception error) {
                 if (producer != null) producer.close(Duration.ZERO);
                 producer = null;

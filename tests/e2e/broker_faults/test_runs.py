@@ -50,7 +50,8 @@ def test_unreachable_leader_whose_disk_then_hangs_loses_nothing(tmp_path: pathli
     code, output, result = run_suite(tmp_path, "--seed", SHORT_SEED)
 
     assert (code, result.problems) == (0, []), output
-    assert result.messages["committed in transactions"] > 0
+    for kind in ("committed in transactions", "aborted", "seen by the consumer"):
+        assert result.messages[kind] > 0, kind
     assert result.rounds[0].outages[0].no_writes_s > 0, "the cut has had no effect"
 
 
