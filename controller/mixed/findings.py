@@ -166,6 +166,8 @@ def _unsupported_level(feature: str, level: int) -> Incompatibility:
         why = f"Quorate leads only at levels {supported.lowest} to {supported.highest}"
         if level < supported.lowest:
             remedy = f"run `quorate features upgrade --feature {feature}={supported.lowest}`"
+            if feature == METADATA_VERSION:
+                remedy += ", which cannot be undone"
     what = (
         f"{one_line(feature)} is at level {describe_level(level) if feature == METADATA_VERSION else level}."
     )

@@ -132,3 +132,9 @@ def test_the_log_rules_out_levels_migrations_and_brokers(changes, expected):
     image = attrs.evolve(MetadataImage.EMPTY, **(with_levels() | changes))
 
     assert brief(image_findings(image, 3)) == ([] if expected is None else [expected])
+
+
+def test_the_advice_to_raise_metadata_version_says_that_it_is_final():
+    (finding,) = image_findings(attrs.evolve(MetadataImage.EMPTY, **with_levels(metadata_version=7)), 3)
+
+    assert finding.remedy.endswith("--feature metadata.version=21`, which cannot be undone")

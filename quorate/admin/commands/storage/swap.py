@@ -249,7 +249,7 @@ def _lines(swap: Swap, result: Swapped, next_step: str, *, dry_run: bool) -> Ite
     yield f"Moved {voter} to {swap.target}."
     if result.state is not None:
         yield f"Its log ends at {result.state.end}, and its epoch is {result.state.election.epoch}."
-    yield f"{swap.source} is retired. Keep it: no controller can start on it, and it is the target of the way back."
+    yield f"{swap.source} is retired. Keep it: no controller can start on it, and the voter can move back into it."
     for folder in swap.old_logs():
         yield f"An old log is in {folder}. You may delete that folder once the voter has caught up."
     yield next_step
