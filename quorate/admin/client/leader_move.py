@@ -62,9 +62,12 @@ async def move_leader(session: Session, target_id: int, *, dry_run: bool) -> Out
     if view.is_ensemble:
         raise belongs_to_ensemble("This port", ",".join(map(str, session.servers)))
     settled_at = min(deadline, trio.current_time() + _SETTLING_S)
+    warned: list[str] = []
     while view.leader_id != target_id and view.leader_epoch == before.leader_epoch:
         try:
             address, request, warnings = await _validate(session, view, target_id)
+            if warnings != warned:
+                session.reporter.warn(warned := warnings)
             if not dry_run:
                 await _send(session, address, request)
         except (_Obstacle, _Busy) as error:
@@ -72,8 +75,9 @@ async def move_leader(session: Session, target_id: int, *, dry_run: bool) -> Out
                 raise
             await trio.sleep(_RETRY_INTERVAL_S)
             view = await quorum_view(session)
+            if dry_run:  # an election meanwhile is not its outcome
+                before = view
             continue
-        session.reporter.warn(warnings)
         if dry_run:
             return Outcome(before=before, leader_id=target_id, leader_epoch=None)
         return await _await_election(session, before)

@@ -1,8 +1,11 @@
 """What the quorum's status tells `quorum move-leader`, and the note that names the command."""
 
+from types import SimpleNamespace
+
 import attrs
 import pytest
 
+from quorate.admin.client import leader_move
 from quorate.admin.client.leader_move import check_voters, pre_vote_warnings
 from quorate.admin.client.quorum_health import Kind, QuorumView, Replica
 from quorate.admin.errors import Refused
@@ -89,6 +92,46 @@ def test_a_kafka_target_that_needs_a_kafka_followers_pre_vote_gets_a_warning(kin
     apis = {id: {VoteRequest.api_key: version} for id, version in enumerate(vote_versions, start=1)}
 
     assert bool(pre_vote_warnings(view, view.voters[2], apis)) is warns
+
+
+def session_with(monkeypatch, events, *views):
+    """Returns a session that sees these views in turn. Its controllers pass every check with a warning."""
+    remaining = list(views)
+
+    async def quorum_view(session):
+        return remaining.pop(0) if len(remaining) > 1 else remaining[0]
+
+    async def validate(session, view, target_id):
+        check_voters(view, target_id)
+        return None, None, ["warning"]
+
+    monkeypatch.setattr(leader_move, "quorum_view", quorum_view)
+    monkeypatch.setattr(leader_move, "_validate", validate)
+    return SimpleNamespace(timeout_ms=1_000, reporter=SimpleNamespace(warn=events.extend))
+
+
+async def test_the_warning_comes_once_and_before_the_request(monkeypatch, autojump_clock):
+    events = []
+
+    async def send(*_):
+        events.append("request")
+        raise leader_move._Busy("busy")
+
+    monkeypatch.setattr(leader_move, "_send", send)
+    with pytest.raises(leader_move._Busy):
+        await leader_move.move_leader(session_with(monkeypatch, events, view_of("QKK")), 3, dry_run=False)
+
+    assert (events[:3], events.count("warning")) == (["warning", "request", "request"], 1)
+
+
+@pytest.mark.parametrize(("winner", "epoch"), [(2, None), (3, 5)])
+async def test_a_dry_run_starts_over_after_an_election(monkeypatch, autojump_clock, winner, epoch):
+    later = attrs.evolve(view_of("QQQ", leader_id=winner), leader_epoch=5)
+    session = session_with(monkeypatch, [], view_of("QQQ", v3=DOWN), later)
+
+    outcome = await leader_move.move_leader(session, 3, dry_run=True)
+
+    assert outcome == leader_move.Outcome(before=later, leader_id=3, leader_epoch=epoch)
 
 
 def test_the_status_names_the_command_only_while_kafka_leads_a_mixed_quorum():
