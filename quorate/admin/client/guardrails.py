@@ -132,7 +132,7 @@ async def ask_voters(session: Session, view: QuorumView) -> VoterReports:
     if ignoring:
         warnings.append(
             f"guardrails are not enforced while one of these voters leads: {first_names([*ignoring.values()])}. "
-            "Replace or upgrade them"
+            "Replace or upgrade them, or remove the guardrails if you have returned to Kafka"
         )
     if unknown:
         warnings.append(f"could not ask voter {first_names(unknown)} whether it enforces guardrails")

@@ -3,6 +3,7 @@
 import os
 import shlex
 import shutil
+import socket
 
 import pytest
 import trio
@@ -186,6 +187,18 @@ async def test_the_start_stops_at_the_shared_check_but_only_warns_of_space(tmp_p
         await run_controller(
             config(**{"quorate.audit.log.file": f"{tmp_path}/missing/log"}), stop=trio.Event()
         )
+
+
+async def test_a_start_on_a_retired_directory_does_not_blame_the_voter_that_has_its_port(tmp_path):
+    retired = 'quorate.format=retired\nquorate.swap=retired hand-back 1 "/k"'
+    (tmp_path / "meta.properties").write_text(f"{IDENTITY}node.id=70\n{retired}\n")
+    with socket.create_server(("127.0.0.1", 0)) as voter:
+        listener = f"C0://127.0.0.1:{voter.getsockname()[1]}"
+        values = DescribedKafka().file | {"metadata.log.dir": str(tmp_path), "listeners": listener}
+        (tmp_path / "file.properties").write_text(properties_text(values))
+
+        with pytest.raises(StorageRefused, match="retired"):
+            await run_controller(load_controller(tmp_path / "file.properties"), stop=trio.Event())
 
 
 @pytest.mark.parametrize("options", [(), ("--write-only",)])
