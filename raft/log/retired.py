@@ -84,4 +84,8 @@ class RetiredDirectory(ForeignDirectory):
             direction = "from" if mark.stage is Stage.UNFINISHED else "into"
             why = f"the copy {direction} {mark.peer} is still running, or was interrupted"
             remedy = f"repeat `quorate storage {mark.command}` with the same arguments; no data is lost"
+            if mark.stage is Stage.UNFINISHED:
+                remedy += (
+                    ".\nIf that source is lost for good, replace the lost disk with another metadata.log.dir"
+                )
         super().__init__(what, where=directory, why=why, remedy=remedy)
