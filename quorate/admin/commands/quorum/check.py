@@ -229,15 +229,16 @@ def _with_connection(
 ) -> Incompatibility:
     """Completes a suggested upgrade, which cannot take its servers and credentials from CONFIG as the check does."""
     target, remedy = target_of(common), finding.remedy
-    if finding.code != "feature-level" or not remedy.endswith("`") or target.profile is not None:
+    if finding.code != "feature-level" or "`" not in remedy or target.profile is not None:
         return finding
     if target.bootstrap is None:
-        remedy = f"{remedy[:-1]} --bootstrap {quote(','.join(map(str, file.config.bootstrap_servers)))}`"
+        command, _, rest = remedy.rpartition("`")
+        remedy = f"{command} --bootstrap {quote(','.join(map(str, file.config.bootstrap_servers)))}`{rest}"
     if (
         common["command_config"] is None
         and file.config.controller_security.protocol is not SecurityProtocol.PLAINTEXT
     ):
-        remedy += ", with an administrator's client settings in --command-config"
+        remedy += "; it needs an administrator's client settings in --command-config"
     return attrs.evolve(finding, remedy=remedy)
 
 
