@@ -15,6 +15,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import cluster, configs, envelope, raft, tokens, topics
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
+from quorate.metadata.protocol.leader_move import MoveLeaderRequest
 from quorate.network.call import Call
 from quorate.raft.bootstrap.machine import Bootstrap, Query
 from quorate.raft.core.election_state import NOT_BEGUN
@@ -31,6 +32,7 @@ _REQUESTS: Final[tuple[Any, ...]] = (
     *HANDLERS,
     *IMAGE_ONLY_READS,
     DescribeBootstrapRequest,
+    MoveLeaderRequest,
     cluster.DescribeClusterRequest,
     cluster.MetadataRequest,
     configs.DescribeConfigsRequest,
