@@ -119,8 +119,11 @@ def without_memos():
         keys.append(key)
         return memo._function(key)
 
+    gc.unfreeze()  # `get_objects` omits frozen objects, and earlier tests may have filled those memos
+    memos = [found for found in gc.get_objects() if type(found) is Memo]
+    gc.freeze()
     with ExitStack() as stack:
-        for memo in [found for found in gc.get_objects() if type(found) is Memo]:
+        for memo in memos:
             stack.enter_context(patch.dict(memo, clear=True))
         stack.enter_context(patch.object(Memo, "__missing__", compute))
         yield keys

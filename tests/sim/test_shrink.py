@@ -5,11 +5,11 @@ from unittest.mock import patch
 
 import pytest
 
+from quorate.lab.sim.kinds import KINDS
 from quorate.lab.sim.options import (
     WITHOUT,
     WorldOptions,
     difference,
-    generate_options,
     generate_plain,
     with_value,
     without,
@@ -93,9 +93,9 @@ def test_shrinking_stops_when_its_event_budget_is_spent() -> None:
 @pytest.mark.parametrize("seed", range(30))
 def test_the_command_line_can_express_the_options_of_any_seed(seed: int) -> None:
     """From what one seed means to what another one means: nearly everything differs."""
-    wanted = generate_options(seed + 1000)
+    drawn, wanted = KINDS["any"](seed), KINDS["any"](seed + 1000)
 
-    arguments = parse(["--seed", str(seed), *shlex.split(difference(generate_options(seed), wanted))])
+    arguments = parse(["--seed", str(seed), *shlex.split(difference(drawn, wanted))])
 
     assert options_of(seed, arguments) == wanted
 

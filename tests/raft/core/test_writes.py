@@ -22,6 +22,7 @@ PART_OF = {
     "fresh": "log",
     "addresses": "addresses",
     "search": "duplicate",
+    "move": "handover",
 }
 """The field that a local variable is a part of."""
 LOCAL = {"by_name", "deadlines", "ends", "peers", "taken"}
