@@ -161,8 +161,16 @@ def test_released_guardrails_are_enforced_and_a_released_mark_is_lifted(recorded
 
     with dev_cluster(files.directory, spec) as ready:
         bootstrap = f"--bootstrap {ready['bootstrap']} --timeout 60"
-        printed = recorded["guardrails"]["guardrails list"]
-        assert without_new_members(run(f"guardrails list {bootstrap}"), printed) == printed
+        (printed,) = recorded["guardrails"]["guardrails list"]
+        (listed,) = without_new_members(run(f"guardrails list {bootstrap}"), [printed])
+        assert listed.keys() == printed.keys()
+        for row, released in zip(listed["guardrails"], printed["guardrails"], strict=True):
+            if row["name"] in ("min.insync.replicas", "replace.unreachable.leader.topic.orders"):
+                # They cannot act with a min.insync.replicas of 1, which 0.7.0 did not show.
+                assert row["effect"].startswith(f"{released['effect']}, but cannot act")
+                assert row == released | {"state": "inactive", "effect": row["effect"]}
+            else:
+                assert row == released
         for line, guardrail in refusals.items():
             assert guardrail in call_main(*f"{line} {bootstrap}".split()).checked(1).output
         run(f"brokers wait --id 101 {bootstrap}")

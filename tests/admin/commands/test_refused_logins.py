@@ -42,6 +42,7 @@ ARGUMENTS = {
     "partitions reassign generate": "--topics-to-move-json-file topics.json --broker-list 1",
     "partitions reassign verify": _PLAN,
     "quorum add-controller": "2",
+    "quorum move-leader": "2",
     "quorum remove-controller": "2",
     "quorum replace-controller": "2",
     "quorum unregister-controller": "--id 2",
