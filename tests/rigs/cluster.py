@@ -22,6 +22,7 @@ from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.clusters.server_process import node_settings
 from quorate.admin.metadata_logs.kafka_broker_files import small_broker_settings, write_meta
+from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.errors import ErrorCode
@@ -243,6 +244,14 @@ class Cluster:
             if with_brokers or node.kind is not Kind.BROKER:
                 await node.start()
         await self.ready()
+        if self.layout.controller_kind is Kind.QUORATE:
+            await self.until(self._have_voters_registered, "voters register")
+
+    def _have_voters_registered(self) -> bool:
+        """A voter serves before it has registered. If a test stopped it then, no feature could be upgraded."""
+        voters = self.of_kind(Kind.QUORATE)
+        images = [LogFiles.at(voter.files.data).image() for voter in voters]
+        return all(voter.id in image.cluster.registered_controllers for image in images for voter in voters)
 
     def _options_of_first_voters(self) -> list[str]:
         options = list(self.layout.format_options)
