@@ -185,6 +185,7 @@ class Operations(abc.ABC, Generic[U]):
         if context.violations and not getattr(pending.request, "validate_only", False):
             self.counters.guardrail_refusals += len(context.violations)
             outcome.refusals.append(Refusal(pending, context.violations))
+        self._end_hold(pending)
         self._quotas.store(context.budget)
         outcome.operations += 1
         self.counters.operations_started += 1
@@ -207,7 +208,12 @@ class Operations(abc.ABC, Generic[U]):
         """Rejects a request whose deadline passed in the queue."""
         self.counters.operations_timed_out += 1
         self.counters.heartbeats_timed_out += isinstance(pending.request, BrokerHeartbeatRequest)
+        self._end_hold(pending)
         return pending.reject_for(Situation.EXPIRED)
+
+    def _end_hold(self, pending: PendingRequest) -> None:
+        if pending.live_followers is not None:
+            self.sessions.note_held_shrink(pending.request.broker_id, is_held=False)
 
     def run_tasks(self, tasks: Iterable[Task], outcome: Outcome) -> None:
         """Runs tasks and logs their names. A job is logged only at its first slice."""
@@ -282,8 +288,12 @@ class Operations(abc.ABC, Generic[U]):
             outcome.warnings.append(result.warning)
             self.counters.min_isr_lowered += result.lowers_min_isr
         if result.replacement is not None:
-            self.sessions.replaced_leaders.add(result.replacement, outcome.now_ms)
+            self.sessions.note_replacement(
+                result.replacement, self.uncommitted.next_offset - 1, outcome.now_ms
+            )
             self.counters.leaders_replaced += len(result.replacement.partitions)
+        if result.wrongly_replaced is not None:
+            self.sessions.replaced_leaders.forget(result.wrongly_replaced)
         self.sessions.replaced_leaders.note(result.usual_leaders)
         for delta in deltas:
             for broker_id, broker in delta.changed_brokers.items():

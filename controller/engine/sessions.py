@@ -19,7 +19,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers.replaced_leaders import ReplacedLeaders
+from quorate.controller.handlers.replaced_leaders import ReplacedLeaders, Replacement, UnconfirmedReplacement
 from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 
@@ -69,6 +69,7 @@ class _Session:
     gaps_ms: tuple[int, ...] = ()
     """The intervals between the last contacts, excluding pauses of this process."""
     was_unfenced: bool = False
+    has_held_shrink: bool = False
     has_crashed: bool = False
     """Early fencing has concluded that the process is gone."""
     has_expired: bool = False
@@ -90,6 +91,8 @@ class BrokerSessions:
         """The order in which registered brokers stopped being active."""
         self._departure_counter = itertools.count(1)
         self.replaced_leaders = ReplacedLeaders()
+        self.unconfirmed_replacements: tuple[UnconfirmedReplacement, ...] = ()
+        """The oldest comes first."""
         self.asking_to_stop: frozenset[int] = frozenset()
         """The active brokers with data that have asked for a controlled shutdown."""
 
@@ -105,6 +108,7 @@ class BrokerSessions:
         self._active.clear()
         self._with_pending_partitions.clear()
         self._departures.clear()
+        self.unconfirmed_replacements = ()
         self.asking_to_stop = frozenset()
 
     def follow(self, broker_id: int, broker: BrokerRegistration | None, now_ms: int) -> None:
@@ -163,7 +167,46 @@ class BrokerSessions:
         if broker_id in self._unfenced:
             self._unfenced.move_to_end(broker_id)
         self.replaced_leaders.expire(now_ms)
+        self.unconfirmed_replacements = tuple(
+            itertools.filterfalse(self._is_confirmed, self.unconfirmed_replacements)
+        )
         return True
+
+    def note_held_shrink(self, broker_id: int, *, is_held: bool) -> None:
+        """Records whether the broker's request to drop all its followers waits for a decision."""
+        session = self._sessions.get(broker_id)
+        if session is not None:
+            session.has_held_shrink = is_held
+
+    def note_replacement(self, replacement: Replacement, offset: int, now_ms: int) -> None:
+        """Records a replacement whose last record has this offset. The followers get a session timeout to apply it."""
+        self.replaced_leaders.add(replacement, now_ms)
+        if replacement.partitions:
+            partitions, until_ms = frozenset(replacement.partitions), now_ms + self._timeout_ms
+            added = UnconfirmedReplacement(
+                replacement.broker_id, partitions, replacement.followers, offset, until_ms
+            )
+            self.unconfirmed_replacements += (added,)
+
+    def _is_confirmed(self, replacement: UnconfirmedReplacement) -> bool:
+        offsets = map(self.loaded_offset, replacement.followers & self._active)
+        return min(offsets, default=NO_METADATA_OFFSET) >= replacement.offset
+
+    def is_being_replaced(self, broker_id: int) -> bool:
+        """Tells whether the broker has dropped all its followers, and it is still open whether they take over."""
+        session = self._sessions.get(broker_id)
+        if session is not None and session.has_held_shrink:
+            return True
+        return any(replacement.broker_id == broker_id for replacement in self.unconfirmed_replacements)
+
+    def take_overdue_replacement(self, now_ms: int) -> UnconfirmedReplacement | None:
+        """Removes and returns an unconfirmed replacement whose time is up, or whose old leader must be fenced."""
+        unconfirmed = self.unconfirmed_replacements
+        for index, replacement in enumerate(unconfirmed):
+            if now_ms >= replacement.until_ms or replacement.broker_id in self.expired(now_ms):
+                self.unconfirmed_replacements = unconfirmed[:index] + unconfirmed[index + 1 :]
+                return replacement
+        return None
 
     def note_crash(self, broker_id: int) -> None:
         """Marks a broker that is about to be fenced early. Its session still protects its id (`is_alive`)."""

@@ -24,7 +24,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import no_op
 from quorate.controller.engine.delayed_shutdowns import DelayedShutdowns
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.handlers import elections, former_isr, isr, recovery
+from quorate.controller.handlers import elections, former_isr, isr, recovery, stuck_successors
 from quorate.controller.handlers.context import UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.scans import InSyncSearch, Slice, in_slices
@@ -209,6 +209,11 @@ class Tasks:
         ):
             if jobs and (task := self._next_slice(jobs, image, now_ms)) is not None:
                 yield task
+        while (
+            replacement := self._sessions.take_overdue_replacement(now_ms)
+        ) is not None:  # before any fence
+            name = f"check the successors of broker {replacement.broker_id}"
+            yield Task(name, partial(stuck_successors.undo_replacement, replacement))
         for number, broker_id in enumerate(list(self._sessions.expired(now_ms))):
             if number == FENCED_PER_TURN:
                 break
@@ -394,6 +399,7 @@ class Tasks:
         next_ms = now_ms if is_busy else self._leaderless.due_ms
         dues_ms = (
             self._sessions.next_expiry_ms(),
+            *[replacement.until_ms for replacement in self._sessions.unconfirmed_replacements[:1]],
             self._tokens_due_ms,
             *[scan.due_ms for scan in self._scans],
         )

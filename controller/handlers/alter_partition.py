@@ -9,6 +9,7 @@ guardrail `replace.unreachable.leader`, one of them is elected.
 Safety rule: that election leaves the ISR as it is. The followers' disks may hang, and the old leader is then the only
 replica that keeps the messages through a reset. For the same reason, a successor that would drop the old leader and
 stop the writes loses the leadership to it, once. The old leader's shrink is then accepted, as Kafka would have done.
+`stuck_successors` handles a successor that is too stuck to ask.
 
 Safety rule: either election is written instead of the shrink, never after it. While a shrink is pending, a Kafka
 leader commits nothing without the followers. It stays in that state after NEW_LEADER_ELECTED, and after the
@@ -70,6 +71,7 @@ class _Alteration:
     """The broker id and the broker epoch of each member that has passed its check."""
     awaited: set[int] = attrs.Factory(set)
     replacements: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
+    dropped_followers: set[int] = attrs.Factory(set)
     returns: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
     returned_to: dict[PartitionKey, int] = attrs.Factory(dict)
     usual_leaders: list[UsualLeader] = attrs.Factory(list)
@@ -104,7 +106,11 @@ def alter_partition(
     if not alteration.replacements and not alteration.returns:
         return result
     replacement = Replacement(
-        request.broker_id, list(alteration.replacements), alteration.returned_to, context.image.topics
+        request.broker_id,
+        list(alteration.replacements),
+        alteration.returned_to,
+        context.image.topics,
+        frozenset(alteration.dropped_followers),
     )
     return attrs.evolve(result, replacement=replacement, warning=" ".join(_warnings(alteration)))
 
@@ -118,8 +124,7 @@ def _warnings(alteration: _Alteration) -> Iterator[str]:
             f"Broker {sender} was replaced as the leader of {len(alteration.replacements)} partition(s), "
             f"such as {name}-{index}, because it dropped all its followers although they are alive "
             f"({context.guardrails.leader_replacement(name)}). Messages that it acknowledged with acks=1 may be lost. "
-            f"If writes resume, check its inter-broker listener and its disks. If they do not, keep broker {sender} "
-            "running, and stop the followers whose disks hang."
+            "Check its inter-broker listener and its disks. If the followers do not take over, this is undone."
         )
     if alteration.returns:
         (topic_id, index), change = next(iter(alteration.returns.items()))
@@ -250,6 +255,7 @@ def _replace_leader(
         change = alteration.decisions.decide_for_target(topic.key, index, partition, target)
         if change is not None:
             alteration.replacements[topic.key, index] = change
+            alteration.dropped_followers.update(followers)
             reject(ErrorCode.new_leader_elected, "The followers cannot reach this leader.")
 
 

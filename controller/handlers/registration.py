@@ -261,7 +261,8 @@ def _check_incarnation(
         return
     same_directories = bool(existing.log_dirs) and frozenset(existing.log_dirs) == frozenset(request.log_dirs)
     same_address = has_address_of(request, existing)
-    if same_directories and context.sessions.is_disconnected(existing.id, same_address=same_address):
+    is_gone = same_directories and context.sessions.is_disconnected(existing.id, same_address=same_address)
+    if is_gone and not context.sessions.is_being_replaced(existing.id):
         return  # Kafka waits for the end of the session (KAFKA-19047)
     if not context.sessions.has_duplicate(existing.id, same_address=same_address):
         advice = (

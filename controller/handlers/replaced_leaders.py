@@ -31,6 +31,19 @@ class Replacement(NamedTuple):
     """The partitions that go back to a broker that was replaced earlier, each with that broker."""
     topics: TopicsImage
     """The partitions before the request."""
+    followers: frozenset[int] = frozenset()
+    """The brokers that it has asked to drop from `partitions`."""
+
+
+class UnconfirmedReplacement(NamedTuple):
+    """A replacement that some of the followers have yet to apply (`stuck_successors`)."""
+
+    broker_id: int
+    partitions: frozenset[PartitionKey]
+    followers: frozenset[int]
+    offset: int
+    """The offset of its last record."""
+    until_ms: int
 
 
 class UsualLeader(NamedTuple):
@@ -89,6 +102,10 @@ class ReplacedLeaders:
         """Forgets the brokers that no longer lead last, which frees their old images."""
         self._brokers = {id: broker for id, broker in self._brokers.items() if now_ms < broker.until_ms}
 
+    def forget(self, broker_id: int) -> None:
+        """Gives a broker that was wrongly replaced its usual rank again."""
+        self._brokers = {id: broker for id, broker in self._brokers.items() if id != broker_id}
+
     def broker_ids(self, now_ms: int) -> frozenset[int]:
         """Returns the brokers that lead last because they were replaced."""
         return frozenset([id for id, broker in self._brokers.items() if now_ms < broker.until_ms])
@@ -112,15 +129,23 @@ class ReplacedLeaders:
         """
         key = (topic.key, index)
         move = self._move_within(MEMORY_MS, key, now_ms)
+        if move is not None and not move.is_return and move.broker_id in partition.isr:
+            return [] if move.broker_id == partition.leader else [move.broker_id]
+        return self.passed_over(topic, index, partition, now_ms)
+
+    def passed_over(
+        self, topic: TopicImage, index: int, partition: PartitionRegistration, now_ms: int
+    ) -> list[int]:
+        """Returns the `displaced` brokers that were not elected because they lead last."""
+        key = (topic.key, index)
+        move = self._move_within(MEMORY_MS, key, now_ms)
         if move is not None and move.broker_id == partition.leader:
             return []
-        if move is not None and not move.is_return and move.broker_id in partition.isr:
-            return [move.broker_id]
-        just_returned = move.broker_id if move is not None and self.was_just_returned(key, now_ms) else None
+        just_moved = None if move is None or self.allows(key, now_ms) else move.broker_id
         passed_over = []
         for replica in partition.replicas[: partition.replicas.index(partition.leader)]:
             broker = self._brokers.get(replica)
-            if broker is not None and now_ms < broker.until_ms and replica != just_returned:
+            if broker is not None and now_ms < broker.until_ms and replica != just_moved:
                 old_topic = broker.topics.by_id(topic.id)
                 old = None if old_topic is None else old_topic.partition(index)
                 if broker.usual_leaders.get(key, None if old is None else old.leader) != partition.leader:

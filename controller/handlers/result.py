@@ -91,6 +91,8 @@ class ControllerResult(Generic[Response]):
     """Whether the operation lowers min.insync.replicas as a side effect."""
     replacement: Replacement | None = None
     """The leaderships that move from or back to an unreachable broker. Their changes are the first records."""
+    wrongly_replaced: int | None = None
+    """A replaced broker that no longer leads last."""
     usual_leaders: tuple[UsualLeader, ...] = ()
     """What the operation shows about the leaderships that may return to a replaced broker."""
 

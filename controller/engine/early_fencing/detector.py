@@ -7,7 +7,8 @@ All four conditions must hold. Otherwise the session timeout decides.
    live broker that is cut off would go on acknowledging acks=1 writes, and truncate them later.
 3. Every ISR peer has fetched the *barrier*, a NoOp record that is written after the refusal. Safety rule: otherwise
    the ISR could shrink to replicas that had lost power, and unflushed messages, before this broker crashed. Requests
-   that have waited in the sockets of a stalled controller cannot pass this test.
+   that have waited in the sockets of a stalled controller cannot pass this test. Followers that the broker has asked
+   to drop must also have taken over (`handlers.stuck_successors`).
 4. No ISR that already lacks a replica would fall below two. Safety rule: otherwise a series of crashes would leave
    a single replica, or cause an unclean election, within a second.
 
@@ -285,6 +286,7 @@ class CrashDetector:
         """Holds an AlterPartition request, and writes the barrier for these followers."""
         leadership = self._leadership
         leadership.held_shrinks.hold(pending, followers, leadership.uncommitted.next_offset, outcome)
+        leadership.sessions.note_held_shrink(pending.request.broker_id, is_held=True)
         leadership.run_task(Task("write a NoOp record for dropped followers", no_op), outcome)
         self._wake_at(outcome.now_ms)
 
@@ -347,6 +349,9 @@ class CrashDetector:
     def _try_fence(self, broker_id: int, barrier_offset: int, outcome: Outcome) -> bool:
         """Fences a broker whose ports refuse, if its ISRs allow that. Returns whether this has used up the turn."""
         suspect = self._suspects[broker_id]
+        if self._leadership.sessions.is_being_replaced(broker_id):
+            suspect.obstacle = "it has dropped all its followers, and they have not taken over yet"
+            return False
         alive = self._alive_after(barrier_offset, outcome.now_ms)
         if not alive:
             suspect.obstacle = "no other broker has shown that it is alive"

@@ -169,6 +169,9 @@ def hang_disks(history) -> None:
         return  # its new process has to wait for the old session's end
     with _guarded(history, hosts) as faults:
         faults.hung = {host.id for host in sick}
+        if rng.random() < 0.3:
+            _lose_healthy_broker(faults, healthy, sick)
+            return
         faults.stuck = set(history.some(sorted(faults.hung), rng.choice([0, 0, 0.5, 1])))
         deployment.say(f"  the disks of {faults.hung} hang; {faults.stuck} ask for nothing")
         if not faults.stuck and rng.random() < 0.3:
@@ -187,6 +190,45 @@ def hang_disks(history) -> None:
                 deployment.marks["the only healthy broker keeps the messages"] += 1
         for host in hosts:
             history.start(host)
+
+
+def _lose_healthy_broker(faults: _Faults, healthy: Host, sick: list[Host]) -> None:
+    """The hung brokers apply no election. The healthy one drops them, and then stops or crashes."""
+    deployment, rng = faults.deployment, faults.deployment.rng
+    faults.stuck = faults.hung
+    for host in sick:
+        host.stuck_at = deployment.quorum.offset
+    deployment.laws.may_return = {healthy.id}
+    faults.pass_lag_period()
+    led = [
+        real
+        for real, control in faults.pairs()
+        if (control.leader, control.isr) == (healthy.id, [healthy.id])
+    ]
+    how = rng.choice(["stays", "stops", "is killed", "restarts", "is cut off"])
+    deployment.say(f"  {faults.hung} apply no metadata, and broker {healthy.id} {how}")
+    network = connected(deployment, faults.hosts)
+    healthy.wants_to_stop, healthy.is_cut_off = how == "stops", how == "is cut off"
+    if how in ("is killed", "restarts"):
+        healthy.stop(cleanly=False)
+        deployment.laws.doubt(healthy.id)
+        network.kill(healthy.id)
+        exchange(deployment, network, sick)
+    if how == "restarts":
+        healthy.start()
+    deployment.act(healthy)
+    deployment.marks["a replacement is undone"] += sum(real.leader in faults.hung for real in led)
+    deployment.expire_sessions()
+    for real in led:
+        is_last = without(real.isr, healthy.id) == [] and healthy.id in (*real.isr, *real.last_leader)
+        # As with Kafka, an eligible replica or an unclean election may follow a last member that has left.
+        has_successor = how != "stays" and len(real.isr) == 1
+        has_successor &= deployment.cluster.has_elr or deployment.cluster.allows_unclean(real.topic)
+        assert is_last or has_successor, f"a replacement leaves {real} to hung brokers"
+    deployment.laws.may_return = set()
+    healthy.is_cut_off = False
+    for host in sick:
+        host.stuck_at = None
 
 
 def cut_links(history) -> None:

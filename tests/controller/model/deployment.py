@@ -45,6 +45,8 @@ class Host:
     is_cut_off: bool = False
     """From the controllers."""
     wants_to_stop: bool = False
+    stuck_at: int | None = None
+    """The last metadata offset that it has applied, if it applies no more."""
     epoch: int | None = None
     """Of the running process, once it is registered."""
     clean_shutdown_epoch: int = -1
@@ -62,7 +64,7 @@ class Host:
     def stop(self, *, cleanly: bool) -> None:
         self.clean_shutdown_epoch = self.epoch if cleanly else -1
         self.is_running = self.wants_to_stop = self.is_cut_off = False
-        self.epoch = None
+        self.epoch = self.stuck_at = None
 
     def start(self) -> None:
         """An empty disk replaces each failed one."""
@@ -254,11 +256,14 @@ class Deployment:
             features=request.features + (lightweight,) * host.is_lightweight,
         )
 
+    def applied_offset(self, host: Host) -> int:
+        return self.quorum.offset if host.stuck_at is None else host.stuck_at
+
     def _heartbeat(self, host: Host):
         return brokers.BrokerHeartbeatRequest(
             broker_id=host.id,
             broker_epoch=host.epoch,
-            current_metadata_offset=self.quorum.offset,
+            current_metadata_offset=self.applied_offset(host),
             want_shut_down=host.wants_to_stop,
             offline_log_dirs=tuple(sorted(host.failed)),
         )

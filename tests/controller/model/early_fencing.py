@@ -90,6 +90,10 @@ def exchange(deployment: Deployment, network: ProbedBrokers, hosts: list[Host]) 
         for host in hosts:
             network.fetch(host.id, is_kafka_format=not host.is_lightweight)
             if host.epoch is not None:
-                network.heartbeat(host.id, offline_log_dirs=tuple(sorted(host.failed)))
+                network.heartbeat(
+                    host.id,
+                    current_metadata_offset=deployment.applied_offset(host),
+                    offline_log_dirs=tuple(sorted(host.failed)),
+                )
         network.complete_probes()
         deployment.quorum.finish()

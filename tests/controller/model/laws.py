@@ -50,6 +50,8 @@ class Laws:
         """The brokers that have asked for a shutdown under `shutdown.delay.ms`."""
         self.dropping: set[int] = set()
         """The leaders that are asking to drop followers, and may therefore be replaced."""
+        self.may_return: set[int] = set()
+        """The replaced brokers whose successors are stuck."""
         self._serves = serves
         self._marks = marks
         self._left: list[int] = []
@@ -149,6 +151,8 @@ class Laws:
         self._marks["an eligible replica is elected"] += not before.isr and one.leader in before.eligible
         if before.leader in self.dropping and before.leader in one.replicas:
             check_only_the_leader_changed(before, one, "a replacement")
+        elif one.leader in self.may_return:
+            assert one.leader in before.candidates or one.is_recovering, f"an outsider was elected: {one}"
         elif self.cluster.marked(LEADS_LAST, [one.leader]) and not self.unclean_elections_requested:
             others = [id for id in self.cluster.unmarked(one.isr) if self.cluster.may_lead(one, id)]
             others = without(others, *self.asked_to_stop, *self.cluster.replaced)

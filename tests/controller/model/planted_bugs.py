@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import attrs
 
+from quorate.controller.engine import sessions
 from quorate.controller.engine.early_fencing import evidence
 from quorate.controller.handlers import (
     alter_partition,
@@ -22,6 +23,7 @@ from quorate.controller.handlers import (
     replaced_leaders,
     scans,
     shutdown_check,
+    stuck_successors,
 )
 from quorate.metadata.image import table
 
@@ -131,13 +133,19 @@ SICK_BROKER_BUGS = {
         4,
     ),
     "a broker that was passed over is dropped": Bug(
-        replaced_leaders.ReplacedLeaders.displaced, "return passed_over", "return []", 60
+        replaced_leaders.ReplacedLeaders.passed_over, "return passed_over", "return []", 60
     ),
     "a replaced broker gets leaderships that it would not have had": Bug(
-        replaced_leaders.ReplacedLeaders.displaced,
+        replaced_leaders.ReplacedLeaders.passed_over,
         "broker.usual_leaders.get(key, None if old is None else old.leader) != partition.leader",
         "True",
         61,
+    ),
+    "a stuck successor stays the leader": Bug(
+        stuck_successors.undo_replacement, "< replacement.offset", "< -1", 0
+    ),
+    "a replaced broker leaves before its successor has taken over": Bug(
+        sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 0
     ),
     "a failover elects a replaced broker": Bug(
         context.Context.leads_last.fget, " | self.replaced_brokers", "", 9

@@ -58,6 +58,7 @@ def test_the_controller_replaces_leaders_and_delays_shutdowns_as_the_model_does(
     assert marks["a replacement is withheld"]
     assert marks["a shutdown is delayed"]
     assert marks["a leadership returns"]
+    assert marks["a replacement is undone"]
     assert marks["the only healthy broker keeps the messages"]
 
 

@@ -15,6 +15,7 @@ MARK: Final = "mark"
 RULES: Final = {
     REPLACEMENT: "was replaced as the leader",
     "returned leadership": "has returned the leadership",
+    "undone replacement": " was undone in ",
     "early fence": " early: its connections closed ",
     "delayed shutdown": " is delayed for up to ",
 }

@@ -1,0 +1,214 @@
+"""A replacement whose successor never applies its election ends where a Kafka controller would be."""
+
+import pytest
+
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol import topics
+from tests.controller.engine.guarded_cluster import DELAY, Cluster
+from tests.controller.probed_brokers import ports_of, with_ports
+from tests.controller.stepped_controller import registration
+
+REPLACED, UNDONE, OFFLINE = (2, (1, 2, 3)), (1, (1,)), (-1, (1,))
+with_and_without_delay = pytest.mark.parametrize("delay", [None, "60000"])
+
+
+def with_stuck(*stuck, delay=None, replica_lists=()):
+    cluster = Cluster(*replica_lists)
+    cluster.configure(DELAY, delay)
+    cluster.stuck = set(stuck)
+    assert cluster.drop() == REPLACED
+    return cluster
+
+
+def test_the_requested_shrink_is_written_after_a_session_timeout():
+    cluster = with_stuck(2, 3)
+    cluster.run(1, round_ms=5_000)
+    cluster.run(1, round_ms=3_999)
+    assert cluster.state() == REPLACED
+
+    cluster.node.pass_time(1)
+
+    assert cluster.state() == UNDONE
+    assert (
+        "The replacement of broker 1 was undone in 1 partition(s), because these brokers have not applied the "
+        "election: 2, 3." in cluster.log_lines
+    )
+
+
+@pytest.mark.parametrize(
+    ("stuck", "state", "leads_last"),
+    [
+        ((), REPLACED, True),
+        ((1,), REPLACED, True),
+        ((3,), REPLACED, True),
+        ((2,), UNDONE, True),
+        ((1, 2), REPLACED, True),
+        ((2, 3), UNDONE, False),
+        ((1, 2, 3), UNDONE, False),
+    ],
+)
+def test_the_outcome_depends_on_which_brokers_apply_the_election(stuck, state, leads_last):
+    cluster = with_stuck(*stuck)
+
+    cluster.run(10, round_ms=1_000)
+
+    cluster.create("new", (1, 4))
+    assert (cluster.state(), cluster.state(0, "new")[0]) == (state, 4 if leads_last else 1)
+    assert ("was undone" in cluster.log_lines) == (state == UNDONE)
+
+
+@pytest.mark.parametrize(("missing", "state"), [(0, REPLACED), (1, UNDONE)])
+def test_the_successor_must_report_the_offset_of_its_election(missing, state):
+    cluster = with_stuck(2, 3)
+    offset = cluster.node.controller.committed_image.offset - missing
+    cluster.node.call(cluster.node.heartbeat(2, current_metadata_offset=offset))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == state
+
+
+def test_each_partition_is_judged_by_its_own_successor_in_slices():
+    cluster = with_stuck(2, replica_lists=[(1, 2, 3), (1, 4, 3)] * 3)
+    cluster.node.use_slices_of(2)
+
+    cluster.run(10, round_ms=1_000)
+
+    assert [cluster.state(index) for index in range(6)] == [UNDONE, (4, (1, 4, 3))] * 3
+    assert "undone in 3 partition(s)" in cluster.log_lines
+
+
+@with_and_without_delay
+@pytest.mark.parametrize("leave", [Cluster.stop, Cluster.kill, Cluster.disconnect])
+def test_a_replaced_broker_that_leaves_stays_the_last_replica(leave, delay):
+    cluster = with_stuck(2, 3, delay=delay)
+    cluster.create("t2", (1, 3, 2))
+    cluster.node.call(
+        topics.ElectLeadersRequest(topic_partitions=(topics.TopicPartitions(topic="t2", partitions=(0,)),))
+    )
+    assert cluster.drop("t2")[0] == 3
+
+    leave(cluster, 1)
+    cluster.run(20, round_ms=1_000)
+
+    assert (cluster.fenced, cluster.state(), cluster.state(0, "t2")) == ([1], OFFLINE, OFFLINE)
+
+
+def test_the_shrink_is_written_before_an_earlier_end_of_the_session():
+    cluster = Cluster()
+    cluster.run(1, round_ms=0)
+    cluster.stuck = {2, 3}
+    cluster.responding.remove(1)
+    cluster.run(7, round_ms=1_000)
+    assert cluster.drop() == REPLACED
+
+    cluster.run(2, round_ms=1_000)
+
+    assert cluster.state() == OFFLINE
+
+
+@pytest.mark.parametrize(
+    ("stuck", "error"), [((), ErrorCode.none), ((2, 3), ErrorCode.duplicate_broker_registration)]
+)
+def test_a_restarted_broker_registers_only_after_its_followers_have_taken_over(stuck, error):
+    cluster = with_stuck(*stuck)
+    cluster.disconnect(1)
+    cluster.run(1)
+
+    assert cluster.node.call(with_ports(registration(1, life=1), ports_of(1))).error_code is error
+
+
+@with_and_without_delay
+@pytest.mark.parametrize("leave", [Cluster.stop, Cluster.kill])
+def test_a_replaced_broker_may_leave_as_soon_as_its_followers_have_taken_over(leave, delay):
+    cluster = with_stuck(2, 3, delay=delay)
+    leave(cluster, 1)
+    cluster.run()
+    assert (cluster.state(), cluster.node.controller.is_settled) == (REPLACED, False)
+
+    cluster.stuck.clear()
+    cluster.run()
+
+    assert (cluster.fenced, cluster.state()) == ([1], (2, (2, 3)))
+    assert cluster.node.controller.is_settled
+
+
+@with_and_without_delay
+def test_a_shutdown_does_not_overtake_a_held_shrink(delay):
+    cluster = Cluster()
+    cluster.configure(DELAY, delay)
+    cluster.responding -= {2, 3}
+    token = cluster.send()
+
+    cluster.stop(1)
+    cluster.run(4, round_ms=1_000)
+
+    assert (cluster.errors(token), cluster.state()) == (["none"], OFFLINE)
+
+
+def test_further_replacements_delay_a_shutdown_by_two_session_timeouts_at_most():
+    cluster = Cluster()
+    cluster.configure(DELAY, None)
+    for name in ("t2", "t3"):
+        cluster.create(name, (1, 2, 3))
+    cluster.stuck = {2, 3}
+    for name in ("t", "t2", "t3"):
+        assert cluster.drop(name) == REPLACED
+        cluster.stop(1)
+        cluster.run(6, round_ms=1_000)
+    assert cluster.node.controller.committed_image.cluster.is_active(1)
+
+    cluster.stop(1)
+
+    assert not cluster.node.controller.committed_image.cluster.is_active(1)
+
+
+@pytest.mark.parametrize(("stuck", "state"), [((2,), (3, (1, 3))), ((2, 3), UNDONE)])
+def test_a_later_successor_is_judged_instead_of_one_that_has_crashed(stuck, state):
+    cluster = with_stuck(*stuck)
+    cluster.kill(2)
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == state
+
+
+def test_the_shrink_is_written_also_if_an_operator_has_elected_the_old_leader():
+    cluster = with_stuck(2, 3)
+    cluster.node.call(topics.ElectLeadersRequest())
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == UNDONE
+
+
+@pytest.mark.parametrize(("stuck", "leaders"), [((2, 3), [1, 1, 3]), ((3,), [1, 4, 3])])
+def test_the_leaderships_for_which_the_broker_was_passed_over_return_with_their_isrs(stuck, leaders):
+    cluster = with_stuck(*stuck)
+    isrs = [(1, 3), (1, 4), (3, 1)]
+    cluster.create("u", *isrs)
+
+    cluster.run(10, round_ms=1_000)
+
+    assert [cluster.state(index, "u") for index in range(3)] == [*zip(leaders, isrs, strict=True)]
+
+
+def test_an_old_leader_that_has_left_the_isr_is_not_elected():
+    cluster = with_stuck(2, 3)
+    cluster.set_isr("t", (2, 3))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == (2, (2, 3))
+
+
+def test_a_topic_may_be_deleted_meanwhile():
+    cluster = with_stuck(2, 3)
+    cluster.node.call(
+        topics.DeleteTopicsRequest(topics=(topics.DeleteTopicState(name="t"),), timeout_ms=30_000)
+    )
+    cluster.create("t", (2, 1, 3))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert (cluster.state(), cluster.node.controller.counters.faults) == ((2, (2, 1, 3)), 0)
