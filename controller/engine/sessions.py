@@ -29,6 +29,8 @@ HEARTBEATS_OF_LIVE_PROCESS: Final = 2
 died; the next is sent only after a response to that one."""
 _INHERITED_WAIT_SHARE: Final = 0.25
 """The share of `shutdown.delay.ms` that is left after a controller failover. The log does not say how much was used."""
+_MAX_SHUTDOWN_WAIT_SESSIONS: Final = 2
+"""All replacements of a broker are decided this many session timeouts after it has asked to shut down."""
 _GAPS_KEPT: Final = 3
 _MIN_LONG_GAPS: Final = 2
 """How many of the recent heartbeat gaps must outlast the session to show a long heartbeat interval. A single gap
@@ -183,6 +185,9 @@ class BrokerSessions:
         self.replaced_leaders.add(replacement, now_ms)
         if replacement.partitions:
             partitions, until_ms = frozenset(replacement.partitions), now_ms + self._timeout_ms
+            requested_ms = self.shutdown_requested_ms(replacement.broker_id)
+            if requested_ms is not None:
+                until_ms = min(until_ms, requested_ms + _MAX_SHUTDOWN_WAIT_SESSIONS * self._timeout_ms)
             added = UnconfirmedReplacement(
                 replacement.broker_id, partitions, replacement.followers, offset, until_ms
             )
@@ -253,16 +258,25 @@ class BrokerSessions:
             session.handed_over = _Handover(offset, now_ms)
 
     def extend(self, pause_ms: int) -> None:
-        """Extends all sessions by a pause of this process.
+        """Extends all sessions, and the time that successors have to take over, by a pause of this process.
 
         The first pause since a broker's last contact counts in full, further ones up to one session timeout in total: a
         controller that is always late must still fence dead brokers.
         """
         for session in self._sessions.values():
-            remaining_ms = max(0, self._timeout_ms - session.extended_ms)
-            granted_ms = min(pause_ms, remaining_ms) if session.extended_ms else pause_ms
+            granted_ms = self._granted_ms(pause_ms, session.extended_ms)
             session.extended_ms += granted_ms
             session.last_contact_ms += granted_ms
+        extended = []
+        for replacement in self.unconfirmed_replacements:
+            granted_ms = self._granted_ms(pause_ms, replacement.extended_ms)
+            until_ms, extended_ms = replacement.until_ms + granted_ms, replacement.extended_ms + granted_ms
+            extended.append(replacement._replace(until_ms=until_ms, extended_ms=extended_ms))
+        self.unconfirmed_replacements = tuple(extended)
+
+    def _granted_ms(self, pause_ms: int, extended_ms: int) -> int:
+        remaining_ms = max(0, self._timeout_ms - extended_ms)
+        return min(pause_ms, remaining_ms) if extended_ms else pause_ms
 
     def is_alive(self, broker_id: int, broker_epoch: int, now_ms: int) -> bool:
         """Whether this registration had contact within the session timeout. A broker that was fenced when this

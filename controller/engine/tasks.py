@@ -399,7 +399,7 @@ class Tasks:
         next_ms = now_ms if is_busy else self._leaderless.due_ms
         dues_ms = (
             self._sessions.next_expiry_ms(),
-            *[replacement.until_ms for replacement in self._sessions.unconfirmed_replacements[:1]],
+            *[replacement.until_ms for replacement in self._sessions.unconfirmed_replacements],
             self._tokens_due_ms,
             *[scan.due_ms for scan in self._scans],
         )

@@ -15,7 +15,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import former_isr, isr, recovery, stuck_successors
+from quorate.controller.handlers import former_isr, isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
@@ -130,9 +130,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
 
 def must_stay_active(context: Context, broker_id: int) -> bool:
     """Tells whether a broker's shutdown has to wait, because it could lose messages now."""
-    return former_isr.delays_shutdown(context, broker_id) or stuck_successors.delays_shutdown(
-        context, broker_id
-    )
+    return former_isr.delays_shutdown(context, broker_id) or context.sessions.is_being_replaced(broker_id)
 
 
 def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRequest) -> bool:

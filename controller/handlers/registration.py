@@ -257,13 +257,12 @@ def _check_incarnation(
         return
     if existing.state in (RegistrationState.STOPPING, RegistrationState.STOPPED):
         return  # a broker may restart before the session of its previous process ends (KAFKA-19130)
-    if not context.sessions.is_alive(existing.id, existing.epoch, context.now_ms):
-        return
+    has_expired = not context.sessions.is_alive(existing.id, existing.epoch, context.now_ms)
     same_directories = bool(existing.log_dirs) and frozenset(existing.log_dirs) == frozenset(request.log_dirs)
     same_address = has_address_of(request, existing)
     is_gone = same_directories and context.sessions.is_disconnected(existing.id, same_address=same_address)
-    if is_gone and not context.sessions.is_being_replaced(existing.id):
-        return  # Kafka waits for the end of the session (KAFKA-19047)
+    if (has_expired or is_gone) and not context.sessions.is_being_replaced(existing.id):
+        return  # Kafka always waits for the end of the session (KAFKA-19047)
     if not context.sessions.has_duplicate(existing.id, same_address=same_address):
         advice = (
             f"If that process was killed, the registration succeeds when its session of "

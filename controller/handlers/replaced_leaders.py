@@ -44,6 +44,8 @@ class UnconfirmedReplacement(NamedTuple):
     offset: int
     """The offset of its last record."""
     until_ms: int
+    extended_ms: int = 0
+    """The pauses of this process that `until_ms` includes."""
 
 
 class UsualLeader(NamedTuple):

@@ -11,7 +11,6 @@ of its next process wait. Otherwise the hung replicas would be the last ones, an
 """
 
 from collections.abc import Iterator
-from typing import Final
 
 import attrs
 
@@ -28,23 +27,14 @@ from quorate.metadata.image.runs import in_runs
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records import NO_LEADER
 
-_MAX_SHUTDOWN_WAIT_SESSIONS: Final = 2
-"""One replacement is decided sooner. This limits the wait if further ones follow."""
-
-
-def delays_shutdown(context: Context, broker_id: int) -> bool:
-    """Tells whether a broker that asks to shut down stays active, because it may be the only healthy replica."""
-    requested_ms = context.sessions.shutdown_requested_ms(broker_id)
-    if requested_ms is None or not context.sessions.is_being_replaced(broker_id):
-        return False
-    limit_ms = _MAX_SHUTDOWN_WAIT_SESSIONS * context.config.broker_session_timeout_ms
-    return context.now_ms < requested_ms + limit_ms
-
 
 def undo_replacement(replacement: UnconfirmedReplacement, context: Context) -> ControllerResult[None]:
     """Returns the leaderships that stuck brokers have got instead of the replaced one, a slice in each step."""
     active = set(filter(context.is_active, context.image.cluster.brokers))
     stuck = {id for id in active if context.sessions.loaded_offset(id) < replacement.offset}
+    broker = context.broker(replacement.broker_id)
+    if broker is not None and not context.sessions.is_alive(broker.id, broker.epoch, context.now_ms):
+        stuck.discard(broker.id)  # it could not report the offset, so its disk may be the only healthy one
     slices = isr.find_replicas(lambda: context.image, replacement.broker_id, context.partitions_per_slice)
     was_wrong = replacement.followers.isdisjoint(active - stuck)
     return _Undo(replacement, stuck, was_wrong, slices).step(context)

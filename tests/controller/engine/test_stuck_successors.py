@@ -161,6 +161,7 @@ def test_further_replacements_delay_a_shutdown_by_two_session_timeouts_at_most()
     cluster.stop(1)
 
     assert not cluster.node.controller.committed_image.cluster.is_active(1)
+    assert cluster.state(0, "t3") == OFFLINE
 
 
 @pytest.mark.parametrize(("stuck", "state"), [((2,), (3, (1, 3))), ((2, 3), UNDONE)])
@@ -212,3 +213,51 @@ def test_a_topic_may_be_deleted_meanwhile():
     cluster.run(10, round_ms=1_000)
 
     assert (cluster.state(), cluster.node.controller.counters.faults) == ((2, (2, 1, 3)), 0)
+
+
+@pytest.mark.parametrize(("stuck", "state"), [((), REPLACED), ((2, 3), UNDONE)])
+def test_a_pause_of_the_controller_does_not_count_against_the_successor(stuck, state):
+    cluster = with_stuck(2, 3)
+    cluster.node.now_ms += 10_000
+    cluster.node.pass_time(0)
+    cluster.stuck = set(stuck)
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == state
+
+
+def test_a_controller_that_is_always_late_still_undoes_a_replacement():
+    cluster = with_stuck(2, 3)
+
+    for _ in range(4):
+        cluster.node.now_ms += 10_000
+        cluster.node.pass_time(0)
+        cluster.run(1, round_ms=0)
+
+    assert cluster.state() == UNDONE
+
+
+def test_a_crashed_old_leader_does_not_count_as_stuck():
+    cluster = with_stuck(1, 2)  # the disk of 3 may hang too: a follower flushes nothing for an election
+    cluster.kill(1)
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == OFFLINE
+
+
+def test_a_registration_does_not_come_between_two_undos():
+    cluster = with_stuck(2, 3)
+    cluster.create("t2", (1, 3, 2))
+    cluster.node.call(
+        topics.ElectLeadersRequest(topic_partitions=(topics.TopicPartitions(topic="t2", partitions=(0,)),))
+    )
+    assert cluster.drop("t2")[0] == 3
+    cluster.kill(1)
+    cluster.run(2, round_ms=4_499)
+    cluster.node.now_ms += 2
+
+    cluster.send(with_ports(registration(1, life=1), ports_of(1)))
+
+    assert (cluster.state(), cluster.state(0, "t2")) == (OFFLINE, OFFLINE)
