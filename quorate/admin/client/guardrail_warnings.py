@@ -20,7 +20,7 @@ from quorate.admin.client.guardrails import (
 from quorate.admin.client.impact import hidden_topic_warnings
 from quorate.admin.client.min_isr import MIN_ISR, ask_brokers, read_topic_settings
 from quorate.admin.client.session import Session
-from quorate.admin.text.guardrails import Row, guardrail_rows
+from quorate.admin.text.guardrails import Row, floor_and_mark_obstacles, guardrail_rows
 from quorate.admin.text.wording import first_names, plural
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.image.guardrails import PREFIX, Guardrails, Kind
@@ -127,11 +127,7 @@ def _check_limits(guardrails: Guardrails, cluster: _Cluster, findings: _Findings
         counts[Kind.MIN_REPLICATION_FACTOR] = plural(len(brokers), "broker")
     for kind, count in counts.items():
         findings.warnings.append(f"the cluster has {count}, so {kind} refuses every new topic")
-    for kind in (Kind.MIN_REPLICATION_FACTOR, Kind.MIN_INSYNC_REPLICAS):
-        if guardrails.limit(kind) == 1:
-            findings.obstacles[kind.key()] = "no value is below 1"
-    if brokers <= guardrails.leads_last:
-        findings.obstacles |= dict.fromkeys(map(Kind.LEADS_LAST.key, brokers), "every broker has this mark")
+    findings.obstacles |= floor_and_mark_obstacles(guardrails, brokers)
 
 
 async def _check_min_isr(

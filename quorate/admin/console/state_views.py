@@ -23,7 +23,7 @@ from quorate.admin.console.subjects import (
 )
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.broker_state import NOT_REGISTERED
-from quorate.admin.text.guardrails import guardrail_rows
+from quorate.admin.text.guardrails import floor_and_mark_obstacles, guardrail_rows
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.image.patterns import Trait
@@ -210,7 +210,9 @@ def _configs(state: State) -> Iterator[Fields]:
 
 def _guardrails(state: State) -> Iterator[Fields]:
     image = state.image
-    for row in guardrail_rows(image.configs.of(BROKER, ""), image.topics.names(), image.cluster.brokers):
+    brokers = image.cluster.brokers
+    obstacles = floor_and_mark_obstacles(image.configs.guardrails, brokers)
+    for row in guardrail_rows(image.configs.of(BROKER, ""), image.topics.names(), brokers, obstacles):
         yield {"guardrail": row.name, "value": row.value or "", "state": row.state, "effect": row.effect}
 
 

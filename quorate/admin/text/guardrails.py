@@ -1,7 +1,7 @@
 """Describes a cluster's guardrails for `quorate guardrails` and the console (pure)."""
 
 import bisect
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from typing import NamedTuple
 
 from quorate.metadata.image.guardrails import (
@@ -10,6 +10,7 @@ from quorate.metadata.image.guardrails import (
     LIMITS,
     ON,
     PREFIX,
+    Guardrails,
     Kind,
     split_key,
     why_invalid,
@@ -56,6 +57,15 @@ def guardrail_rows(
         else:
             rows.append(Row(name, value, "active" if is_used else "unused", effect))
     return rows
+
+
+def floor_and_mark_obstacles(guardrails: Guardrails, brokers: Collection[int]) -> dict[str, str]:
+    """Says by key why a floor or a mark changes nothing. `brokers` has all registered ones, or is empty if unknown."""
+    floors = (Kind.MIN_REPLICATION_FACTOR, Kind.MIN_INSYNC_REPLICAS)
+    obstacles = {kind.key(): "no value is below 1" for kind in floors if guardrails.limit(kind) == 1}
+    if guardrails.leads_last.issuperset(brokers):
+        obstacles |= dict.fromkeys(map(Kind.LEADS_LAST.key, brokers), "every broker has this mark")
+    return obstacles
 
 
 def _matches_any(kind: Kind, subject: str, topics: Sequence[str]) -> bool:
