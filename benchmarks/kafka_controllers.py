@@ -57,6 +57,7 @@ def kafka_controllers(
     ports: Mapping[int, int],
     settings: Mapping[str, str],
     flags: Sequence[str] = (),
+    level: int = LEVEL,
 ) -> list[ServerProcess]:
     """A formatted static quorum that does not run yet. `ports`: by node id. `flags` override those of the JVM."""
     jvm = java_command(java(), class_path, (*_CONTROLLER_FLAGS, *flags))
@@ -66,7 +67,7 @@ def kafka_controllers(
         data = files.data
         data.mkdir(parents=True)
         write_meta(data, cluster_id=cluster_id, broker_id=id, rng=random.Random())
-        (data / "bootstrap.checkpoint").write_bytes(_bootstrap())
+        (data / "bootstrap.checkpoint").write_bytes(_bootstrap(level))
         files.write(
             {**node_settings("controller", files), "log.dirs": str(data), **_voters(ports), **settings}
         )
@@ -74,7 +75,7 @@ def kafka_controllers(
     return controllers
 
 
-def write_first_voters(nodes: Sequence[ServerProcess]) -> None:
+def write_first_voters(nodes: Sequence[ServerProcess], level: int = LEVEL) -> None:
     """Makes a formatted quorum dynamic, as `kafka-storage format --initial-controllers` would."""
     voters = tuple(
         Voter(
@@ -88,14 +89,14 @@ def write_first_voters(nodes: Sequence[ServerProcess]) -> None:
     for node in nodes:
         log = node.files.data / f"{METADATA_TOPIC}-0"
         log.mkdir()
-        (log / snapshot_name(LOG_START)).write_bytes(_bootstrap(VotersRecord(voters=voters)))
+        (log / snapshot_name(LOG_START)).write_bytes(_bootstrap(level, VotersRecord(voters=voters)))
 
 
 def _voters(ports: Mapping[int, int]) -> dict[str, str]:
     return {"controller.quorum.voters": ",".join(f"{id}@{LOOPBACK}:{port}" for id, port in ports.items())}
 
 
-def _bootstrap(voters: VotersRecord | None = None) -> bytes:
+def _bootstrap(level: int, voters: VotersRecord | None = None) -> bytes:
     """What `kafka-storage format --release-version` would write."""
-    records = features.format_records(LEVEL, features.default_features(LEVEL))
+    records = features.format_records(level, features.default_features(level))
     return b"".join(in_kafka_format(batch) for batch in decode_batches(first_snapshot(voters, records)))

@@ -22,6 +22,7 @@ import trio
 
 from benchmarks import machine
 from benchmarks.controllers.quorums import Kafka, Quorum
+from benchmarks.kafka_controllers import LEVEL
 from benchmarks.load import LoadFailed, find_writer
 from benchmarks.mixed.report import say
 from benchmarks.options import THIS_TREE, add_kafka_controllers, add_times
@@ -38,6 +39,7 @@ from quorate.library.cluster.node_client import RequestOptions, connected_node
 from quorate.metadata import records
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import quotas
+from quorate.metadata.records.features import parse_metadata_version
 from quorate.network.addresses import Address
 from quorate.network.connection import CallFailed, ConnectFailed, Connection
 
@@ -278,7 +280,8 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     """Returns the medians and ranges. Raises: LoadFailed."""
     results: dict[str, Any] = {"machine": machine.describe(directory)}
     class_path = from_maven(arguments.kafka)
-    side = Kafka(class_path, arguments.kafka_heap, is_dynamic=True)
+    level = min(LEVEL, parse_metadata_version(arguments.kafka))
+    side = Kafka(class_path, arguments.kafka_heap, is_dynamic=True, level=level)
     settings = {"controller.quorum.append.linger.ms": "0"} if arguments.no_linger else {}
     voters = range(1, arguments.voters + 1)
     async with open_cluster(side, directory, class_path, settings, 30_000, voters) as (cluster, nursery):

@@ -111,19 +111,22 @@ class Kafka:
     class_path: str
     heap: str
     is_dynamic: bool = False
+    level: int = LEVEL
+    """The metadata.version."""
 
     async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ServerProcess]:
         settings = dict(quorum.settings)
-        if self.is_dynamic or NEW_CONTROLLER in ids:
+        are_voters = set(ids) <= set(quorum.voters)
+        if self.is_dynamic or not are_voters:
             settings.setdefault("controller.quorum.voters", "")
             settings["controller.quorum.bootstrap.servers"] = quorum.bootstrap_servers
         ports = {id: quorum.ports[id] for id in ids}
         flags = (f"-Xmx{self.heap}", "-XX:+ExitOnOutOfMemoryError")
         nodes = kafka_controllers(
-            quorum.directory, self.class_path, quorum.cluster_id, ports, settings, flags
+            quorum.directory, self.class_path, quorum.cluster_id, ports, settings, flags, self.level
         )
-        if self.is_dynamic and NEW_CONTROLLER not in ids:
-            write_first_voters(nodes)
+        if self.is_dynamic and are_voters:
+            write_first_voters(nodes, self.level)
         return nodes
 
 
