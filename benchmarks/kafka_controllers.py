@@ -99,4 +99,6 @@ def _voters(ports: Mapping[int, int]) -> dict[str, str]:
 def _bootstrap(level: int, voters: VotersRecord | None = None) -> bytes:
     """What `kafka-storage format --release-version` would write."""
     records = features.format_records(level, features.default_features(level))
+    if voters is not None and level < LEVEL:
+        records = records[:0]  # Kafka 3.9 would take them for committed, and never write them to its log
     return b"".join(in_kafka_format(batch) for batch in decode_batches(first_snapshot(voters, records)))

@@ -77,6 +77,17 @@ async def test_both_producers_recover_from_a_crash_on_both_sides(tmp_path):
 
 
 @pytest.mark.full
+async def test_the_leadership_moves_among_five_voters_of_kafka_3_9(tmp_path):
+    needs("java")
+    needs("mvn")
+    arguments = parse(["move-leader", "--times", "1", "--voters", "5", "--kafka", "3.9.2"])
+
+    results = await move_leader.run(tmp_path, arguments)
+
+    assert results["quota changes, none lost"] > 0
+
+
+@pytest.mark.full
 async def test_the_leadership_moves_and_kafka_continues_after_the_quorate_leader_is_killed(tmp_path):
     needs("java")
     needs("mvn")
