@@ -42,13 +42,16 @@ from quorate.raft.log.identity import (
 from quorate.raft.log.layout import LOCK, QUORUM_STATE, SUCCESSOR
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.recovery import survey
-from quorate.raft.log.retired import RETIRED_FORMAT, TAKE_OVER, RetiredDirectory, SwapMark
+from quorate.raft.log.retired import HAND_BACK, RETIRED_FORMAT, TAKE_OVER, RetiredDirectory, SwapMark
 from quorate.raft.log.snapshot_files import FileSnapshotWriter
 from quorate.server.kafka_brokers.fetch import in_kafka_format
 from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.server.kafka_controllers.snapshots import SnapshotFromKafka
 
 _FILES: Final = RealFiles()
+_MIB: Final = 2**20
+_SMALL_FILES_BYTES: Final = _MIB
+"""An allowance for the files beside the snapshot and the log."""
 _CATCH_UP: Final = "start the controller, wait until it follows the leader as a voter, and stop it again"
 
 
@@ -105,6 +108,8 @@ def swap_voter(swap: Swap, check: Callable[[StoppedVoter], None], *, dry_run: bo
             voter = read_consistently(swap.source, read) if dry_run else read()
             check(voter)
             if dry_run:
+                if swap.command == HAND_BACK:
+                    _check_space_for_kafka(swap)
                 return Swapped(meta=voter.meta, state=voter.state)
             owner = swap.owner()
             swap.move(voter.meta, voter.state.end.offset, partial(_copy, voter, swap.target))
@@ -294,6 +299,28 @@ def check_source_ids(swap: Swap, config: ControllerConfig) -> None:
     except IdentityMismatch as error:
         error.remedy = "name the Kafka directory and the --config of the same controller"
         raise
+
+
+def _check_space_for_kafka(swap: Swap) -> None:
+    """Refuses a target that is too small for the copy. A real hand-back finds that out by writing it."""
+    needed = read_consistently(swap.source, partial(_size_in_kafka_format, swap.source)) + _SMALL_FILES_BYTES
+    free = _FILES.free_bytes(next(path for path in (swap.target, *swap.target.parents) if path.exists()))
+    if free < needed and not swap.has_partial_copy():  # its space would count as used
+        raise Refused(
+            "There is not enough space for the copy of the log.",
+            where=str(swap.target),
+            why=f"it needs {-(-needed // _MIB)} MiB, and {free // _MIB} MiB are free",
+            remedy="free some space, or give --into a new directory on another volume",
+        )
+
+
+def _size_in_kafka_format(directory: Path) -> int:
+    """Converts the newest snapshot and the later log, and returns their size in bytes."""
+    state, files = _read_state(directory, is_kafka=False), LogFiles.at(directory)
+    size = sum(len(in_kafka_format(batch)) for batch in _log_batches(files, state))
+    if state.snapshot_id.offset > 0:
+        size += sum(map(len, snapshot_in_kafka_format(files.snapshot_batches(state.snapshot_id))))
+    return size
 
 
 # --- writing

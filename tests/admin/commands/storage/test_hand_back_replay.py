@@ -146,6 +146,7 @@ def test_a_record_of_a_later_release_cannot_be_converted(tmp_path, monkeypatch):
         return records(batch)
 
     monkeypatch.setattr(RecordBatch, "records", without_the_last)
+    assert "the release that wrote it" in host.hand_back("--dry-run").err
     assert "the release that wrote it" in host.hand_back().err
     monkeypatch.undo()
     host.open_quorate().close()

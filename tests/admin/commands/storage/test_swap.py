@@ -170,6 +170,29 @@ def test_only_a_dry_run_works_while_the_controller_runs(host):
         run().checked()
 
 
+def test_a_dry_run_of_hand_back_needs_space_for_the_converted_log(host, monkeypatch, tmp_path):
+    twin = Host(tmp_path / "twin")
+    for voter in (host, twin):
+        voter.swap(TAKE_OVER)
+    twin.hand_back().checked()
+    (snapshot,), (segment,) = twin.partition.glob("*.checkpoint"), twin.partition.glob("*.log")
+    needed = snapshot.stat().st_size + segment.stat().st_size + 2**20
+
+    monkeypatch.setattr(RealFiles, "free_bytes", lambda *_: needed)
+    host.hand_back("--dry-run").checked()
+    monkeypatch.setattr(RealFiles, "free_bytes", lambda *_: needed - 1)
+    assert_refused(host, lambda: host.hand_back("--dry-run"), "it needs 2 MiB, and 1 MiB are free")
+    host.hand_back().checked()
+
+
+def test_a_dry_run_of_hand_back_accepts_a_target_that_does_not_exist_yet(host):
+    host.swap(TAKE_OVER)
+    host.kafka = host.disk / "new" / "kafka"
+
+    assert "Would move" in host.hand_back("--dry-run").checked().out
+    assert not host.kafka.parent.exists()
+
+
 def test_kafkas_lock_is_held_even_after_a_reader_has_closed_the_file(host):
     def try_to_lock(_):
         kraft_log.running_on(host.kafka)
