@@ -5,7 +5,11 @@ from collections import Counter
 import pytest
 
 from quorate.lab.sim.kinds import KINDS
+from quorate.lab.sim.mixed.network import MixedNetwork
+from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.world import World
+from quorate.raft.core.effects import SendRequest
+from quorate.raft.core.messages import VoteRequest
 from tests.rigs.sizes import size
 
 
@@ -20,3 +24,23 @@ def test_a_mixed_quorum_stays_safe_and_harms_no_node_of_kafka() -> None:
 
     assert marks["observer gets uncommitted records"] > 0
     assert marks["lasting fault: leader_dies"] > 0
+
+
+@pytest.mark.slow
+def test_a_removed_kafka_voter_without_pre_vote_starts_no_election(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise it raises its epoch forever, once the only voter in its log has been removed too."""
+    request, are_pre_votes = MixedNetwork.request, set()
+
+    def record(network: MixedNetwork, source: SimNode, message: SendRequest) -> None:
+        is_removed = source.is_kafka and not source.core.is_voter and not source.is_voter
+        if is_removed and isinstance(message.request, VoteRequest):
+            are_pre_votes.add(message.request.pre_vote)
+        request(network, source, message)
+
+    monkeypatch.setattr(MixedNetwork, "request", record)
+    seed = 600290027
+    outcome = World(seed, KINDS["mixed"](seed)).run()
+
+    assert outcome.violation is None
+    assert are_pre_votes, "no removed voter times out any more: look for another seed"
+    assert all(are_pre_votes)

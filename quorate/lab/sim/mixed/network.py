@@ -68,10 +68,10 @@ class MixedNetwork(Network):
     def request(self, source: "SimNode", message: SendRequest) -> None:
         request = message.request
         if _is_pre_vote(request) and _lacks_pre_vote(source):
-            # Such a node becomes a candidate without a pre-vote. To simulate that, every pre-vote is granted
-            # locally.
-            granted = messages.VoteResponse(leader=LeaderAndEpoch(source.core.election.epoch), granted=True)
-            source.replica.after(0, partial(source.deliver, ResponseReceived(message.correlation, granted)))
+            # Such a node becomes a candidate without a pre-vote. To simulate that, it gets a local response.
+            leader = LeaderAndEpoch(source.core.election.epoch)
+            response = messages.VoteResponse(leader=leader, granted=not _is_removed(source))
+            source.replica.after(0, partial(source.deliver, ResponseReceived(message.correlation, response)))
             return
         target = self.nodes.get(message.peer.endpoint.port)
         if source.is_kafka or (target is not None and target.is_kafka):
@@ -149,6 +149,15 @@ def _is_pre_vote(request: Request) -> bool:
 
 def _lacks_pre_vote(node: "SimNode") -> bool:
     return node.is_kafka and not node.options.kafka_has_pre_vote
+
+
+def _is_removed(node: "SimNode") -> bool:
+    """Whether the node is a voter neither in its own log nor in the committed log.
+
+    Kafka never stands for election once its log has its removal. The Quorate core that imitates it does, until it
+    learns of the commit (`is_electable`). The imitation keeps that only while the quorum may need it to elect a leader.
+    """
+    return not node.core.is_voter and not node.is_voter
 
 
 def _without_quorate_fields(message: _Message) -> _Message:
