@@ -171,6 +171,15 @@ def test_a_successor_must_wait_for_records_and_have_all_of_them():
     assert rig.role == "leader"
 
 
+def test_a_parked_fetch_below_the_end_of_the_log_makes_no_successor():
+    rig = leader()
+    rig.fetch(3)
+    rig.core.role.progress[KEYS[3]].end_offset -= 1
+    handover.on_fitness_changed(rig.core, PREFERS_3, rig.now_ms)
+
+    assert rig.role == "leader"
+
+
 @pytest.mark.parametrize("obstacle", ["disk_low", "flush_overdue", "undialable", "lag"])
 @pytest.mark.parametrize(("fitness", "role"), [(Fitness.YIELDING, "leader"), (Fitness.UNFIT, "resigned")])
 def test_only_an_unfit_leader_hands_over_at_a_risk(obstacle, fitness, role):
@@ -255,6 +264,15 @@ def test_a_stalled_leader_resigns_only_for_a_majority_that_has_flushed_more(ahea
     for voter_id in (2, 3):
         rig.fetch(voter_id, offset=flushed_end + (voter_id in ahead))
     rig.step(TimePassed(), later_ms - 1_500)
+
+    assert rig.role == role
+
+
+@pytest.mark.parametrize(("unknown", "role"), [("end_offset", "resigned"), ("last_fetch_ms", "leader")])
+def test_a_full_leader_counts_a_voter_that_has_fetched_even_if_its_offset_is_unknown(unknown, role):
+    rig = leader()
+    setattr(rig.core.role.progress[KEYS[2]], unknown, None)
+    rig.step(FULL)
 
     assert rig.role == role
 

@@ -101,6 +101,28 @@ def test_a_leader_ends_the_drain_as_soon_as_the_target_becomes_unfit():
     assert (rig.role, is_draining(rig.core, rig.now_ms)) == ("leader", False)
 
 
+def test_a_leader_that_has_resigned_for_the_target_does_not_report_a_failure():
+    rig = leader()
+    request(rig, 3)
+    rig.fetch(3)
+    notes = [*rig.last.notes, *rig.step(TimePassed(), 1).notes]
+
+    assert rig.role == "resigned"
+    assert not [note for note in notes if "gives up moving" in note]
+
+
+def test_a_leader_that_is_removed_during_a_move_does_not_count_for_the_majority():
+    rig = leader()
+    rig.now_ms += FETCH_TIMEOUT_MS - 100
+    rig.fetch(3)
+    rig.propose()
+    request(rig, 3)
+    rig.receive(RemoveVoterRequest(voter=KEYS[1]))
+    rig.step(TimePassed(), 100)
+
+    assert any(note.endswith("controller 3 would have no healthy majority") for note in rig.last.notes)
+
+
 def test_no_automatic_handover_overtakes_a_move():
     rig = leader()
     request(rig, 3)
