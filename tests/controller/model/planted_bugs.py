@@ -125,7 +125,7 @@ SICK_BROKER_BUGS = {
     "a replacement removes the old leader from the ISR": Bug(
         alter_partition._replace_leader, "Target(leader=", "Target(isr=followers, leader=", 2
     ),
-    "the leadership never returns": Bug(alter_partition._return_leadership, "if is_too_small", "if False", 4),
+    "the leadership never returns": Bug(alter_partition._return_leadership, "if is_too_small", "if False", 8),
     "the leadership returns again and again": Bug(
         replaced_leaders.ReplacedLeaders.add,
         "id, is_return=True",
@@ -133,19 +133,19 @@ SICK_BROKER_BUGS = {
         4,
     ),
     "a broker that was passed over is dropped": Bug(
-        replaced_leaders.ReplacedLeaders.passed_over, "return passed_over", "return []", 60
+        replaced_leaders.ReplacedLeaders.passed_over, "return passed_over", "return []", 239
     ),
     "a replaced broker gets leaderships that it would not have had": Bug(
         replaced_leaders.ReplacedLeaders.passed_over,
         "broker.usual_leaders.get(key, None if old is None else old.leader) != partition.leader",
         "True",
-        61,
+        21,
     ),
     "a stuck successor stays the leader": Bug(
-        stuck_successors.undo_replacement, "< replacement.offset", "< -1", 0
+        stuck_successors.undo_replacement, "< replacement.offset", "< -1", 4
     ),
     "a replaced broker leaves before its successor has taken over": Bug(
-        sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 0
+        sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 4
     ),
     "a failover elects a replaced broker": Bug(
         context.Context.leads_last.fget, " | self.replaced_brokers", "", 9

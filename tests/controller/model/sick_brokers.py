@@ -91,7 +91,9 @@ def drop_followers(history) -> None:
         if not deployment.silent_brokers():
             _drop_once(history, replaced)
         if not deployment.silent_brokers():
+            before = deployment.cluster.copy()
             catch_up(deployment)
+            replaced |= _passed_over(before, deployment.cluster)
     history.set_config(ALL_TOPICS, REPLACE, None)
     with deployment.turbulence():
         deployment.is_turbulent = (
@@ -100,6 +102,18 @@ def drop_followers(history) -> None:
         for broker_id in sorted(deployment.cluster.replaced):
             _check_balancing_avoids(history, broker_id)
     forget_replacements(deployment)
+
+
+def _passed_over(before: Cluster, after: Cluster) -> dict[str, int]:
+    """Returns the replaced brokers that the end of a reassignment would have elected, by partition."""
+    passed_over = {}
+    for key, partition in after.partitions.items():
+        if partition.leader != before.partitions[key].leader:
+            earlier = partition.replicas[: partition.replicas.index(partition.leader)]
+            for id in earlier:
+                if id in after.replaced and id in partition.isr:
+                    passed_over.setdefault(partition.name, id)
+    return passed_over
 
 
 def forget_replacements(deployment: Deployment) -> None:
