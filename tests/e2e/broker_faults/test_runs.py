@@ -68,3 +68,18 @@ def test_replacement_that_shrinks_the_isr_loses_messages(tmp_path: pathlib.Path)
 
     assert code == 1, output
     assert re.search(r"acknowledged messages are lost: .*orders-", output), output
+
+
+@pytest.mark.full
+def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_path: pathlib.Path) -> None:
+    """The partitions that the hung brokers have led lose messages under Kafka's controllers too."""
+    schedule = draw(5656)
+    faults = "hung-disk 1 3 at 0-25 s; sigkill 2 at 11-21 s; power-loss 1 3 at 19-25 s"
+    assert round_text(schedule.rounds[0]) == faults
+
+    _, output, result = run_suite(tmp_path, "--seed", schedule.seed)
+
+    assert result.error is None, output
+    assert "undone replacement" in result.rounds[0].rules, output
+    led = [f"orders-{index}" for index, replicas in enumerate(schedule.replicas) if replicas[0] == 2]
+    assert not [problem for problem in result.problems for partition in led if partition in problem], output
