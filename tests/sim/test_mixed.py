@@ -44,3 +44,11 @@ def test_a_removed_kafka_voter_without_pre_vote_starts_no_election(monkeypatch: 
     assert outcome.violation is None
     assert are_pre_votes, "no removed voter times out any more: look for another seed"
     assert all(are_pre_votes)
+
+
+@pytest.mark.slow
+def test_a_quorum_is_not_mixed_once_its_only_kafka_voter_has_lost_its_disk() -> None:
+    """The node returns as a Quorate controller, and brokers are fenced while its old directory is still a voter."""
+    seed = 77531057
+
+    assert World(seed, KINDS["mixed"](seed)).run().violation is None

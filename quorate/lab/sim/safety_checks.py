@@ -180,7 +180,8 @@ class RaftInvariants:
         self._epoch_at[batch.end_offset] = batch.epoch
         if self.images is not None:
             self.images.on_extended(batch)
-            if self._is_static or not self.kafka_replicas.isdisjoint(self.members.voters):
+            electable = self.members.voters - self.members.lost
+            if self._is_static or not self.kafka_replicas.isdisjoint(electable):
                 check_nothing_is_left_to_repair(self.images.image)
 
     def _possible_voter_sets(self, node: "SimNode", batch: RecordBatch) -> Iterator[Voters]:
