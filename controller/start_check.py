@@ -6,13 +6,13 @@ then fails.
 
 import os
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import attrs
 import structlog
 
 from quorate.controller.audit.file import check_audit_path
-from quorate.controller.config import ControllerConfig
+from quorate.controller.config import JMX_RULES_KEY, ControllerConfig
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
 from quorate.controller.policy_loading import load_policies
@@ -27,6 +27,9 @@ from quorate.server.node_certificates import NodeCertificates
 from quorate.server.service_manager import check_writable
 from quorate.zookeeper.client.tls_settings import tls_settings
 
+if TYPE_CHECKING:
+    from quorate.controller.jmx.rule_file import RuleFile
+
 _MIB: Final = 2**20
 
 _log = structlog.get_logger("controller")
@@ -39,6 +42,8 @@ class StartCheck:
     policies: Policies
     authorizer: AuthorizerHook | None
     certificates: NodeCertificates
+    jmx_rules: "RuleFile | None"
+    warnings: list[str]
     audit_error: StorageRefused | None
     directory_error: StorageFailed | None
     """Why this user cannot write or create the metadata directory."""
@@ -62,6 +67,8 @@ class StartCheck:
             raise self.audit_error
         if self.directory_error is not None and os.path.isdir(config.metadata_log_dir):
             raise self.directory_error
+        for warning in self.warnings:
+            _log.warning(warning, node=config.node_id)
         if self.directory_error is None and (shortage := self.shortage()):
             _log.warning(f"the metadata disk is short of space: {shortage}", node=config.node_id)
 
@@ -76,6 +83,7 @@ def check_start(config: ControllerConfig) -> StartCheck:
     authorizer = load_custom_authorizer(config)
     to_zookeeper = tls_settings(config.zookeeper) if config.migration_enabled else None
     certificates = NodeCertificates(config, zookeeper=to_zookeeper)
+    jmx_rules, warnings = _load_jmx_rules(config)
     if config.auto_join:
         check_voter_authentication(config)
     directory, log, problem, free_bytes = config.metadata_log_dir.absolute(), LogConfig(), None, 0
@@ -91,12 +99,28 @@ def check_start(config: ControllerConfig) -> StartCheck:
         policies=policies,
         authorizer=authorizer,
         certificates=certificates,
+        jmx_rules=jmx_rules,
+        warnings=warnings,
         audit_error=_audit_error(config.audit_log_file, directory),
         directory_error=problem,
         free_bytes=free_bytes,
         needed_bytes=config.free_space_floor_bytes
         + (0 if has_log else log.preallocate_bytes + log.reserve_bytes),
     )
+
+
+def _load_jmx_rules(config: ControllerConfig) -> tuple["RuleFile | None", list[str]]:
+    if config.jmx_rule_file is None:
+        return None, []
+    from quorate.controller.jmx.rule_file import read_rule_file  # only this setting needs YAML
+
+    rules = read_rule_file(config.jmx_rule_file)
+    if config.metrics_listener is None:
+        return None, [*rules.warnings, f"{JMX_RULES_KEY} has no effect without quorate.metrics.listener"]
+    if rules.is_protected:
+        unprotected = f"{config.jmx_rule_file}: httpServer is ignored: /metrics has neither TLS nor passwords"
+        return rules, [*rules.warnings, unprotected]
+    return rules, rules.warnings
 
 
 def _audit_error(path: Path | None, directory: Path) -> StorageRefused | None:

@@ -83,6 +83,20 @@ def test_kafka_opts_name_the_jaas_file_and_the_kerberos_configuration(container,
     assert "KAFKA_OPTS" not in capsys.readouterr().err
 
 
+def test_a_jmx_exporter_only_gets_advice(container, capsys) -> None:
+    variables = KAFKA | {
+        "KAFKA_OPTS": "-javaagent:/jmx_prometheus_javaagent.jar=7071:/rules.yml",
+        "QUORATE_METRICS_LISTENER": "0.0.0.0:9464",
+    }
+    config = container.load(variables)
+    assert (config.metrics_listener.port, config.jmx_rule_file) == (9464, None)
+    assert "QUORATE_METRICS_JMX_EXPORTER_CONFIG=/rules.yml" in capsys.readouterr().err
+
+    config = container.load(variables | {"QUORATE_METRICS_JMX_EXPORTER_CONFIG": "/rules.yml"})
+    assert config.jmx_rule_file == Path("/rules.yml")
+    assert "JMX" not in capsys.readouterr().err
+
+
 def test_underscores_follow_the_rule_of_kafkas_image() -> None:
     assert key_of("KAFKA_A_B__C___D____E") == "a.b_c-d-.e"
 

@@ -25,6 +25,7 @@ from quorate.admin.container.earlier_data import (
 from quorate.admin.container.kafka_variables import controller_settings, kafka_variables
 from quorate.admin.container.variables import plain_value, rejected
 from quorate.admin.errors import Refused
+from quorate.admin.mixed_quorum.jmx_agent import container_advice
 from quorate.metadata.files import failing_storage
 from quorate.metadata.system import mount_point
 from quorate.server.config import files, jaas_file
@@ -127,6 +128,8 @@ def _configure_controller(root: Path, args: Sequence[str]) -> None:
         successor_directory=lambda directory, node_id: _successor_directory(directory, node_id, args),
     )
     files.substitute(root / CONTROLLER_FILE, settings)
+    if not _SWAP_COMMANDS.isdisjoint(args):
+        warn(container_advice(os.environ, settings.texts))
 
 
 def _successor_directory(configured: str, node_id: str, args: Sequence[str]) -> str | None:

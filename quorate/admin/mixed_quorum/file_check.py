@@ -144,7 +144,7 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
             config=config,
             start=start,
             client_security=start.certificates.client_security(),
-            warnings=tuple(map(str, warnings)),
+            warnings=(*map(str, warnings), *start.warnings),
             settings=settings,
             certificate_findings=(
                 *_certificate_findings(start.certificates, settings),

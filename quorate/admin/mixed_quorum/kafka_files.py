@@ -10,6 +10,7 @@ import attrs
 
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.metadata_logs import kraft_log
+from quorate.admin.mixed_quorum.jmx_agent import monitoring_settings
 from quorate.admin.mixed_quorum.new_directory import choose_directory
 from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.admin.text.wording import printable
@@ -142,6 +143,7 @@ class WrittenFile:
     directory: pathlib.Path
     lacks_host: bool
     """Whether a listener has no advertised host, so that the controller would use its machine's name."""
+    monitoring_warnings: Sequence[str]
 
     def document(self) -> dict[str, Any]:
         return {
@@ -223,10 +225,15 @@ def write_from(
     """
     overrides = _identity_settings(kafka, path, location)
     overrides |= _equivalent_keys(kafka)
+    replaces_node = location.node_id in (None, kafka.node_id)
+    monitoring, monitoring_warnings = monitoring_settings(
+        os.environ, kafka.written, replaces_node=replaces_node, moves=bool(location.addresses)
+    )
+    overrides |= monitoring
     if accepted:
         overrides[ACCEPTED] = ",".join(accepted)
     dropped = {key: why for key, why in _REPLACED_BECAUSE.items() if key in kafka.written}
-    if location.node_id in (None, kafka.node_id) and location.is_static:
+    if replaces_node and location.is_static:
         dropped.pop(_VOTERS, None)
     if "advertised.listeners" in kafka.written and "advertised.listeners" not in overrides:
         dropped["advertised.listeners"] = "listeners has the controller's address"
@@ -249,6 +256,7 @@ def write_from(
         changed=changed,
         dropped=dict(sorted(dropped.items())),
         directory=pathlib.Path(overrides[_DIRECTORY]),
+        monitoring_warnings=monitoring_warnings,
         lacks_host=not location.addresses and any(map(_lacks_host, _advertised(kafka, location))),
     )
 

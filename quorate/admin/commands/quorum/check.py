@@ -182,6 +182,7 @@ def _write(
 def _assumption_warnings(
     kafka: KafkaFile, written: WrittenFile, location: ControllerLocation
 ) -> Iterator[str]:
+    yield from map(printable, written.monitoring_warnings)
     if written.lacks_host:
         yield (
             f"neither the Kafka configuration nor the quorum has the host of controller {kafka.node_id}, so it "
