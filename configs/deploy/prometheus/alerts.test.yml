@@ -786,3 +786,50 @@ tests:
               fix: Free space on that disk, or move the audit log to a faster one. A line with a `dropped` field marks the gap.
               guide: docs/audit-log.md#a-slow-or-full-disk
               runbook_url: docs/alerts.md#quorateauditlinesdropped
+
+  # At minute 10, each job loses its Quorate controller, except that the one of quorate-leaderless loses its leader.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate-trial", instance="a"}', values: 1x9 0x19}
+      - {series: 'quorate_controller_kafka_voters{job="quorate-trial", instance="a"}', values: 2x9 stale}
+      - {series: 'quorate_quorum_voters{job="quorate-trial", instance="a"}', values: 3x9 stale}
+      - {series: 'quorate_controller_follows_kafka{job="quorate-trial", instance="a"}', values: 1x9 stale}
+      - {series: 'quorate_controller_active{job="quorate-trial", instance="a"}', values: 0x9 stale}
+      - {series: 'up{job="quorate-led", instance="a"}', values: 1x9 0x19}
+      - {series: 'quorate_controller_kafka_voters{job="quorate-led", instance="a"}', values: 2x9 stale}
+      - {series: 'quorate_quorum_voters{job="quorate-led", instance="a"}', values: 3x9 stale}
+      - {series: 'quorate_controller_follows_kafka{job="quorate-led", instance="a"}', values: 0x9 stale}
+      - {series: 'quorate_controller_active{job="quorate-led", instance="a"}', values: 1x9 stale}
+      - {series: 'up{job="quorate-standby", instance="a"}', values: 1x9 0x19}
+      - {series: 'quorate_controller_kafka_voters{job="quorate-standby", instance="a"}', values: 0x9 stale}
+      - {series: 'quorate_quorum_voters{job="quorate-standby", instance="a"}', values: 0x9 stale}
+      - {series: 'quorate_controller_follows_kafka{job="quorate-standby", instance="a"}', values: 1x9 stale}
+      - {series: 'quorate_controller_active{job="quorate-standby", instance="a"}', values: 0x9 stale}
+      - {series: 'up{job="quorate-majority", instance="a"}', values: 1x9 0x19}
+      - {series: 'quorate_controller_kafka_voters{job="quorate-majority", instance="a"}', values: 1x9 stale}
+      - {series: 'quorate_quorum_voters{job="quorate-majority", instance="a"}', values: 3x9 stale}
+      - {series: 'quorate_controller_follows_kafka{job="quorate-majority", instance="a"}', values: 1x9 stale}
+      - {series: 'quorate_controller_active{job="quorate-majority", instance="a"}', values: 0x9 stale}
+      - {series: 'up{job="quorate-pod", instance="a"}', values: 1x9 stale}
+      - {series: 'quorate_controller_kafka_voters{job="quorate-pod", instance="a"}', values: 2x9 stale}
+      - {series: 'quorate_quorum_voters{job="quorate-pod", instance="a"}', values: 3x9 stale}
+      - {series: 'quorate_controller_follows_kafka{job="quorate-pod", instance="a"}', values: 1x9 stale}
+      - {series: 'quorate_controller_active{job="quorate-pod", instance="a"}', values: 0x9 stale}
+      - {series: 'up{job="quorate-leaderless", instance="a"}', values: 1x29}
+      - {series: 'quorate_controller_kafka_voters{job="quorate-leaderless", instance="a"}', values: 2x29}
+      - {series: 'quorate_quorum_voters{job="quorate-leaderless", instance="a"}', values: 3x29}
+      - {series: 'quorate_controller_follows_kafka{job="quorate-leaderless", instance="a"}', values: 1x9 0x19}
+      - {series: 'quorate_controller_active{job="quorate-leaderless", instance="a"}', values: 0x29}
+    alert_rule_test:
+      - {alertname: QuorateNoTargets, eval_time: 28m, exp_alerts: []}
+      - alertname: QuorateNoActiveController
+        eval_time: 28m
+        exp_alerts:
+          - {exp_labels: {job: quorate-majority, severity: critical}, exp_annotations: *NoActiveController}
+          - {exp_labels: {job: quorate-leaderless, severity: critical}, exp_annotations: *NoActiveController}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"QuorateNodeDown|QuorateVoterWithoutTarget", severity="warning"})
+        eval_time: 28m
+        exp_samples:
+          - {labels: '{alertname="QuorateNodeDown"}', value: 4}
+          - {labels: '{alertname="QuorateVoterWithoutTarget"}', value: 1}

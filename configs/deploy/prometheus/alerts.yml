@@ -15,10 +15,12 @@ groups:
           runbook_url: docs/alerts.md#quoratenodedown
 
       # With discovery by DNS, a pod without an address has no `up` series. One cluster of several is missed for a day.
+      # If Kafka has the majority of the voters, QuorateVoterWithoutTarget warns instead.
       - alert: QuorateNoTargets
         expr: |
-          (count by (job) (last_over_time(up{job=~"quorate.*"}[1d])) unless count by (job) (up{job=~"quorate.*"}))
-          or on () absent(up{job=~"quorate.*"})
+          ((count by (job) (last_over_time(up{job=~"quorate.*"}[1d])) unless count by (job) (up{job=~"quorate.*"}))
+           or on () absent(up{job=~"quorate.*"}))
+          unless min by (job) (last_over_time(quorate_controller_kafka_voters[1d]) / last_over_time(quorate_quorum_voters[1d])) > 0.5
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -37,6 +39,8 @@ groups:
             and on (job, instance) (quorate_controller_active == 1 or quorate_controller_follows_kafka == 1 or quorate_zookeeper_leader == 1)
           )
           > sum by (job) (quorate_quorum_voter) + sum by (job) (up{job=~"quorate.*"} == bool 0)
+          or (min by (job) (last_over_time(quorate_controller_kafka_voters[1d]) / last_over_time(quorate_quorum_voters[1d])) > 0.5
+              unless on (job) up)
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -49,6 +53,7 @@ groups:
           runbook_url: docs/alerts.md#quoratevoterwithouttarget
 
       # A controller that follows a growing log has a leader, which may be one of Kafka's controllers.
+      # If no controller responds, but Kafka had the majority or led a standby, only QuorateNodeDown fires, for a week.
       - alert: QuorateNoActiveController
         expr: |
           count by (job) (up{job=~"quorate.*", job!~"quorate-ensemble.*"})
@@ -58,6 +63,15 @@ groups:
             quorate_controller_active == 0
             and on (job, instance) quorate_quorum_role{quorate_quorum_role="follower"} == 1
             and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0
+          )
+          unless on (job) (
+            (last_over_time(quorate_controller_kafka_voters[7d]) > 0 or last_over_time(quorate_controller_follows_kafka[7d]) == 1)
+            and on (job, instance) up
+            unless on (job) quorate_controller_active
+            unless on (job) (
+              last_over_time(quorate_controller_kafka_voters[7d]) / last_over_time(quorate_quorum_voters[7d]) <= 0.5
+              and on (job, instance) up
+            )
           )
         for: 1m
         labels: {severity: critical}
