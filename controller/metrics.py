@@ -1,4 +1,4 @@
-"""The metrics of a controller, besides those of every node (pure). Kafka's names are those of `KafkaController`.
+"""The metrics of a controller, besides those of every node (pure).
 
 There is a metric for every field of `Counters`; a test checks it.
 """
@@ -10,13 +10,14 @@ from typing import Final
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.early_fencing.availability import Availability
+from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.image import MetadataImage
 from quorate.server.metrics.families import Family, Sample, counter, gauge
+from quorate.server.metrics.image_metrics import broker_state
 
-ACTIVE: Final = gauge(
-    "controller_active",
-    "1 on the active controller, 0 on the other controllers.",
-    kafka="ActiveControllerCount",
-)
+MAX_BROKER_SERIES: Final = 2_000
+
+ACTIVE: Final = gauge("controller_active", "1 on the active controller, 0 on the other controllers.")
 QUEUE: Final = gauge(
     "controller_queue_length", "Requests in the event queue; 0 unless this controller is active."
 )
@@ -29,22 +30,27 @@ EARLY_FENCING: Final = gauge(
     labels=("state",),
 )
 GUARDRAILS: Final = gauge("controller_guardrails", "Valid guardrails that are set.")
+BROKER_STATE: Final = gauge(
+    "controller_broker_state",
+    "1 for the state of each registered broker: active, fenced or controlled_shutdown. "
+    f"Lists at most {MAX_BROKER_SERIES:,} brokers, the active ones last.",
+    labels=("broker", "state"),
+)
+HEARTBEAT_AGE: Final = gauge(
+    "controller_broker_heartbeat_age_seconds",
+    "Time since each of those brokers sent a heartbeat or registered, or else since this controller became active. "
+    "Only at the active controller.",
+    unit="seconds",
+    labels=("broker",),
+)
 
 COUNTERS: Final[Mapping[str, Family]] = {
-    "operations_started": counter(
-        "controller_operations_started",
-        "Requests and tasks processed.",
-        kafka="EventQueueOperationsStartedCount",
-    ),
+    "operations_started": counter("controller_operations_started", "Requests and tasks processed."),
     "operations_timed_out": counter(
-        "controller_operations_timed_out",
-        "Requests that timed out in the queue.",
-        kafka="EventQueueOperationsTimedOutCount",
+        "controller_operations_timed_out", "Requests that timed out in the queue."
     ),
     "heartbeats_timed_out": counter(
-        "controller_heartbeats_timed_out",
-        "Heartbeats that timed out in the queue: a sign of overload.",
-        kafka="TimedOutBrokerHeartbeatCount",
+        "controller_heartbeats_timed_out", "Heartbeats that timed out in the queue: a sign of overload."
     ),
     "heartbeats_without_records": counter(
         "controller_heartbeats_answered_at_once",
@@ -58,18 +64,10 @@ COUNTERS: Final[Mapping[str, Family]] = {
         "controller_guardrail_refusals",
         "Changes of a topic, partition or broker that a guardrail refused, without dry runs.",
     ),
-    "faults": counter(
-        "controller_faults",
-        "Unexpected errors; any value above 0 is a bug.",
-        kafka="MetadataErrorCount",
-    ),
+    "faults": counter("controller_faults", "Unexpected errors; any value above 0 is a bug."),
     "records_appended": counter("controller_records_appended", "Records that this controller appended."),
     "batches_appended": counter("controller_batches_appended", "Batches that this controller appended."),
-    "times_active": counter(
-        "controller_times_active",
-        "How often this node became the active controller.",
-        kafka="NewActiveControllersCount",
-    ),
+    "times_active": counter("controller_times_active", "How often this node became the active controller."),
     "sessions_expired": counter(
         "controller_sessions_expired", "Brokers fenced because their session expired."
     ),
@@ -91,7 +89,6 @@ COUNTERS: Final[Mapping[str, Family]] = {
     "unclean_elections": counter(
         "controller_unclean_elections",
         "Committed unclean leader elections, which may lose messages. Every controller counts each one.",
-        kafka="UncleanLeaderElectionsPerSec",
     ),
     "min_isr_lowered": counter(
         "controller_min_isr_lowered",
@@ -111,6 +108,28 @@ def controller_samples(active: ActiveController) -> Iterator[Sample]:
         if state is not Availability.SMALL_ISR:
             yield EARLY_FENCING.of(brokers[state], state.value)
     yield from _counter_samples(active.counters)
+
+
+def listed_brokers(image: MetadataImage) -> list[BrokerRegistration]:
+    """Returns the brokers that get series of their own."""
+    brokers = sorted(image.cluster.brokers.values(), key=lambda broker: (broker.is_active, broker.id))
+    return brokers[:MAX_BROKER_SERIES]
+
+
+def heartbeat_ages_ms(active: ActiveController, now_ms: int) -> dict[int, int]:
+    sessions = active.sessions
+    if sessions is None:
+        return {}
+    brokers = listed_brokers(active.committed_image)
+    ages = {broker.id: sessions.heartbeat_age_ms(broker.id, now_ms) for broker in brokers}
+    return {broker_id: age_ms for broker_id, age_ms in ages.items() if age_ms is not None}
+
+
+def broker_samples(active: ActiveController, now_ms: int) -> Iterator[Sample]:
+    for broker in listed_brokers(active.committed_image):
+        yield BROKER_STATE.of(1, str(broker.id), broker_state(broker))
+    for broker_id, age_ms in heartbeat_ages_ms(active, now_ms).items():
+        yield HEARTBEAT_AGE.of(age_ms / 1000, str(broker_id))
 
 
 def active_controller_samples(*, holds: bool, queue_length: int, counters: Counters) -> Iterator[Sample]:

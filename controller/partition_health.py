@@ -26,14 +26,11 @@ from quorate.metadata.slices import in_slices
 from quorate.metadata.steps import Steps
 from quorate.server.metrics.families import Sample, gauge
 
-OFFLINE: Final = gauge(
-    "controller_offline_partitions", "Partitions without a leader.", kafka="OfflinePartitionsCount"
-)
+OFFLINE: Final = gauge("controller_offline_partitions", "Partitions without a leader.")
 NOT_PREFERRED: Final = gauge(
     "controller_not_preferred_leaders",
     "Partitions whose leader is not their first replica; this includes partitions without a leader. Brokers that "
     "are marked leads.last count as the last replicas, and the value is then as old as the ISR counts.",
-    kafka="PreferredReplicaImbalanceCount",
 )
 AGE: Final = gauge(
     "controller_partition_count_age_seconds",

@@ -385,10 +385,11 @@ class ControllerServer:
             self._note_clashing_controller(call.request.controller_id)
         is_heartbeat = type(call.request) is brokers.BrokerHeartbeatRequest
         wait_ms = _HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_ms(call.request)
+        received_ms = self._node.now_ms()
         pending = PendingRequest(
             call.request,
             call,
-            self._node.now_ms() + wait_ms,
+            received_ms + wait_ms,
             call.api_version,
             call.principal,
             call.by_token,
@@ -400,6 +401,7 @@ class ControllerServer:
             self._observers,
             len(call.frame),
             call.elements,
+            received_ms,
         )
         self._machine.submit(pending)
 

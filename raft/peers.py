@@ -31,6 +31,7 @@ from quorate.network.connection import (
     Connection,
     Failure,
     FailureKind,
+    Traffic,
     connect,
 )
 from quorate.network.link_pool import LinkPool
@@ -110,6 +111,7 @@ class PeerLinks:
         remedies: Remedies = FOR_KRAFT_NODES,
     ) -> None:
         """Creates the links. Without the `kafka` dialect, the node sends nothing to Kafka controllers."""
+        self.traffic = Traffic()
         self._kafka = kafka
         self._remedies = remedies
         self._node_id = node_id
@@ -189,7 +191,9 @@ class PeerLinks:
                 return None
             return _wrong_replica(endpoint, replica, actual, self._remedies)
 
-        return await self.open(endpoint, check, timeout_ms)
+        opened = await self.open(endpoint, check, timeout_ms)
+        opened.traffic = self.traffic
+        return opened
 
     def _is_another_log(self, connection: Connection) -> bool:
         """Whether the peer belongs to another cluster or recovery. It then rejects requests by their quorum name."""

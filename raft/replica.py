@@ -59,6 +59,7 @@ from quorate.raft.state_machine import StateMachine
 from quorate.raft.status.metrics import ReplicaMetrics, replica_metrics
 from quorate.raft.status.quorum import QuorumStatus, live_observers, quorum_status
 from quorate.raft.status.readiness import is_left_behind, readiness_checks
+from quorate.raft.status.timings import ReplicaTimings
 
 Respond = Callable[[Response | None], None]
 """A callback for the response to a received request. It gets None if the request has another cluster id."""
@@ -122,6 +123,10 @@ class Replica(ABC):
         self._confirmed: list[tuple[Offset, Callable[[bool], None]]] = []  # wait until this offset is applied
         self._reported_leader = LeaderAndEpoch(Epoch(-1))
         self._has_reported_halt = False
+        self._last_led_epoch = Epoch(-1)
+        self.leader_changes = 0
+        self.timings: ReplicaTimings | None = None
+        """Set by a node whose metrics report them."""
         self.active_epoch: Epoch | None = None
         """The epoch in which this replica leads and its state machine is active; None if it is not."""
 
@@ -207,7 +212,11 @@ class Replica(ABC):
             request = event.request
             if isinstance(request, FetchRequest) and request.last_append_ms and self._core.leads:
                 event = attrs.evolve(event, own_append_ms=self.append_time_before(request.offset))
-        self._execute(effect_steps(self._core.step(event, self.now_ms()), self))
+        now = self.now_ms()
+        effects = self._core.step(event, now)
+        if self.timings is not None:
+            self.timings.observe(self._core.role.name, effects, now)
+        self._execute(effect_steps(effects, self))
 
     def _execute(self, steps: Steps) -> None:
         """Executes the effects of a step in order. `steps` yields those that wait for the disk, and runs the others.
@@ -255,6 +264,9 @@ class Replica(ABC):
             self._reported_leader = leader
             if (leader.epoch, leader.leader_id) != (reported.epoch, reported.leader_id):
                 self.active_epoch = None  # otherwise only the leader's endpoint has changed
+            if leader.leader_id is not None and leader.epoch != self._last_led_epoch:
+                self._last_led_epoch = leader.epoch
+                self.leader_changes += 1
             self._machine.on_leader_change(leader)
 
     def _become_active_if_current(self) -> None:

@@ -34,6 +34,7 @@ from quorate.controller.engine.activation import is_new
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.early_fencing.availability import Availability
 from quorate.controller.engine.early_fencing.detector import CrashDetector
+from quorate.controller.engine.event_times import EventTimes
 from quorate.controller.engine.events import (
     NOTHING,
     BecameActive,
@@ -115,6 +116,8 @@ class ActiveController:
         self._limits = limits
         self._policies = policies
         self.counters = Counters()
+        self.event_times: EventTimes | None = None
+        """Set by a controller whose metrics report them."""
         self.recent_batches = RecentBatches()
         self._config = config
         self._cluster_id = cluster_id
@@ -288,6 +291,7 @@ class ActiveController:
                 self.crash_detector.on_heartbeat(pending, now_ms)
             outbound = self._on_heartbeat(leadership, pending, pending.request, now_ms)
             if outbound is not None:
+                leadership.end_timing(now_ms, pending.received_ms)
                 warnings = leadership.duplicate_warnings(pending, outbound, now_ms)
                 return ControllerEffects(responses=(outbound,), warnings=warnings)
         is_queue_full = leadership.queue.is_full(self._config.max_queued_requests)
@@ -645,6 +649,7 @@ class ActiveController:
             counters=self.counters,
             now_ms=now_ms,
             partitions_per_slice=self._limits.partitions_per_slice,
+            event_times=self.event_times,
         )
         self.crash_detector = CrashDetector(
             self._leadership, self._falsely_fenced, is_enabled=self._config.early_fencing_enabled

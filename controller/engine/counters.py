@@ -1,4 +1,4 @@
-"""Defines the counts of controller events that are exported as metrics. Kafka's metric names are given in brackets."""
+"""Defines the counts of controller events that are exported as metrics."""
 
 import attrs
 
@@ -8,11 +8,11 @@ class Counters:
     """Counts of controller events since the process started."""
 
     operations_started: int = 0
-    """Requests and tasks that were run [EventQueueOperationsStartedCount]."""
+    """Requests and tasks that were run."""
     operations_timed_out: int = 0
-    """Requests that timed out in the queue [EventQueueOperationsTimedOutCount]."""
+    """Requests that timed out in the queue."""
     heartbeats_timed_out: int = 0
-    """Heartbeats among them: a sign of overload [TimedOutBrokerHeartbeatCount]."""
+    """Heartbeats among them: a sign of overload."""
     heartbeats_without_records: int = 0
     requests_over_limit: int = 0
     """Requests that were rejected because the queue or the purgatory was full."""
@@ -20,11 +20,11 @@ class Counters:
     """Requests that their handler rejected."""
     guardrail_refusals: int = 0
     faults: int = 0
-    """Bugs [MetadataErrorCount]; anything above 0 needs an investigation."""
+    """Bugs; anything above 0 needs an investigation."""
     records_appended: int = 0
     batches_appended: int = 0
     times_active: int = 0
-    """How often this node became the active controller [NewActiveControllersCount]."""
+    """How often this node became the active controller."""
     sessions_expired: int = 0
     early_fences: int = 0
     false_early_fences: int = 0
@@ -33,5 +33,5 @@ class Counters:
     sessions_extended_ms: int = 0
     """Pauses of this process, by which the brokers' sessions were extended."""
     unclean_elections: int = 0
-    """Committed unclean elections, whichever controller decided them [UncleanLeaderElectionsPerSec]."""
+    """Committed unclean elections, whichever controller decided them."""
     min_isr_lowered: int = 0

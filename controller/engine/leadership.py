@@ -165,6 +165,7 @@ class Leadership(Operations[UncommittedState]):
 
         pending = self.queue.popleft()
         outbound = self._execute_request(pending, context, add, outcome)
+        self.end_timing(context.now_ms, pending.received_ms)
         self.uncommitted.seal(context.wall_ms)  # its images already have this time in their provenance
         return None if self.has_unfinished_operation() else (pending, outbound)
 
@@ -183,6 +184,7 @@ class Leadership(Operations[UncommittedState]):
         else:
             context = self.context(outcome.now_ms, outcome.wall_ms, origin)
             outbound = self._execute_request(origin, context, handle, outcome)
+            self.end_timing(outcome.now_ms)
         if self.has_unfinished_operation():
             return None
         self._renew_waiting_sessions(origin, outcome.now_ms)

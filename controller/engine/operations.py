@@ -14,6 +14,7 @@ import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.counters import Counters
+from quorate.controller.engine.event_times import EventTimes
 from quorate.controller.engine.events import (
     Fault,
     Probe,
@@ -116,6 +117,7 @@ class Operations(abc.ABC, Generic[U]):
         counters: Counters,
         now_ms: int,
         partitions_per_slice: int = PARTITIONS_PER_SLICE,
+        event_times: EventTimes | None = None,
     ) -> None:
         self.epoch = epoch
         self.uncommitted = uncommitted
@@ -127,6 +129,7 @@ class Operations(abc.ABC, Generic[U]):
         self.fetchers: Callable[[], Fetchers] = lambda: NO_FETCHERS
         self.unfinished: Unfinished | None = None
         self.counters = counters
+        self._event_times = event_times
         self._config = config
         self._cluster_id = cluster_id
         self._rng = rng
@@ -154,7 +157,17 @@ class Operations(abc.ABC, Generic[U]):
         request is now `unfinished`.
         """
         context = self.context(outcome.now_ms, outcome.wall_ms, pending)
-        return self._execute_request(pending, context, self._handle, outcome)
+        began_ms = self._start_timing()
+        outbound = self._execute_request(pending, context, self._handle, outcome)
+        self.end_timing(began_ms, pending.received_ms)
+        return outbound
+
+    def _start_timing(self) -> int:
+        return 0 if self._event_times is None else self._event_times.now_ms()
+
+    def end_timing(self, began_ms: int, received_ms: int | None = None) -> None:
+        if self._event_times is not None:
+            self._event_times.on_ended(began_ms, received_ms)
 
     def _execute_request(
         self,
@@ -226,6 +239,7 @@ class Operations(abc.ABC, Generic[U]):
 
     def run_task(self, task: Task, outcome: Outcome) -> None:
         """Runs a task and adds its records. A bug is recorded, and pauses the tasks for a backoff."""
+        began_ms = self._start_timing()
         try:
             result = task.run(self.context(outcome.now_ms, outcome.wall_ms))
             deltas = self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
@@ -240,6 +254,7 @@ class Operations(abc.ABC, Generic[U]):
                 self.unfinished = Unfinished(result.next_step, task)
         outcome.operations += 1
         self.counters.operations_started += 1
+        self.end_timing(began_ms)
 
     def record_fault(self, fault: Fault, outcome: Outcome) -> None:
         self.counters.faults += 1

@@ -83,6 +83,8 @@ class PendingRequest:
     size_bytes: int = 0
     elements: int = 0
     """See `protocol.sizes`."""
+    received_ms: int | None = None
+    """When it arrived, for metrics; monotonic."""
     live_followers: frozenset[int] | None = None
     """See `Context`."""
 

@@ -53,6 +53,8 @@ class _Session:
     last_contact_ms: int
     registered_directories: tuple[UUID, ...]
     """The broker's online directories when the session began."""
+    heard_ms: int
+    """The last contact or the start of the session. Unlike `last_contact_ms`, no pause extends it."""
     failed_directories: frozenset[UUID] | None = None
     """The directories that the session's first heartbeat has reported as failed, or None before it."""
     metadata_offset: int = NO_METADATA_OFFSET
@@ -129,7 +131,7 @@ class BrokerSessions:
             self._departures.pop(broker_id, None)
             return
         if session is None:
-            session = self._sessions[broker_id] = _Session(broker.epoch, now_ms, broker.log_dirs)
+            session = self._sessions[broker_id] = _Session(broker.epoch, now_ms, broker.log_dirs, now_ms)
             session.is_lightweight = broker.is_lightweight
         if broker.fenced:
             if self._unfenced.pop(broker_id, None) is not None:
@@ -160,6 +162,7 @@ class BrokerSessions:
             session.gaps_ms = (*session.gaps_ms[1 - _GAPS_KEPT :], now_ms - session.last_contact_ms)
         session.last_contact_ms = now_ms
         session.extended_ms = 0
+        session.heard_ms = now_ms
         session.connected = connected
         session.has_crashed = session.has_crashed and not connected()
         for duplicate in session.heartbeats_since_duplicate:
@@ -316,6 +319,10 @@ class BrokerSessions:
             session is not None
             and session.heartbeats_since_duplicate.get(same_address, 0) >= HEARTBEATS_OF_LIVE_PROCESS
         )
+
+    def heartbeat_age_ms(self, broker_id: int, now_ms: int) -> int | None:
+        session = self._sessions.get(broker_id)
+        return None if session is None else now_ms - session.heard_ms
 
     def loaded_offset(self, broker_id: int) -> int:
         """Returns the highest offset that the registered process has reported to this controller."""

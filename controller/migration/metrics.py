@@ -14,7 +14,6 @@ STATE: Final = state_set(
     "migration_state",
     "The state that `quorate migrate status` shows; INACTIVE unless this controller is active.",
     (state.value for state in DriverState),
-    kafka="ZkMigrationState",
 )
 BROKER_CONTROLS: Final = gauge(
     "migration_broker_is_controller",

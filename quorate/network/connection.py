@@ -244,6 +244,16 @@ class ApiCodec(Protocol):
         ...
 
 
+@attrs.define
+class Traffic:
+    """The totals of one or more connections, after their handshakes."""
+
+    requests: int = 0
+    responses: int = 0
+    sent_bytes: int = 0
+    received_bytes: int = 0
+
+
 class Connection:
     """An open client connection that pipelines requests. Everything but `run`, `call` and `discard` is synchronous."""
 
@@ -261,6 +271,7 @@ class Connection:
         self.peer = peer
         """The other side's ApiVersions response when the connection was opened."""
         self.route = Route(address, address.host, 1)
+        self.traffic = Traffic()
         self.out_of_use = trio.Event()
         """Set when the connection is closed or retired."""
         self._security = security
@@ -398,6 +409,8 @@ class Connection:
         entry = _Request(request.api_key if codec is None else codec.api_key, version, on_response, codec)
         self._in_flight[correlation_id] = entry
         self._put(entry, data)
+        self.traffic.requests += 1
+        self.traffic.sent_bytes += len(data)
         now = self._used_at = entry.sent_at = trio.current_time()
         if timeout_ms is not None:
             entry.timeout_s, entry.latest = timeout_ms / 1000, now + longest_ms / 1000
@@ -527,9 +540,11 @@ class Connection:
     def _on_data(self, data: bytes) -> bool:
         if data:
             self._progress.received_at = trio.current_time()
+            self.traffic.received_bytes += len(data)
         self._buffer.feed(data)
         while (frame := self._buffer.next_frame()) is not None:
             self._arrival = None
+            self.traffic.responses += 1
             self._handle_response(frame)
         if self._buffer.size:
             self._watch_arrival()

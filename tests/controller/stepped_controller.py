@@ -181,6 +181,7 @@ class SteppedController:
             request=request,
             token=self._last_token,
             deadline_ms=self.now_ms + timeout_ms,
+            received_ms=self.now_ms,
             api_version=api_version,
             permits=permits,
             principal=principal,

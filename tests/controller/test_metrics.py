@@ -16,12 +16,13 @@ from tools.pages.metrics import declared_in
 
 
 def values(node: SteppedController) -> dict[Family, object]:
-    return {sample.family: sample.value for sample in controller_samples(node.controller)}
+    samples = [*controller_samples(node.controller), *metrics.broker_samples(node.controller, node.now_ms)]
+    return {sample.family: sample.value for sample in samples}
 
 
 def test_every_counter_is_reported() -> None:
     assert COUNTERS.keys() == {field.name for field in attrs.fields(Counters)}
-    assert set(values(SteppedController())) == set(declared_in(metrics))
+    assert set(values(controller_with_broker())) == set(declared_in(metrics))
 
 
 def test_the_active_metric_is_1_only_on_the_active_controller() -> None:
@@ -73,6 +74,25 @@ def test_each_expired_session_is_counted_once() -> None:
     assert node.is_fenced(1)
     assert node.is_fenced(2)
     assert values(node)[COUNTERS["sessions_expired"]] == 2
+
+
+def test_each_broker_has_its_state_and_at_the_leader_its_heartbeat_age(monkeypatch) -> None:
+    def by_labels() -> dict[tuple[str, ...], object]:
+        return {
+            sample.labels: sample.value for sample in metrics.broker_samples(node.controller, node.now_ms)
+        }
+
+    node = controller_with_broker()
+    node.broker(2)
+    node.pass_time(8_000)
+    node.call(node.heartbeat(1))
+    node.pass_time(2_000)
+    node.controller.sessions.extend(500)
+    assert by_labels() == {("1", "active"): 1, ("2", "fenced"): 1, ("1",): 2, ("2",): 10}
+
+    node.lose_leadership()
+    monkeypatch.setattr(metrics, "MAX_BROKER_SERIES", 1)
+    assert by_labels() == {("2", "fenced"): 1}
 
 
 def test_milliseconds_are_reported_as_seconds() -> None:

@@ -8,6 +8,7 @@ from quorate.controller import metrics as controller
 from quorate.controller import partition_health
 from quorate.controller.audit import file as audit_file
 from quorate.controller.fitness import watch as fitness_watch
+from quorate.controller.jmx.mbeans import TABLE, Row
 from quorate.controller.migration import metrics as migration
 from quorate.controller.mixed import peer_watch, voter_metrics
 from quorate.ensemble import metrics as member
@@ -18,7 +19,7 @@ from quorate.server.metrics import (
     process_metrics,
     quorum_metrics,
 )
-from quorate.server.metrics.families import Family, Kind
+from quorate.server.metrics.families import PREFIX, Family, Kind
 from tools.pages import ROOT
 
 PAGE: Final = ROOT / "docs" / "metrics.md"
@@ -27,7 +28,8 @@ _HEAD: Final = """# Metrics
 
 A node with `quorate.metrics.listener = "127.0.0.1:9464"` serves its metrics at `http://127.0.0.1:9464/metrics`, in
 Prometheus' text format. There is no authentication: bind the listener to an address that only your monitoring reaches.
-The equivalent Kafka metrics are in brackets. The metrics named `process_…` exist only on Linux.
+Kafka metrics with the same meaning are in brackets, and a controller can also serve [Kafka's MBeans](#kafkas-mbeans).
+The metrics named `process_…` exist only on Linux.
 Values may be half a second old, because a node reuses its page for that long.
 
 [deploy.md](deploy.md) has health probes, a scrape configuration, alert rules and a dashboard.
@@ -35,6 +37,13 @@ A member of a [ZooKeeper ensemble](ensemble.md) serves its metrics at `metricsPr
 the Metadata section.
 
 The tables below are written from the declarations by `python -m tools.pages metrics`.
+"""
+_MBEANS: Final = """
+## Kafka's MBeans
+
+With [a JMX exporter's rule file](kafka-monitoring.md), a controller also serves these attributes, under the names that
+the rules give them. Followers and standbys have all but those marked "while active". Other MBeans are absent.
+Raft's rates and latencies cover the last 30 to 60 seconds.
 """
 
 
@@ -84,7 +93,21 @@ def declared_by(role: Literal["controller", "broker"], *, tls: bool = False) -> 
 
 
 def page() -> str:
-    return _HEAD + "".join(_section(title, some) for _, title, some in _SECTIONS)
+    return _HEAD + "".join(_section(title, some) for _, title, some in _SECTIONS) + _mbeans()
+
+
+def _mbeans() -> str:
+    tables: dict[str, str] = {}
+    for row in TABLE:
+        meaning = f"As `{PREFIX}{row.equal_to}`. {row.note}".strip() if row.equal_to else row.note
+        group = row.mbean.partition(",")[0]
+        tables.setdefault(group, f"\n`{group}`\n\n| name | served | meaning |\n|---|---|---|\n")
+        tables[group] += f"| `{_short_name(row)}` | {row.when.value} | {meaning} |\n"
+    return _MBEANS + "".join(tables.values())
+
+
+def _short_name(row: Row) -> str:
+    return row.mbean.partition(",name=")[2] or row.attribute
 
 
 def _section(title: str, some: tuple[Family, ...]) -> str:
@@ -98,5 +121,7 @@ def _row(family: Family) -> str:
     if family.states:
         meaning += f" States: {', '.join(family.states)}."
     if family.kafka:
-        meaning += f" [{family.kafka}]"
+        meaning += f" Similar in Kafka: {family.kafka}."
+    if equal := [_short_name(row) for row in TABLE if PREFIX + row.equal_to == family.name]:
+        meaning += f" [{', '.join(equal)}]"
     return f"| `{family.name}{labels}` | {family.kind.value} | {family.unit} | {meaning} |\n"

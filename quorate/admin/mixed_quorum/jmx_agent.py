@@ -102,7 +102,9 @@ def container_advice(environment: Mapping[str, str], configured: Mapping[str, ob
         return []
     listener = environment.get(_LISTENER_VARIABLE) or f"the address that you set in {_LISTENER_VARIABLE}"
     return [
-        f"the JMX exporter does not run in this image. To keep Kafka's metric names, set "
-        f"{_RULES_VARIABLE}={agent.rule_file}, mount that file, and scrape {listener}, which has neither TLS nor "
-        f"passwords ({_GUIDE})"
+        (
+            f"the JMX exporter does not run in this image. To keep Kafka's metric names, set "
+            f"{_RULES_VARIABLE}={agent.rule_file}, mount that file, and scrape {listener}, which has neither TLS nor "
+            f"passwords ({_GUIDE})"
+        )
     ]

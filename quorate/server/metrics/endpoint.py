@@ -169,8 +169,12 @@ class MetricsServer(HttpServer):
         readiness: Callable[[], health.Checks],
         content_type: str,
         limits: HttpLimits | None = None,
+        render_more: Callable[[], Awaitable[bytes]] | None = None,
     ) -> None:
+        """`render_more` returns a further part of the page, which is made outside the event loop."""
         super().__init__("METRICS", limits)
+        self._render_more = render_more
+        self._rendering = trio.Lock()
         self._render = render
         self._readiness = readiness
         self._content_type = content_type
@@ -186,21 +190,24 @@ class MetricsServer(HttpServer):
         if isinstance(target, HttpResponse):
             return target
         if target["probe"] is None:
-            return self._current_page()
+            async with self._rendering:
+                return await self._current_page()
         checks = health.ALIVE if target["probe"] == "livez" else self._readiness()
         status, text = health.report(target["probe"], checks, target["only"] or "", target["query"] or "")
         return HttpResponse(status=status, body=text.encode())
 
-    def _current_page(self) -> HttpResponse:
+    async def _current_page(self) -> HttpResponse:
         now = trio.current_time()
         if self._page is None or now - self._page_at >= _PAGE_CACHE_S:
-            self._page = self._new_page()
-            self._page_at = now
+            self._page = await self._new_page()
+            self._page_at = trio.current_time()
         return self._page
 
-    def _new_page(self) -> HttpResponse:
+    async def _new_page(self) -> HttpResponse:
         try:
             body = self._render()
+            if self._render_more is not None:
+                body += await self._render_more()
         except Exception as error:  # noqa: BLE001  a bug in one metric must not end the node
             _log.error("unexpected error", operation="collecting metrics", exc_info=error)
             return error_response(

@@ -39,7 +39,7 @@ class Family:
     labels: tuple[str, ...] = ()
     states: tuple[str, ...] = ()
     kafka: str = ""
-    """The name of Kafka's corresponding metric, if there is one."""
+    """A similar Kafka metric that controllers do not serve. Those that they serve are in `controller.jmx.mbeans`."""
 
     def of(self, value: "float | str | Histogram", *labels: str) -> "Sample":
         """Returns a sample of this metric. `labels` are in the order of their declaration."""

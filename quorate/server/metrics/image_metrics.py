@@ -2,7 +2,7 @@
 numbers of topics, partitions, brokers and controllers (pure).
 
 The image keeps the counts of topics and partitions, so a scrape does not visit them. Kafka's names are those of
-`KafkaController` and `broker-metadata-metrics`.
+`broker-metadata-metrics`.
 """
 
 from collections import Counter
@@ -27,14 +27,13 @@ IMAGE_TIME: Final = gauge(
     unit="seconds",
     kafka="last-applied-record-timestamp",
 )
-VERSION: Final = gauge("metadata_version", "The finalized level of metadata.version.", kafka="FinalizedLevel")
-TOPICS: Final = gauge("metadata_topics", "Topics in the cluster.", kafka="GlobalTopicCount")
-PARTITIONS: Final = gauge("metadata_partitions", "Partitions in the cluster.", kafka="GlobalPartitionCount")
+VERSION: Final = gauge("metadata_version", "The finalized level of metadata.version.")
+TOPICS: Final = gauge("metadata_topics", "Topics in the cluster.")
+PARTITIONS: Final = gauge("metadata_partitions", "Partitions in the cluster.")
 BROKERS: Final = gauge(
     "metadata_brokers",
     "Registered brokers by state: active, fenced, or in controlled shutdown.",
     labels=("state",),
-    kafka="ActiveBrokerCount, FencedBrokerCount",
 )
 CONTROLLERS: Final = gauge("metadata_controllers", "Registered controllers.")
 
@@ -45,13 +44,13 @@ def image_samples(image: MetadataImage) -> Iterator[Sample]:
     yield VERSION.of(image.features.metadata_version)
     yield TOPICS.of(image.topics.topic_count)
     yield PARTITIONS.of(image.topics.partition_count)
-    counts = Counter(_state(broker) for broker in image.cluster.brokers.values())
+    counts = Counter(broker_state(broker) for broker in image.cluster.brokers.values())
     for state in _BROKER_STATES:
         yield BROKERS.of(counts[state], state)
     yield CONTROLLERS.of(len(image.cluster.registered_controllers))
 
 
-def _state(broker: BrokerRegistration) -> str:
+def broker_state(broker: BrokerRegistration) -> str:
     if broker.fenced:
         return "fenced"
     return "controlled_shutdown" if broker.is_stopping else "active"

@@ -5,8 +5,8 @@ from typing import Final, Protocol
 
 from quorate.metadata.clock import now_ms
 from quorate.raft.node import RaftNode
+from quorate.server.metrics import quorum_metrics
 from quorate.server.metrics.families import Sample, counter, gauge, histogram
-from quorate.server.metrics.quorum_metrics import quorum_samples
 
 FLUSH_TIME: Final = histogram(
     "log_flush_duration_seconds",
@@ -30,19 +30,16 @@ APPLIED: Final = gauge(
     "metadata_last_applied_offset",
     "The last offset that was applied to this node's state; -1 before any.",
     unit="offset",
-    kafka="LastAppliedRecordOffset",
 )
 APPLY_LAG: Final = gauge(
     "metadata_apply_lag_records",
     "Records that are known to be committed and not applied yet; absent before any is known.",
     unit="records",
-    kafka="LastCommittedRecordOffset - LastAppliedRecordOffset",
 )
 SNAPSHOT_AGE: Final = gauge(
     "snapshot_generated_age_seconds",
     "Time since this node made a snapshot, or since it started if it has made none.",
     unit="seconds",
-    kafka="LatestSnapshotGeneratedAgeMs",
 )
 SNAPSHOT_BYTES: Final = gauge(
     "snapshot_bytes_since",
@@ -97,7 +94,8 @@ class CountedListener(Protocol):
 
 def node_samples(node: RaftNode) -> Iterator[Sample]:
     now = now_ms()
-    yield from quorum_samples(node.metrics())
+    yield from quorum_metrics.quorum_samples(node.metrics())
+    yield quorum_metrics.LEADER_CHANGES.of(node.leader_changes)
     yield FLUSH_TIME.of(node.flushes.seconds)
     yield FLUSHES_SLOW.of(node.flushes.slow)
     yield DISK_SLOW.of(node.flushes.speed.slow or node.flush_overdue_ms is not None)

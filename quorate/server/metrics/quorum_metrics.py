@@ -1,7 +1,5 @@
 """Declares and samples a node's Raft metrics: its role, epoch and elections, the offsets of its log and snapshot
 and, on the leader, the lag of voters and observers (pure).
-
-Kafka's names, in the declarations, are those of `raft-metrics` (KIP-595, KIP-853).
 """
 
 from collections.abc import Iterable, Iterator
@@ -18,27 +16,19 @@ ROLE: Final = state_set(
     "quorum_role",
     "The role of this replica. Observers (brokers) are followers or unattached.",
     (role.value for role in RoleName),
-    kafka="current-state",
 )
 VOTER: Final = gauge("quorum_voter", "1 if this replica is a voter, 0 if it observes.")
-EPOCH: Final = gauge("quorum_epoch", "The newest epoch that this replica knows.", kafka="current-epoch")
-LEADER: Final = gauge(
-    "quorum_leader_id", "The current epoch's leader; -1 if none is known.", kafka="current-leader"
-)
-VOTED: Final = gauge(
-    "quorum_voted_id", "This replica's vote in the current epoch; -1 if none.", kafka="current-vote"
-)
+EPOCH: Final = gauge("quorum_epoch", "The newest epoch that this replica knows.")
+LEADER: Final = gauge("quorum_leader_id", "The current epoch's leader; -1 if none is known.")
+VOTED: Final = gauge("quorum_voted_id", "This replica's vote in the current epoch; -1 if none.")
 HIGH_WATERMARK: Final = gauge(
     "quorum_high_watermark",
     "Everything below is committed, as far as this replica knows; -1 before it knows anything.",
     unit="offset",
-    kafka="high-watermark",
 )
-VOTERS: Final = gauge("quorum_voters", "Size of the latest voter set in this log.", kafka="number-of-voters")
+VOTERS: Final = gauge("quorum_voters", "Size of the latest voter set in this log.")
 OBSERVERS: Final = gauge(
-    "quorum_observers",
-    "Observers that fetched within the last five minutes; only at the leader.",
-    kafka="number-of-observers",
+    "quorum_observers", "Observers that fetched within the last five minutes; only at the leader."
 )
 PRE_VOTES: Final = counter("quorum_pre_votes_started", "Pre-vote rounds started.")
 ELECTIONS_STARTED: Final = counter("quorum_elections_started", "Elections started.")
@@ -47,6 +37,7 @@ ELECTIONS_LOST: Final = counter("quorum_elections_lost", "Elections that this no
 LEADERSHIPS_ENDED: Final = counter(
     "quorum_leaderships_ended", "Times this node lost leadership, for any reason."
 )
+LEADER_CHANGES: Final = counter("quorum_leader_changes", "Epochs whose leader this node has seen.")
 REPLICA_LAG: Final = gauge(
     "quorum_replica_lag_records",
     "Records of the leader's log that a voter or observer lacks, as of its last Fetch. Exported by the "
@@ -64,10 +55,8 @@ REPLICA_FETCH_AGE: Final = gauge(
     kafka="DescribeQuorum: lastFetchTimestamp",
 )
 LOG_START: Final = gauge("log_start_offset", "First offset of the metadata log on this disk.", unit="offset")
-LOG_END: Final = gauge(
-    "log_end_offset", "The offset after the last record.", unit="offset", kafka="log-end-offset"
-)
-LOG_END_EPOCH: Final = gauge("log_end_epoch", "The epoch of the last record.", kafka="log-end-epoch")
+LOG_END: Final = gauge("log_end_offset", "The offset after the last record.", unit="offset")
+LOG_END_EPOCH: Final = gauge("log_end_epoch", "The epoch of the last record.")
 FLUSHED_END: Final = gauge(
     "log_flushed_end_offset",
     "Everything below is on the disk. Brokers do not wait for flushes and report the log end offset.",
@@ -76,9 +65,7 @@ FLUSHED_END: Final = gauge(
 BATCHES: Final = counter(
     "log_appended_batches", "Batches appended to this replica's log, its own and fetched ones."
 )
-RECORDS: Final = counter(
-    "log_appended_records", "Records appended.", kafka="append-records-rate, fetch-records-rate"
-)
+RECORDS: Final = counter("log_appended_records", "Records appended.")
 SNAPSHOT_END: Final = gauge(
     "snapshot_end_offset",
     "The offset at which the newest snapshot on this disk ends; -1 if there is none.",

@@ -1,6 +1,6 @@
 """Collects a node's sources of metrics and its health checks, and serves them (shell)."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 import structlog
@@ -31,6 +31,7 @@ async def serve_metrics(
     role_metrics: Source,
     readiness: Callable[[], Checks],
     stop: trio.Event,
+    render_more: Callable[[], Awaitable[bytes]] | None = None,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serves metrics and health probes until cancelled.
@@ -52,6 +53,7 @@ async def serve_metrics(
         partial(render, registry),
         readiness=lambda: {**readiness(), **shutdown_check(stopping=stop.is_set())},
         content_type=CONTENT_TYPE,
+        render_more=render_more,
     )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(lag.run)

@@ -39,6 +39,8 @@ SUITES: Final = "4.4.0"
 ZOOKEEPER_SUITE_POM: Final = _POM.with_name("zookeeper-suite.xml")
 ZOOKEEPER_SUITE: Final = "3.9.4"
 """The release whose own tests run on our members."""
+JMX_EXPORTER_POM: Final = _POM.with_name("jmx-exporter.xml")
+JMX_EXPORTER: Final = "1.0.1"
 _TRIES: Final = 3
 """Downloads are retried; Maven keeps what it has fetched."""
 _WITHIN_S: Final = 600.0
@@ -94,3 +96,4 @@ if __name__ == "__main__":  # downloads what the default run needs
         class_path(_version, ZOOKEEPER_POM)
     class_path(CURATOR, CURATOR_POM)
     class_path(SUITES, SUITES_POM)
+    class_path(JMX_EXPORTER, JMX_EXPORTER_POM)

@@ -60,7 +60,7 @@ class StandIns:
                     brokers.Listener(name="PLAINTEXT", host=LOOPBACK, port=port, security_protocol=0),
                 ),
             )
-            response = await self._repeat(request, lambda response: response.error_code is ErrorCode.none)
+            response = await self.repeat(request, lambda response: response.error_code is ErrorCode.none)
             self._epochs[id] = response.broker_epoch
             await self.set_fenced(id, is_fenced=False)
 
@@ -73,7 +73,7 @@ class StandIns:
                 name=f"from-{first}", num_partitions=partitions, replication_factor=factor
             )
             request = topics.CreateTopicsRequest(topics=(topic,), timeout_ms=int(WITHIN_S * 1000))
-            await self._repeat(request, lambda response: response.topics[0].error_code in created)
+            await self.repeat(request, lambda response: response.topics[0].error_code in created)
 
     async def set_fenced(self, id: int, *, is_fenced: bool) -> None:
         """Sends heartbeats until a leader acknowledges the state."""
@@ -84,16 +84,24 @@ class StandIns:
         heartbeat = brokers.BrokerHeartbeatRequest(
             broker_id=id, broker_epoch=self._epochs[id], current_metadata_offset=2**40, want_fence=is_fenced
         )
-        await self._repeat(heartbeat, is_acknowledged)
+        await self.repeat(heartbeat, is_acknowledged)
         if is_fenced:
             self.fenced.add(id)
         else:
             self.fenced.discard(id)
 
+    async def shut_down(self, id: int) -> None:
+        """Completes a controlled shutdown."""
+        heartbeat = brokers.BrokerHeartbeatRequest(
+            broker_id=id, broker_epoch=self._epochs[id], current_metadata_offset=2**40, want_shut_down=True
+        )
+        await self.repeat(heartbeat, lambda response: response.should_shut_down)
+        self.fenced.add(id)
+
     async def checkpoint(self) -> Checkpoint:
         return Checkpoint(end=(await self._cluster.report()).high_watermark, fenced=frozenset(self.fenced))
 
-    async def _repeat(self, request: Any, is_done: Callable[[Any], bool]) -> Any:
+    async def repeat(self, request: Any, is_done: Callable[[Any], bool]) -> Any:
         async def attempt() -> Any:
             response = await self._cluster.ask(await self._cluster.leader(), request, WITHIN_S)
             return response if response is not None and is_done(response) else None
