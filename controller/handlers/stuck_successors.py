@@ -31,7 +31,7 @@ from quorate.metadata.records import NO_LEADER
 def undo_replacement(replacement: UnconfirmedReplacement, context: Context) -> ControllerResult[None]:
     """Returns the leaderships that stuck brokers have got instead of the replaced one, a slice in each step."""
     active = set(filter(context.is_active, context.image.cluster.brokers))
-    stuck = {id for id in active if context.sessions.loaded_offset(id) < replacement.offset}
+    stuck: set[int] = {id for id in active if context.sessions.loaded_offset(id) < replacement.offset}
     broker = context.broker(replacement.broker_id)
     if broker is not None and not context.sessions.is_alive(broker.id, broker.epoch, context.now_ms):
         stuck.discard(broker.id)  # it could not report the offset, so its disk may be the only healthy one

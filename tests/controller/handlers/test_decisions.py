@@ -86,6 +86,7 @@ def test_every_rule_of_the_handlers_is_compared():
             isinstance(node, ast.FunctionDef)
             and node.returns
             and ast.unparse(node.returns) == "Target | None"
+            and "key" not in [argument.arg for argument in node.args.args]  # its result cannot be cached
         )
 
     modules = [ast.parse(path.read_text()) for path in Path(decisions.__file__).parent.glob("*.py")]
