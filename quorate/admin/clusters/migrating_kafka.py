@@ -206,12 +206,14 @@ async def output_of(command: Sequence[str], name: str, directory: pathlib.Path) 
     Raises:
         Refused: it failed.
     """
+    environment = isolated_environment()
+    environment.pop("KAFKA_OPTS", None)  # --write-from would copy the settings of the user's own Kafka
     process = await trio.run_process(
         command,
         capture_stdout=True,
         stderr=subprocess.STDOUT,
         cwd=directory,
-        env=isolated_environment(),
+        env=environment,
         check=False,
         start_new_session=True,
     )

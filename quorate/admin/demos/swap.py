@@ -27,7 +27,7 @@ from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.demos.ledger import LedgerClient
 from quorate.admin.demos.runs import chapter, run_until_stopped
 from quorate.admin.errors import Refused
-from quorate.admin.ports import HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 
 _RELEASES: Final = re.compile(r"3\.9\.[1-9][0-9]?|4\.[0-4]\.[0-9]{1,2}")
@@ -44,6 +44,8 @@ _EVERY_NODE: Final = {
     "controller.quorum.request.timeout.ms": "6000",
     "broker.session.timeout.ms": "60000",
 }
+# Kafka ignores this key. With it, --write-from neither warns that monitoring ends, nor takes an exporter's port.
+_OWN_METRICS_PORT: Final = {"quorate.metrics.listener": f"{LOOPBACK}:0"}
 _SMALL_BROKER: Final = {
     "log.cleaner.enable": "false",
     "initial.broker.registration.timeout.ms": "300000",
@@ -107,7 +109,7 @@ class _Demo:
         cluster = self._cluster
         chapter(f"1. Start Apache Kafka {self._release.version}")
         for controller in cluster.controllers:
-            self._configure(controller, "controller", "CONTROLLER", {})
+            self._configure(controller, "controller", "CONTROLLER", _OWN_METRICS_PORT)
             await self._format_kafka(controller)
         for broker in cluster.brokers:
             self._configure(broker, "broker", "PLAINTEXT", _SMALL_BROKER)

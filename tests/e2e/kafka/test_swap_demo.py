@@ -11,10 +11,13 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.full]
 def test_demo_swaps_all_voters_rolls_back_and_loses_nothing(tmp_path):
     needs("java")
     needs("mvn")
-    done = quorate("demo", "--kafka", "4.4.0", env={"TMPDIR": str(tmp_path)}, within_s=1800)
+    users_flags = f"-javaagent:jmx_prometheus_javaagent.jar=127.0.0.1:7071:{tmp_path}/rules.yml"
+    environment = {"TMPDIR": str(tmp_path), "KAFKA_OPTS": users_flags}
+    done = quorate("demo", "--kafka", "4.4.0", env=environment, within_s=1800)
 
     assert done.code == 0, done.out + done.err
     assert (done.out.count("runs Quorate."), done.out.count("runs Kafka again.")) == (3, 3)
-    assert "Voter 1 leads, with two Kafka voters" in done.out
+    assert "Voter 101 leads, with two Kafka voters" in done.out
     assert "topics are there. No broker was restarted." in done.out
+    assert "JMX" not in done.out
     assert not list(tmp_path.glob("quorate-*"))
