@@ -28,8 +28,10 @@ _PROPERTY: Final = regex.compile(r'([^,=:]+)=("(?:[^"\\]|\\.)*"|[^,=:]*)(?:,|$)'
 
 def compile_pattern(java: str) -> regex.Pattern[str]:
     """Compiles a rule's pattern with the exporter's greedy prefix, which decides what the groups capture."""
-    repetitions = [max(1, int(count)) for count in regex.findall(r"(?<!\\x)\{\s*([0-9]+)", java)]
-    if len(java) * math.prod(repetitions) > _MAX_UNROLLED_LENGTH:
+    # Only the repetitions of groups can be nested, and so multiply.
+    of_groups = [max(1, int(count)) for count in regex.findall(r"(?<![\w.\]])\{\s*([0-9]+)", java)]
+    of_characters = [int(count) for count in regex.findall(r"(?<=[\w.\]])(?<!\\x)\{\s*([0-9]+)", java)]
+    if len(java) * math.prod(of_groups) * max([1, *of_characters]) > _MAX_UNROLLED_LENGTH:
         raise ValueError("its pattern has too many counted repetitions")
     try:
         return regex.compile(f"^.*(?:{_TOKEN.sub(_translate, java)}).*$", regex.VERSION1)

@@ -17,7 +17,8 @@ _VARIABLES: Final = (
     *FLAG_VARIABLES, "KAFKA_JMX_OPTS", "KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "EXTRA_ARGS",
 )  # fmt: skip
 _ARGUMENT: Final = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
-_AGENT: Final = re.compile(r"-javaagent:([^=]+)=(?:(?:([\w.-]+|\[.+\]):)?([0-9]{1,5}):)?(.+?)(?= -|$)")
+_AGENT: Final = re.compile(r"-javaagent:([^=]+)=(?:(?:([\w.-]+|\[.+\]):)?([0-9]{1,5}):)?(.+?)(?=\s+-|\s*$)")
+_EXPORTER_JAR: Final = re.compile(r"jmx.?(prometheus|exporter)[^/]*$")
 _GUIDE: Final = "docs/kafka-monitoring.md"
 
 
@@ -30,15 +31,18 @@ class Agent(NamedTuple):
 
 def find_agent(environment: Mapping[str, str]) -> Agent | None:
     """Returns the first exporter among the JVM flags. A renamed jar is recognized by its arguments."""
-    for argument in _ARGUMENT.findall(" ".join(environment.get(name, "") for name in _VARIABLES)):
-        for jar, host, port, file in _AGENT.findall(re.sub("[\"']", "", argument)):
-            if port or re.search(r"jmx.?(prometheus|exporter)[^/]*$", jar):
-                try:
-                    address = parse_named_bind_address(f"{host or '0.0.0.0'}:{port}")
-                except ValueError:
-                    address = None
-                return Agent(address, pathlib.Path(file).absolute())
-    return None
+    arguments = _ARGUMENT.findall(" ".join(environment.get(name, "") for name in _VARIABLES))
+    agents = [agent for argument in arguments for agent in _AGENT.findall(re.sub("[\"']", "", argument))]
+    exporters = [(host, port, file) for jar, host, port, file in agents if _EXPORTER_JAR.search(jar)]
+    exporters += [(host, port, file) for _, host, port, file in agents if port]
+    if not exporters:
+        return None
+    host, port, file = exporters[0]
+    try:
+        address = parse_named_bind_address(f"{host or '0.0.0.0'}:{port}")
+    except ValueError:
+        address = None
+    return Agent(address, pathlib.Path(file).absolute())
 
 
 def monitoring_settings(
@@ -78,9 +82,10 @@ def monitoring_settings(
         if not listener and obstacle is None:
             listener = settings[_LISTENER_KEY] = str(agent.address)
     if not listener:
+        missing = _LISTENER_KEY if JMX_RULES_KEY in settings else f"{_LISTENER_KEY} and {JMX_RULES_KEY}"
         warnings.append(
             f"monitoring ends at this controller, which will serve no metrics: {obstacle}. "
-            f"Set {_LISTENER_KEY}, and see {_GUIDE}"
+            f"Set {missing} in the new file; see {_GUIDE}"
         )
     return settings, warnings
 

@@ -42,6 +42,9 @@ def write(tmp_path, monkeypatch, capsys):
     [
         ("KAFKA_OPTS", f"-javaagent:/jolokia.jar=port=8778,host=::1 {FLAG} -Xmx1g", "0.0.0.0:7071"),
         ("KAFKA_OPTS", f'"-Xmx1g {FLAG} -Da=b"', "0.0.0.0:7071"),
+        ("KAFKA_OPTS", f'"{FLAG}\n  -Da=b"', "0.0.0.0:7071"),
+        ("KAFKA_OPTS", f'"{FLAG} "', "0.0.0.0:7071"),
+        ("KAFKA_OPTS", f"-javaagent:/profiler.jar=collector:9000:kafka {FLAG}", "0.0.0.0:7071"),
         ("EXTRA_ARGS", "-javaagent:/agent.jar=localhost:1234:'rules.yml'", "localhost:1234"),
         ("KAFKA_JMX_OPTS", f"{AGENT}=[::1]:7071:rules.yml", "[::1]:7071"),
     ],
@@ -71,6 +74,7 @@ def test_without_a_listener_it_warns_that_monitoring_ends(write, case, has_rules
     assert (listener, bool(rules)) == (None, has_rules)
     assert ENDS in warnings
     assert reason in warnings
+    assert ("listener and quorate.metrics.jmx.exporter.config" in warnings) != has_rules
 
 
 def test_a_configured_listener_stays(write):

@@ -73,6 +73,7 @@ def test_a_rule_file_gives_the_exporters_series(read, text, expected):
         (r"\Qa.b\E\h\x{41}\0102\z", "a.b AB", "axb AB"),
         (r"(?<n>\p{Alpha})\k<n>", "aa", "ab"),
         (r"^[a-z&&[^b]]++$", "ac", "ab"),
+        (r"\d{8}-\d{12}|[a-f]{32}|.{64}|a{2}", "aa", "a"),
         (r"a(?i)b", "aB", "AB"),
         (r"\p{Punct}", "<", "a"),
         (r"[[:alpha:]]", ":", "z"),
