@@ -112,7 +112,7 @@ async def test_a_quorum_of_our_own_is_quiet_until_a_voter_is_unfit_or_lost(tmp_p
         await cluster.nodes[1].stop()
         cluster.nodes[1].override({"authorizer.class.name": ""})
         await cluster.nodes[1].start()
-        await cluster.shows("VoterUnfit", status="Controller 1 is unfit")
+        await cluster.shows("VoterUnfit", status="Controller 1 has configuration drift")
         await cluster.nodes[1].stop()
         await cluster.shows("NodeDown", "VoterMissing", red={"Nodes down"}, status="voter 1")
         del cluster.targets[1]
@@ -157,7 +157,7 @@ async def test_a_mixed_quorum_is_quiet_under_each_leader_and_reports_lost_nodes(
 
         await cluster.brokers[0].crash()
         red = {"Fenced brokers", "Offline partitions"}
-        await cluster.shows(*BROKER_IS_DOWN, red=red, status="brokers are fenced (id 101)")
+        await cluster.shows(*BROKER_IS_DOWN, red=red, status="broker 101 is fenced")
 
 
 class MonitoredCombined(Monitored, CombinedCluster):
