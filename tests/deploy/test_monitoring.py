@@ -170,7 +170,8 @@ async def test_nodes_in_combined_mode_are_quiet_under_each_leader(tmp_path: path
     async with MonitoredCombined(tmp_path, cell) as cluster:
         cluster.servers.append(cluster.new_place(11))
         await cluster.start()
-        await cluster.admin("kafka-topics", "--create", "--topic", "orders")
+        # A handover kills a node. If it had the only replica, its return would be an unclean election.
+        await cluster.admin("kafka-topics", "--create", "--topic", "orders", "--replication-factor", "2")
         ours = cluster.new_node(Kind.QUORATE, cluster.servers[-1])
         await cluster.launch(ours, JOINING)
         address = ("--address", ours.place.advertised)

@@ -9,9 +9,22 @@ import json
 
 import pytest
 
+from tests.e2e.caught_up import until_caught_up
+
 pytestmark = pytest.mark.e2e
 
 _TRIES = 200
+
+
+@pytest.fixture
+def run(run, cluster):
+    """Commands that write also read, for their checks and warnings. So each waits until all nodes have caught up."""
+
+    def run_caught_up(*args):
+        until_caught_up(f"{cluster['bootstrap']},{cluster['bootstrap_controllers']}".split(","))
+        return run(*args)
+
+    return run_caught_up
 
 
 def _names(document):
@@ -217,7 +230,7 @@ def test_unregistering_a_running_broker_warns_and_the_broker_registers_again(run
     ran = run("brokers", "unregister", "--id", "102", "--bootstrap", bootstrap)
     assert ran.code == 0
     assert "warning: broker 102 is running and will register again" in ran.err
-    settled("brokers list", lambda document: [one["id"] for one in document["brokers"]] == [101, 102])
+    settled("brokers list", lambda document: [row["fenced"] for row in document["brokers"]] == [False, False])
 
 
 def test_restore_warns_of_a_running_quorum(run, cluster, tmp_path):
