@@ -82,12 +82,31 @@ Check = Callable[["Connection"], ConnectFailed | None]
 class AuthenticationFailed(ExplainedError):
     """Authentication failed on either side. A retry is pointless."""
 
+    failure_kind = FailureKind.AUTHENTICATION_FAILED
+
     def __init__(self, what: str, *, why: str | None = None, remedy: str | None = None) -> None:
         super().__init__(what, why=why, remedy=remedy, brief=one_line(what, why, remedy))
 
 
 class Disconnected(AuthenticationFailed):
     """The other side disconnected during authentication. If that repeats, a retry is pointless too."""
+
+    failure_kind = FailureKind.DISCONNECTED
+
+
+class NoCredentialsYet(Disconnected):
+    """The issuer of this side's credentials has a transient problem, so the caller retries until its timeout."""
+
+    failure_kind = FailureKind.TIMED_OUT
+
+
+def malformed_after_handshake(address: Address) -> AuthenticationFailed:
+    """Returns the error for a node that has agreed to SASL. It does not quote the response, which may echo a secret."""
+    return AuthenticationFailed(
+        f"authentication to {address} failed",
+        why="it accepted the SASL mechanism, and then sent a malformed response",
+        remedy="Check the credentials: some services reject them in this way",
+    )
 
 
 @attrs.frozen
@@ -186,13 +205,15 @@ async def negotiate(
     buffer = FrameBuffer(MAX_RESPONSE_BYTES)
     try:
         secured = await (security or Plaintext()).handshake(stream, buffer, address)
-        peer = await fetch_api_versions(secured.stream, buffer, client_id)
+        try:
+            peer = await fetch_api_versions(secured.stream, buffer, client_id)
+        except RemoteProtocolError:
+            if secured.is_authenticated:
+                raise malformed_after_handshake(address) from None
+            raise
     except AuthenticationFailed as error:
         await trio.aclose_forcefully(stream)
-        kind = (
-            FailureKind.DISCONNECTED if isinstance(error, Disconnected) else FailureKind.AUTHENTICATION_FAILED
-        )
-        raise ConnectFailed(kind, error.what, why=error.why, remedy=error.remedy) from None
+        raise ConnectFailed(error.failure_kind, error.what, why=error.why, remedy=error.remedy) from None
     except RemoteProtocolError as error:
         await trio.aclose_forcefully(stream)
         raise ConnectFailed(
@@ -475,6 +496,8 @@ class Connection:
             self._deferred = []
             try:
                 self._renew_after_ms = await self._security.renew(call, self.address)
+            except NoCredentialsYet as error:
+                self._close_with(error.failure_kind, str(error))
             except AuthenticationFailed as error:
                 self._close_with(FailureKind.AUTHENTICATION_FAILED, str(error))
             except CallFailed as error:
@@ -535,7 +558,14 @@ class Connection:
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             self._fail_on(error)
         except RemoteProtocolError as error:
-            self._close_with(FailureKind.NOT_KAFKA, f"{self.address} violated the Kafka protocol: {error}")
+            if self._deferred is not None:  # It is reauthenticating.
+                self._close_with(
+                    FailureKind.AUTHENTICATION_FAILED, str(malformed_after_handshake(self.address))
+                )
+            else:
+                self._close_with(
+                    FailureKind.NOT_KAFKA, f"{self.address} violated the Kafka protocol: {error}"
+                )
 
     def _on_data(self, data: bytes) -> bool:
         if data:

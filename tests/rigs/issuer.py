@@ -30,6 +30,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         issuer.requests.append((self.path, credentials, form))
         if issuer.fixed_response is not None:
             text = issuer.fixed_response
+        elif not self.headers["User-Agent"]:  # as web firewalls do
+            text = response(403, "")
         elif credentials == f"admin:{SECRET}":
             text = response(
                 200, json.dumps({"access_token": issuer.token(), "expires_in": issuer.lifetime_s})

@@ -19,7 +19,13 @@ from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshak
 from quorate.metadata.protocol.table import correlation_id_of, decode_response, encode_request
 from quorate.metadata.records.redaction import redacted_id
 from quorate.network.addresses import Address
-from quorate.network.connection import CLIENT_ID, AuthenticationFailed, Disconnected, SecuredStream
+from quorate.network.connection import (
+    CLIENT_ID,
+    AuthenticationFailed,
+    Disconnected,
+    SecuredStream,
+    malformed_after_handshake,
+)
 from quorate.network.handshakes import closed_without_alert, explain_handshake, is_tls_refusal, is_wrong_host
 from quorate.network.security.sasl_mechanisms import (
     ClientMechanism,
@@ -177,7 +183,12 @@ async def _authenticate(account: Account, send_request: _SendRequest, address: A
     token: bytes | None = mechanism.first()
     lifetime_ms = 0
     while token is not None:
-        response = await send_request(SaslAuthenticateRequest(auth_bytes=token))
+        try:
+            response = await send_request(SaslAuthenticateRequest(auth_bytes=token))
+        except RemoteProtocolError:
+            if account.on_rejected is not None:
+                account.on_rejected()
+            raise malformed_after_handshake(address) from None
         if response.error_code is not ErrorCode.none:
             if account.on_rejected is not None:
                 account.on_rejected()

@@ -1,5 +1,5 @@
 """The client of SASL/OAUTHBEARER (shell; RFC 7628, KIP-768). It reads its token from a file, or gets one from an
-issuer with its client credentials. It never parses a token.
+issuer with its client credentials. Of a token, it reads only the expiry time.
 
 An issuer or a broker may echo a secret in any encoding. So errors never quote them: they give only the HTTP status
 and the standard error codes.
@@ -25,7 +25,7 @@ import trio
 
 from quorate.metadata.records.mechanism_names import OAUTHBEARER
 from quorate.network.addresses import Address
-from quorate.network.connection import AuthenticationFailed, Disconnected
+from quorate.network.connection import AuthenticationFailed, NoCredentialsYet
 from quorate.network.security.client_authentication import Account, AuthenticationAdvice
 from quorate.network.security.oauth_settings import TOKEN_URL, OAuthSettings
 from quorate.network.security.settings import TlsSettings
@@ -39,6 +39,8 @@ _ASSUMED_LIFETIME_S: Final = 10.0
 _HEAD_START_S: Final = 0.2
 _PAUSE_S: Final = 1.0
 """How long a failed request is not repeated."""
+_ATTEMPTS: Final = 10
+"""The most token requests for one authentication. A command then connects again."""
 _TOKEN: Final = re.compile(r"[A-Za-z0-9._~+/-]+=*")
 _ERROR_CODE: Final = re.compile(
     r"invalid_(request|client|grant|scope|token)|unauthorized_client|unsupported_grant_type|insufficient_scope"
@@ -73,7 +75,7 @@ class IssuedTokens:
         self._what = f"cannot get a token from {settings.url.netloc}"
         self._lock = threading.Lock()
         self._token = ""
-        self._failure: AuthenticationFailed | None = None
+        self.failure: AuthenticationFailed | None = None
         self._due_s = self._expires_s = -math.inf
 
     def get(self) -> str:
@@ -81,12 +83,12 @@ class IssuedTokens:
         with self._lock:
             if (now_s := self._clock()) >= self._due_s:
                 try:
-                    self._token, lifetime_s = self._parse(*self._post())
-                    self._failure = None
+                    self._token, lifetime_s = self._parse(*self._post(), now_s)
+                    self.failure = None
                     self._due_s, self._expires_s = now_s + _RENEW_AT * lifetime_s, now_s + lifetime_s
                 except AuthenticationFailed as error:
-                    self._failure, self._due_s = error, self._clock() + _PAUSE_S
-            if (failure := self._failure) is not None and self._clock() >= self._expires_s:
+                    self.failure, self._due_s = error, self._clock() + _PAUSE_S
+            if (failure := self.failure) is not None and self._clock() >= self._expires_s:
                 # A new error has no context, which might quote the issuer.
                 raise type(failure)(failure.what, why=failure.why, remedy=failure.remedy)
             return self._token
@@ -107,6 +109,7 @@ class IssuedTokens:
             headers = {
                 "Authorization": f"Basic {base64.b64encode(':'.join(credentials).encode()).decode()}",
                 "Accept": "application/json",
+                "User-Agent": "quorate",
                 "Content-Type": "application/x-www-form-urlencoded",
             }
             with contextlib.closing(self._connection()) as connection:
@@ -119,7 +122,7 @@ class IssuedTokens:
             raise AuthenticationFailed(self._what, why=error.verify_message, remedy=remedy) from None
         except (OSError, ValueError, http.client.HTTPException) as error:
             why = getattr(error, "strerror", None) or "there was no valid HTTP response in time"
-            raise Disconnected(self._what, why=why, remedy=_CHECK_URL) from None
+            raise NoCredentialsYet(self._what, why=why, remedy=_CHECK_URL) from None
 
     def _connection(self) -> http.client.HTTPConnection:
         address, timeout_s = self._settings.url.netloc, self._settings.connect_timeout_s
@@ -128,9 +131,9 @@ class IssuedTokens:
         context = make_context(self._tls, read_stores(self._tls), serves=False)
         return http.client.HTTPSConnection(address, timeout=timeout_s, context=context)
 
-    def _parse(self, status: int, body: bytes) -> tuple[str, float]:
+    def _parse(self, status: int, body: bytes, now_s: float) -> tuple[str, float]:
         if status not in (200, 201):
-            failure = Disconnected if status >= 500 or status in (408, 429) else AuthenticationFailed
+            failure = NoCredentialsYet if status >= 500 or status in (408, 429) else AuthenticationFailed
             why = f"it responded with HTTP status {status} {_error_code(body.decode(errors='replace'))}"
             raise failure(
                 self._what, why=why.strip(), remedy=f"{_CHECK_URL}, the client id, its secret and the scope"
@@ -140,9 +143,20 @@ class IssuedTokens:
             token = (document.get("access_token") or document.get("id_token")).strip()
             lifetime_s = float(document.get("expires_in") or 0)
             if _TOKEN.fullmatch(token):
-                return token, lifetime_s if lifetime_s > 0 else _ASSUMED_LIFETIME_S
+                known = [
+                    life_s for life_s in (lifetime_s, _claimed_life_s(token, now_s)) if 0 < life_s < math.inf
+                ]
+                return token, min(known, default=_ASSUMED_LIFETIME_S)
         why = "its response is not JSON with a valid access_token and expires_in"
         raise AuthenticationFailed(self._what, why=why, remedy=_CHECK_URL)
+
+
+def _claimed_life_s(token: str, now_s: float) -> float:
+    """Returns the time until a JWT's claim `exp`, or infinity. The server judges a token that seems to have expired."""
+    with contextlib.suppress(ValueError, TypeError, LookupError, OverflowError, RecursionError):
+        claims = json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))
+        return max(_PAUSE_S, float(claims["exp"]) - now_s)
+    return math.inf
 
 
 def _response(connection: http.client.HTTPConnection, timeout_s: float) -> tuple[int, bytes]:
@@ -197,10 +211,15 @@ def oauth_account(settings: OAuthSettings, tls: TlsSettings | None) -> Account:
     async def begin(_address: Address) -> _Exchange:
         # Gives up just before the caller, whose timeout would blame the broker. A late token serves the next attempt.
         with trio.move_on_at(trio.current_effective_deadline() - _HEAD_START_S):
-            token = await run_blocking(get_token, limiter=limiter, abandon_on_cancel=True)
-            return _Exchange(f"n,,\x01auth=Bearer {token}\x01{extensions}\x01".encode())
+            for _ in range(_ATTEMPTS):
+                with contextlib.suppress(NoCredentialsYet):
+                    token = await run_blocking(get_token, limiter=limiter, abandon_on_cancel=True)
+                    return _Exchange(f"n,,\x01auth=Bearer {token}\x01{extensions}\x01".encode())
+                await trio.sleep(_PAUSE_S)
+        if (failure := issued.failure) is not None:
+            raise NoCredentialsYet(failure.what, why=failure.why, remedy=failure.remedy)
         source = settings.url.path if is_file else settings.url.netloc
-        raise Disconnected(f"no token has arrived from {source} in time", remedy=_CHECK_URL)
+        raise NoCredentialsYet(f"no token has arrived from {source} in time", remedy=_CHECK_URL)
 
     return Account(
         mechanism=OAUTHBEARER,
