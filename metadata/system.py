@@ -412,6 +412,25 @@ def free_ticket_cache(extension: str | None, name: bytes) -> None:
         krb5.krb5_free_context(context)
 
 
+def kerberos_setting(extension: str | None, section: str, name: str) -> str | None:
+    """Returns a value of krb5.conf. It is None if it is not set, or the extension module lacks MIT's libkrb5."""
+    with contextlib.suppress(ImportError, OSError, AttributeError), contextlib.ExitStack() as stack:
+        import ctypes
+
+        krb5 = ctypes.CDLL(extension)
+        context, profile, value = ctypes.c_void_p(), ctypes.c_void_p(), ctypes.c_char_p()
+        if krb5.krb5_init_context(ctypes.byref(context)) != 0:
+            return None
+        stack.callback(krb5.krb5_free_context, context)
+        if krb5.krb5_get_profile(context, ctypes.byref(profile)) != 0:
+            return None
+        stack.callback(krb5.profile_release, profile)
+        krb5.profile_get_string(profile, section.encode(), os.fsencode(name), None, None, ctypes.byref(value))
+        stack.callback(krb5.profile_release_string, value)
+        return os.fsdecode(value.value) if value.value else None
+    return None
+
+
 def die_with_parent() -> None:
     """Asks Linux to send this process SIGKILL when the thread that started it exits. The request survives exec."""
     _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)

@@ -3,11 +3,13 @@
 import contextlib
 import os
 import pathlib
+import socket
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
+from quorate.admin.client.saved_settings import KEY_FORM, Examined, Saved, for_saving
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.metadata_logs import kraft_log
 from quorate.admin.mixed_quorum.jmx_agent import monitoring_settings
@@ -25,7 +27,6 @@ from quorate.controller.mixed.compared_settings import (
 )
 from quorate.controller.mixed.findings import broker_id
 from quorate.metadata.configs.java_values import listener_name, split_list, split_listener
-from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.ownership import Owner
 from quorate.network.addresses import (
@@ -35,13 +36,12 @@ from quorate.network.addresses import (
     parse_server,
     servers_of_voters,
 )
-from quorate.network.security import jaas
 from quorate.network.security.settings import listener_prefix
 from quorate.raft.log.layout import QUORUM_STATE
-from quorate.server.config import jaas_file, providers
+from quorate.server.config import providers
 from quorate.server.config.files import read_as_kafka
-from quorate.server.config.settings import InvalidSettings, RawSettings, Reader, settings_of
-from quorate.server.config.unused_keys import check_unused
+from quorate.server.config.settings import InvalidSettings, RawSettings, Text
+from quorate.server.config.unused_keys import REMOVED_KEYS
 
 _PEM_END: Final = "-----END"
 _NAMES: Final = "controller.listener.names"
@@ -70,6 +70,10 @@ class KafkaFile:
     """The values as they stand in the file, with the placeholders of config providers."""
     texts: Texts = attrs.field(repr=False)
     """The values that Kafka uses. None: a config provider has the value, and cannot be asked here."""
+    lines: Mapping[str, int] = attrs.field(factory=dict, repr=False)
+
+    def origin(self, key: str) -> str:
+        return f"{self.path}:{self.lines[key]}" if key in self.lines else str(self.path)
 
     def listed(self, key: str) -> list[str]:
         """Returns the entries of a comma-separated setting.
@@ -144,12 +148,19 @@ class WrittenFile:
     lacks_host: bool
     """Whether a listener has no advertised host, so that the controller would use its machine's name."""
     monitoring_warnings: Sequence[str]
+    lines: Mapping[str, int]
+    """The line of each dropped key in the source."""
+    warnings: Sequence[str]
+    problems: Sequence[str]
+    """Why the controller would not start on this machine."""
 
     def document(self) -> dict[str, Any]:
         return {
             "from": str(self.source),
             "changed": [{"key": key, "value": value} for key, value in self.changed.items()],
-            "dropped": [{"key": key, "why": why} for key, why in self.dropped.items()],
+            "dropped": [
+                {"key": key, "line": self.lines[key], "why": why} for key, why in self.dropped.items()
+            ],
         }
 
 
@@ -173,7 +184,11 @@ def read_kafka_file(path: pathlib.Path) -> KafkaFile:
         path=path,
         node_id=-1,
         written={key: text.value for key, text in raw.texts.items()},
-        texts={key: _resolved_value(raw, key) for key in raw.texts},
+        texts={
+            key: providers.available_value(raw, key, text.value, os.environ)
+            for key, text in raw.texts.items()
+        },
+        lines={key: int(text.origin.rpartition(":")[2]) for key, text in raw.texts.items()},
     )
     ids = file.listed("node.id") or file.listed("broker.id")
     if "controller" not in file.listed("process.roles"):
@@ -191,23 +206,6 @@ def read_kafka_file(path: pathlib.Path) -> KafkaFile:
         remedy="name the .properties file with which that controller starts. If it gets keys from --override or from "
         "its container's environment, add them to a copy",
     )
-
-
-def _resolved_value(raw: RawSettings, key: str) -> str | None:
-    """Resolves a key's config provider placeholders, or returns None. A missing secret thus hides no other key's
-    value.
-    """
-    text = raw.texts[key]
-    if not has_placeholder(key, text.value):
-        return text.value
-    needed = {name: other for name, other in raw.texts.items() if name.startswith("config.providers")}
-    try:
-        value = (
-            providers.resolved(attrs.evolve(raw, texts={**needed, key: text}), os.environ).texts[key].value
-        )
-    except InvalidSettings:
-        return None
-    return None if needed and has_placeholder(key, value) else value
 
 
 def write_from(
@@ -240,21 +238,28 @@ def write_from(
     values = overrides | {
         key: text for key, text in kafka.written.items() if key not in overrides and key not in dropped
     }
-    dropped |= _ignored_keys(values)
+    texts = {key: Text(value, kafka.origin(key)) for key, value in values.items()}
+    saved = for_saving(RawSettings(file=str(kafka.path), texts=texts), _examine, is_node=True)
+    overrides |= saved.added
+    dropped |= saved.dropped
     dropped |= {
         key: f"{own_key} has its value" for key, own_key in OWN_LIMITS.items() if own_key in overrides
     }
-    retained_values = {key: text for key, text in values.items() if key not in dropped}
+    retained_values = {key: text.value for key, text in saved.raw.texts.items() if key not in dropped}
     as_text = toml_text if path.suffix.lower() == ".toml" else properties_text
     comment = (
         f"Written by `quorate quorum check-controller` from {str(kafka.path)!a}. It may contain passwords."
     )
     _create(path, as_text(retained_values, [comment]))
     changed = {key: value for key, value in overrides.items() if value != kafka.written.get(key, "").strip()}
+    names = {key: _shown_key(key, line) for key, line in sorted(kafka.lines.items()) if key in dropped}
     return WrittenFile(
         source=kafka.path,
         changed=changed,
-        dropped=dict(sorted(dropped.items())),
+        dropped={name: dropped[key] for key, name in names.items()},
+        lines={name: kafka.lines[key] for key, name in names.items()},
+        warnings=saved.warnings,
+        problems=_problems(saved),
         directory=pathlib.Path(overrides[_DIRECTORY]),
         monitoring_warnings=monitoring_warnings,
         lacks_host=not location.addresses and any(map(_lacks_host, _advertised(kafka, location))),
@@ -371,21 +376,32 @@ def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:
         client_auth = listener.values.get(CLIENT_AUTH)
         if client_auth != copied.listeners[name].values.get(CLIENT_AUTH):
             keys[listener_prefix(name) + CLIENT_AUTH] = client_auth
-        if listener.protocol.startswith("SASL") and (path := jaas_file.jaas_path(None)):
-            keys[jaas.FILE_KEY] = os.path.abspath(path)  # The new service may lack Kafka's environment.
     return {key: value for key, value in keys.items() if value}
 
 
-def _ignored_keys(values: Mapping[str, str]) -> dict[str, str]:
-    """Returns the keys that the controller would ignore with a warning at each start, and the reason for each."""
-    reader = Reader(RawSettings.of(values))
-    for _, declared in settings_of(ControllerConfig):
-        reader.read(declared)
-    about_values = set(reader.warnings)
-    used = ControllerConfig.used_keys()
-    for key in values:
-        check_unused(reader, key, used, ControllerConfig.ROLE)
-    return {warning.key: warning.why for warning in reader.warnings if warning not in about_values}
+def _examine(raw: RawSettings) -> Examined:
+    reader, fields = ControllerConfig.examine(raw, socket.gethostname())
+    listeners = fields["listener_security"]
+    tls = {
+        listener_prefix(name): listeners[name].tls
+        for name in reader.values.get(_NAMES, ())
+        if name in listeners
+    }
+    return Examined(reader, reader.values.get(_SERVERS) or (), fields["controller_security"].sasl, tls)
+
+
+def _shown_key(key: str, line: int) -> str:
+    return key if KEY_FORM.fullmatch(key) or key in REMOVED_KEYS else f"[hidden {line}]"
+
+
+def _problems(saved: Saved) -> list[str]:
+    """Describes the problems without their values, because a misspelt key may have a password."""
+    problems = saved.problems
+    try:
+        providers.resolved(saved.raw, os.environ)
+    except InvalidSettings as error:
+        problems = error.problems
+    return [f"{problem.origin}: {problem.key}: {problem.why}" for problem in problems]
 
 
 def _create(path: pathlib.Path, content: str) -> None:

@@ -18,8 +18,9 @@ from quorate.metadata.configs.keys import ConfigKey, is_sensitive
 from quorate.network.addresses import SecurityProtocol, parse_servers
 from quorate.network.security import jaas
 from quorate.network.security.oauth_settings import LOGIN_HANDLERS, TOKEN_URL
-from quorate.network.security.settings import REFUSED, client_settings
+from quorate.network.security.settings import KEY_ALIAS, REFUSED, client_settings
 from quorate.network.security.settings import USED as SECURITY_KEYS
+from quorate.network.security.settings import ClientSettings as SecuritySettings
 from quorate.server.config import jaas_file
 from quorate.server.config import providers as config_providers
 from quorate.server.config.files import read
@@ -46,7 +47,7 @@ _FIELDS: Final = {
         _field("client.id", ConfigType.STRING),
     )
 }
-_USED: Final = frozenset({*_FIELDS, "sasl.mechanism", "security.protocol", jaas.FILE_KEY})
+_USED: Final = frozenset({*_FIELDS, "sasl.mechanism", "security.protocol", jaas.FILE_KEY, KEY_ALIAS})
 _IGNORED: Final = frozenset({
     # of all clients
     "auto.include.jmx.reporter", "client.dns.lookup", "connections.max.idle.ms", "enable.metrics.push",
@@ -91,25 +92,42 @@ def load_client_settings(path: pathlib.Path | None, warn: Warn = ignore) -> Clie
     return client_settings_from(read(path), warn)
 
 
-def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> ClientSettings:
-    """Parses and validates client settings. Raises `InvalidSettings`, which lists all errors."""
-    raw = config_providers.resolved(unresolved_settings, os.environ).cleaned(_forbids_quotes)
+def examine(raw: RawSettings, warnings: list[str]) -> tuple[Reader, SecuritySettings]:
+    """Checks resolved settings. The reader has their problems, and `warnings` gets those about TLS and SASL."""
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
         reader.read(_FIELDS[key])
-    texts = {key: text.value.strip() for key, text in raw.texts.items()}
-    dropped: dict[str, str] = {}
+
+    def warn(key: str, why: str) -> None:
+        warnings.append(f"{raw.texts[key].origin if key in raw.texts else raw.file}: {key}: {why}")
+
     security = client_settings(
-        texts,
+        {key: text.value.strip() for key, text in raw.texts.items()},
         lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)),
-        dropped.__setitem__,
+        warn,
         jaas_file.read_entry,
+        reader.login_entries,
     )
+    warnings += jaas_file.flag_warnings(reader.login_entries.values())
     for key in raw.texts:
-        _check_unused(reader, key, security.protocol)
+        if (
+            security.sasl is None
+            or security.sasl.oauth
+            or key != f"{security.sasl.mechanism.lower()}.sasl.jaas.config"
+        ):
+            _check_unused(reader, key, security.protocol)
+    reader.unused |= dict.fromkeys(_IGNORED & raw.texts.keys(), "it has no effect on a command")
+    return reader, security
+
+
+def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> ClientSettings:
+    """Parses and validates client settings. Raises `InvalidSettings`, which lists all errors."""
+    raw = config_providers.resolved(unresolved_settings, os.environ).cleaned(_forbids_quotes)
+    security_warnings: list[str] = []
+    reader, security = examine(raw, security_warnings)
     reader.check()
     warn(str(warning) for warning in reader.warnings if warning.key not in _KNOWN_KEYS - REFUSED.keys())
-    warn(f"{raw.texts[key].origin}: {key}: {why}" for key, why in dropped.items())
+    warn(security_warnings)
     warn(
         str(warning)
         for warning in config_providers.value_warnings(raw)
@@ -160,6 +178,6 @@ def _may_be_secret(key: str) -> bool:
     """Returns whether a key's value may be a password, which error messages must hide."""
     return key == TOKEN_URL or (
         key != "sasl.mechanism"
-        and key.startswith(("sasl.", "ssl."))
+        and (key.startswith(("sasl.", "ssl.")) or key.endswith(".sasl.jaas.config"))
         and is_sensitive(ResourceType.BROKER, key)
     )

@@ -4,9 +4,10 @@
 org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";
 """
 
+import contextlib
 import itertools
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -17,6 +18,8 @@ DIGEST: Final = "org.apache.zookeeper.server.auth.DigestLoginModule"
 KERBEROS: Final = "com.sun.security.auth.module.Krb5LoginModule"
 MODULES: Final = (PLAIN, SCRAM)
 FILE_KEY: Final = "quorate.sasl.jaas.file"
+FILE_PREFIX: Final = re.compile(r"\A(?:(?:ANY:)?FILE:|SRVTAB:)", re.IGNORECASE)
+"""Matches the optional prefix of the name of a keytab or a ticket cache."""
 _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
 
 _TOKEN = re.compile(
@@ -52,6 +55,15 @@ class LoginEntry:
 
     module: str
     options: Mapping[str, str] = attrs.field(repr=False)
+    section: str | None = attrs.field(default=None, eq=False)
+    """Its section, if it comes from a JAAS file."""
+    uses_properties: bool = attrs.field(default=False, eq=False)
+    """Whether a value comes from a flag -DNAME=VALUE in the environment."""
+    other_user: str | None = attrs.field(default=None, repr=False)
+    """Another user in its section. Kafka pools their names and passwords, whatever the mechanism."""
+
+    def is_on(self, option: str) -> bool:
+        return self.options.get(option, "").lower() == "true"
 
     @property
     def username(self) -> str | None:
@@ -64,13 +76,17 @@ class LoginEntry:
     @property
     def by_token(self) -> bool:
         """The name and the password are a delegation token's id and HMAC (KIP-48)."""
-        return self.options.get("tokenauth", "false").lower() == "true"
+        return self.is_on("tokenauth")
 
     @property
     def keytab(self) -> str | None:
         """The file with the keys for Kerberos. As in Java, it counts only with `useKeyTab=true`."""
-        is_used = self.options.get("useKeyTab", "").lower() == "true"
-        return (self.options.get("keyTab") or None) if is_used else None
+        return (self.options.get("keyTab") or None) if self.is_on("useKeyTab") else None
+
+    @property
+    def uses_keytab(self) -> bool:
+        """Whether Java reads a keytab, which may be the default one."""
+        return self.is_on("useKeyTab") and self.principal is not None
 
     @property
     def principal(self) -> str | None:
@@ -160,7 +176,32 @@ def kafka_entry(text: str, names: Sequence[str], module: str, properties: Proper
     own = [entry for entry in entries if entry[0][0] == module]
     if len(own) != 1 or len(own[0]) < 2 or own[0][1][0].lower() not in _FLAGS:
         raise ValueError(f"The section {name} must have one entry that begins with {module} required")
-    return _file_entry(name, module, own[0][2:], properties)
+    chosen = _file_entry(name, module, own[0][2:], properties)
+    for tokens in entries if module in MODULES else ():
+        with contextlib.suppress(ValueError):
+            other = LoginEntry(tokens[0][0], _options(tokens[2:]))
+            if other.module in MODULES and other.username not in (None, chosen.username):
+                return attrs.evolve(
+                    chosen, other_user="a delegation token" if other.by_token else other.username
+                )
+    return chosen
+
+
+def quoted(value: str) -> str:
+    """Returns an option's value as it is written in an entry."""
+    return '"' + re.sub(r'["\\\r\n]', lambda match: f"\\{ord(match[0]):03o}", value) + '"'
+
+
+def with_values(text: str, change: Callable[[str, str], str]) -> str:
+    """Replaces each option's value by `change(name, value)`. Placeholders and malformed text stay as they are."""
+    masked = re.sub(r"""\$\{[^${}"']*\}""", lambda match: "x" * len(match[0]), text)
+    with contextlib.suppress(ValueError):
+        matches = list(_matches(masked))
+        for name, sign, value in reversed(list(zip(matches, matches[1:], matches[2:], strict=False))):
+            old = _token_text(value, text)
+            if sign[3] == "=" and not value[3] and (new := change(_token_text(name, text), old)) != old:
+                text = text[: value.start()] + quoted(new) + text[value.end() :]
+    return text
 
 
 def _section(text: str, name: str) -> list[tuple[str, bool]] | None:
@@ -172,14 +213,21 @@ def _section(text: str, name: str) -> list[tuple[str, bool]] | None:
 
 
 def _file_entry(name: str, module: str, rest: list[tuple[str, bool]], properties: Properties) -> LoginEntry:
-    options = {}
-    for option, value in _options(rest).items():
+    options, written = {}, _options(rest)
+    for option, value in written.items():
         try:
             options[option] = _expanded(value, properties, f"In the section {name}, the option {option:.100}")
         except UnsetPlaceholder:
             if _USED_OPTION.fullmatch(option):
                 raise
-    return LoginEntry(module, options)
+            if option == "ticketCache":  # Without it, the default cache would be used.
+                options[option] = value
+    uses_properties = any(
+        match["name"] not in (None, "/", "user.home", "user.name")
+        for option in options
+        for match in _PLACEHOLDER.finditer(written[option])
+    )
+    return LoginEntry(module, options, name, uses_properties)
 
 
 def _expanded(value: str, properties: Properties, where: str) -> str:
@@ -230,20 +278,22 @@ def _options(rest: list[tuple[str, bool]]) -> dict[str, str]:
 
 def _tokens(text: str) -> list[tuple[str, bool]]:
     """Splits JAAS text into tokens. Each has its text, and whether it is an unquoted `=` or `;`."""
-    tokens: list[tuple[str, bool]] = []
+    return [(_token_text(match, text), match[3] is not None) for match in _matches(text)]
+
+
+def _token_text(match: re.Match[str], text: str) -> str:
+    written = text[match.start() : match.end()]
+    return written if match[3] or match[4] else _ESCAPE.sub(_unescaped, written[1:-1])
+
+
+def _matches(text: str) -> Iterator[re.Match[str]]:
     position = 0
     while (position := _after_blanks(text, position)) < len(text):
         match = _TOKEN.match(text, position)
         if match is None:
             raise ValueError("A quotation mark is not closed in its line")
-        double, single, sign, bare = match.groups()
-        quoted = double if double is not None else single
-        if quoted is not None:
-            tokens.append((_ESCAPE.sub(_unescaped, quoted), False))
-        else:
-            tokens.append((sign or bare, sign is not None))
+        yield match
         position = match.end()
-    return tokens
 
 
 def _after_blanks(text: str, position: int) -> int:

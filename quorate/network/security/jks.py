@@ -6,10 +6,10 @@ or an encrypted key with its chain. JCEKS has the same layout, so its certificat
 
 import hashlib
 import io
-from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from quorate.network.security import der
+from quorate.network.security.key_choice import KeyChoice, choose_key, hashtable_order, ranked
 from quorate.network.security.settings import StoreSource
 from quorate.network.security.store_formats import Block, UnusableStore
 
@@ -20,9 +20,6 @@ _SHA1_BYTES: Final = 20
 _DIGEST_SALT: Final = b"Mighty Aphrodite"
 _MAX_COUNT: Final = 10_000
 _MAX_KEY_BYTES: Final = 64 * 1024
-_PUBLIC_KEY_FIELD: Final = 5
-_KEY_TYPES: Final = ("1.2.840.10045.2.1", "1.3.101.112", "1.3.101.113", "1.2.840.113549.1.1.1")
-"""EC, Ed25519, Ed448 and RSA, in the order of Java's preference."""
 
 
 class _Entry(NamedTuple):
@@ -71,7 +68,14 @@ class JavaStore:
         return trusted
 
     def _key_entry(self) -> _Entry:
-        keys = {alias: entry for alias, entry in self._entries.items() if entry.encrypted_key and entry.chain}
+        return self._entries[self.key_choice().alias]
+
+    def key_choice(self) -> KeyChoice:
+        keys = {
+            alias: entry.chain
+            for alias, entry in self._entries.items()
+            if entry.encrypted_key and entry.chain
+        }
         if not keys:
             raise UnusableStore(
                 "this JKS store has no private key; it may be a truststore",
@@ -79,7 +83,8 @@ class JavaStore:
                 "PrivateKeyEntry there",
             )
         try:
-            return _preferred(keys)
+            listed = {alias: keys[alias] for alias in hashtable_order(self._entries) if alias in keys}
+            return choose_key(listed, self._source, default=ranked(keys)[0])
         except (ValueError, IndexError):
             raise _damaged("a certificate is malformed") from None
 
@@ -136,24 +141,6 @@ class JavaStore:
         if len(data) < size:
             raise _damaged("it is truncated")
         return data
-
-
-def _preferred(keys: Mapping[str, _Entry]) -> _Entry:
-    """Returns the key that a Kafka server presents, so that a node keeps its principal after a take-over.
-
-    Java takes the first key of the best type, from a HashMap by alias. That has 16 buckets for up to 12 keys.
-    """
-
-    def rank(alias: str) -> tuple[int, int]:
-        algorithm, _ = der.elements(der.certificate_fields(keys[alias].chain[0])[_PUBLIC_KEY_FIELD].content)
-        identifier, *_ = der.elements(algorithm.content)
-        key_type = der.dotted(identifier.content)
-        code = 0
-        for character in alias:
-            code = (31 * code + ord(character)) & 0xFFFFFFFF
-        return (*_KEY_TYPES, key_type).index(key_type), (code ^ code >> 16) % 16
-
-    return keys[min(keys, key=rank)]
 
 
 def _sha1(password: str, data: bytes) -> bytes:

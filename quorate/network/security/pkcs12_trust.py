@@ -1,4 +1,4 @@
-"""Extracts from a PKCS12 truststore the certificates that Java would trust (pure; RFC 7292).
+"""Extracts from a PKCS12 store the certificates that Java would trust, and the keys that it sees (pure; RFC 7292).
 
 A store is a list of bags. Java makes an entry of each encrypted key, and of each certificate that has its attribute for
 trusted key usage. It trusts those certificates, and each key's own. Other certificates only complete the chains.
@@ -24,7 +24,7 @@ class _Bag:
     alias: str | None
     key_id: bytes | None
     certificate: bytes | None = None
-    is_private_key: bool = False
+    encrypted_key: bytes | None = attrs.field(default=None, repr=False)
 
 
 def trusted_certificates(content: bytes, password: str | None, *, with_keys: bool) -> list[bytes]:
@@ -37,6 +37,22 @@ def trusted_certificates(content: bytes, password: str | None, *, with_keys: boo
     Raises:
         ValueError, TypeError, LookupError: the store is damaged, or cannot be decrypted.
     """
+    entries = _entries(content, password).values()
+    return [
+        entry.certificate for entry in entries if entry.certificate and (with_keys or not entry.encrypted_key)
+    ]
+
+
+def key_entries(content: bytes, password: str) -> dict[str, tuple[bytes, bytes]]:
+    """Returns each encrypted key and its certificate in DER, by alias. It fails as `trusted_certificates` does."""
+    return {
+        alias: (entry.encrypted_key, entry.certificate)
+        for alias, entry in _entries(content, password).items()
+        if entry.encrypted_key and entry.certificate
+    }
+
+
+def _entries(content: bytes, password: str | None) -> dict[str, _Bag]:
     entries: dict[str, _Bag] = {}
     others: list[_Bag] = []
     keys = unnamed = 0
@@ -59,14 +75,17 @@ def trusted_certificates(content: bytes, password: str | None, *, with_keys: boo
             unnamed += alias is None
             alias = str(unnamed) if alias is None else alias.lower()  # a later entry replaces its namesake
             entries[alias] = _Bag(
-                alias=alias, key_id=key_id, certificate=certificate, is_private_key=kind == _KEY
+                alias=alias,
+                key_id=key_id,
+                certificate=certificate,
+                encrypted_key=bag["bag_value"].untag().dump() if kind == _KEY else None,
             )
-    trusted = (
-        _certificate_of(entry, others) if entry.is_private_key else entry.certificate
-        for entry in entries.values()
-        if with_keys or not entry.is_private_key
-    )
-    return [der for der in trusted if der is not None]
+    return {
+        alias: attrs.evolve(entry, certificate=_certificate_of(entry, others))
+        if entry.encrypted_key
+        else entry
+        for alias, entry in entries.items()
+    }
 
 
 def _certificate_of(key: _Bag, certificates: Sequence[_Bag]) -> bytes | None:

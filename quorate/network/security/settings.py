@@ -20,14 +20,15 @@ import attrs
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.records.mechanism_names import GSSAPI, MECHANISMS, OAUTHBEARER, PLAIN, SCRAM
 from quorate.network.addresses import SecurityProtocol
-from quorate.network.security.jaas import FILE_KEY, MODULES, LoginEntry, parse_login_entry
 from quorate.network.security.jaas import KERBEROS as KERBEROS_MODULE
+from quorate.network.security.jaas import MODULES, LoginEntry
 from quorate.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.network.security.jaas import SCRAM as SCRAM_MODULE
 from quorate.network.security.kerberos_names import Rules, parse_kafka_rules
+from quorate.network.security.login_entries import select_entry, warn_of_other_user
 from quorate.network.security.oauth_settings import OAUTH_MODULE, OAuthSettings, oauth_settings
 from quorate.network.security.principals import PrincipalRules, parse_rules
-from quorate.network.security.values import JaasFile, OnProblem, SecurityValues
+from quorate.network.security.values import JaasFile, OnProblem, OtherIdentity, SecurityValues
 
 TLS_PROTOCOLS: Final = frozenset({SecurityProtocol.SSL, SecurityProtocol.SASL_SSL})
 SASL_PROTOCOLS: Final = frozenset({SecurityProtocol.SASL_PLAINTEXT, SecurityProtocol.SASL_SSL})
@@ -38,6 +39,7 @@ _OLD_VERSIONS: Final = ("SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1")
 _STORE_TYPES: Final = ("PKCS12", "PEM", "JKS", "JCEKS")
 """The accepted store types. JKS is Kafka's default, under which Java reads PKCS12 too."""
 _NODE_MECHANISMS: Final = (*MECHANISMS, GSSAPI)
+KEY_ALIAS: Final = "quorate.ssl.keystore.alias"
 KERBEROS_RULES: Final = "sasl.kerberos.principal.to.local.rules"
 KERBEROS_SERVICE: Final = "sasl.kerberos.service.name"
 
@@ -50,6 +52,8 @@ class StoreKeys:
     """The key of the store's path, or the keys that hold an inline store."""
     store_password: str = "ssl.keystore.password"
     key_password: str = "ssl.key.password"
+    alias: str | None = None
+    """None if no setting picks a key of this store."""
 
 
 @attrs.frozen(kw_only=True)
@@ -65,6 +69,10 @@ class StoreSource:
     keys: StoreKeys = StoreKeys()
     as_zookeeper: bool = False
     """Whether a truststore is read as in ZooKeeper, which trusts no key's certificate and knows fewer layouts."""
+    alias: str | None = None
+    """The key to use, of a keystore with several."""
+    as_kafka: bool = False
+    """Whether to use the key that a Kafka server presents."""
 
 
 @attrs.frozen(kw_only=True)
@@ -108,7 +116,8 @@ class TlsUse:
 class KerberosServerSettings:
     """A listener's Kerberos key, and the rules for its clients' principals."""
 
-    keytab: str
+    keytab: str | None
+    """None means the default keytab."""
     principal: str
     rules: Rules
 
@@ -221,7 +230,9 @@ REFUSED: Final[Mapping[str, str]] = {
 
 def uses(protocol: SecurityProtocol, key: str) -> bool:
     """Whether a listener with this security protocol uses the key."""
-    if key.startswith("ssl."):
+    if key == "connection.failed.authentication.delay.ms":
+        return protocol is not SecurityProtocol.PLAINTEXT
+    if key.startswith(("ssl.", KEY_ALIAS)):
         return protocol in TLS_PROTOCOLS
     return protocol in SASL_PROTOCOLS
 
@@ -272,6 +283,9 @@ def _node_client_settings(
     sasl = None
     if protocol in SASL_PROTOCOLS:
         mechanism = config.text(key) or _default_mechanism(config)
+        if config.key_of(key) != key and mechanism != (in_kafka := config.exact(key) or GSSAPI):
+            why = f"Quorate connects with {mechanism}, but Kafka would ignore this key and use {in_kafka}. Set {key}"
+            config.warn(key, OtherIdentity(why))
         if mechanism not in _NODE_MECHANISMS:
             choices = ", ".join(_NODE_MECHANISMS)
             config.problem(
@@ -291,9 +305,10 @@ def client_settings(
     problem: OnProblem,
     warn: OnProblem | None = None,
     jaas_file: JaasFile | None = None,
+    entries: dict[str, LoginEntry] | None = None,
 ) -> ClientSettings:
     """Reads a client's security settings: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config` and `ssl.*`."""
-    config = SecurityValues(texts, problem, warn=warn, jaas_file=jaas_file)
+    config = SecurityValues(texts, problem, warn=warn, jaas_file=jaas_file, entries=entries)
     protocol_name = texts.get("security.protocol", "PLAINTEXT").strip()
     protocol = SecurityProtocol.named(protocol_name)
     if protocol is None:
@@ -311,6 +326,7 @@ def client_settings(
         elif mechanism not in choices:
             problem("sasl.mechanism", f"This mechanism is not supported. Use one of {', '.join(choices)}.")
         else:
+            config.follow_kafka_if_invalid(lambda trial: _sasl_client(trial, mechanism) is not None)
             sasl = _sasl_client(config, mechanism)
     tls = _tls(config, serves=False) if protocol in TLS_PROTOCOLS else None
     return ClientSettings(protocol=protocol, tls=tls, sasl=sasl)
@@ -395,7 +411,9 @@ def _source(
         text=text,
         store_password=config.text(f"{store}.password") or ("" if config.has(f"{store}.password") else None),
         key_password=config.text("ssl.key.password") if store == "ssl.keystore" else None,
+        alias=config.text(KEY_ALIAS),
         keys=StoreKeys(
+            alias=config.key_of(KEY_ALIAS),
             location=" and ".join(config.key_of(f"{store}.{name}") for name in names),
             store_password=config.key_of(f"{store}.password"),
             key_password=config.key_of("ssl.key.password"),
@@ -509,7 +527,7 @@ def _max_session(config: SecurityValues, mechanism: str) -> int:
 
 def _plain_users(config: SecurityValues) -> Mapping[str, str]:
     mechanism_config = config.within("plain.")
-    entry = _read_jaas_entry(mechanism_config, PLAIN_MODULE)
+    entry = select_entry(mechanism_config, PLAIN_MODULE)
     if entry is not None and not entry.users:
         mechanism_config.problem(
             "sasl.jaas.config",
@@ -524,29 +542,34 @@ def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings |
     if mechanism == OAUTHBEARER:
         return _oauth_client(config)
     mechanism_config = config.within(f"{mechanism.lower()}.")
-    entry = _read_jaas_entry(mechanism_config, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
+    entry = select_entry(mechanism_config, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
     if entry is None:
         return None
     if not entry.username or entry.password is None:
         mechanism_config.problem("sasl.jaas.config", 'It must contain username="..." and password="...".')
         return None
+    warn_of_other_user(mechanism_config, entry)
     return SaslClientSettings(mechanism=mechanism, login=entry)
 
 
 def _oauth_client(config: SecurityValues) -> SaslClientSettings | None:
-    entry = _read_jaas_entry(config, OAUTH_MODULE)
+    entry = select_entry(config, OAUTH_MODULE)
     if entry is None:
         return None
     oauth = oauth_settings(config, entry)
     options = SecurityValues(
-        entry.options, lambda key, why: config.problem("sasl.jaas.config", f"{key}: {why}")
+        {
+            **entry.options,
+            "ssl.endpoint.identification.algorithm": "https",
+        },  # Kafka always checks the issuer.
+        lambda key, why: config.problem("sasl.jaas.config", f"{key}: {why}"),
     )
     tls = _tls(options, serves=False) if oauth.url.scheme == "https" else None
     return SaslClientSettings(mechanism=OAUTHBEARER, login=entry, oauth=oauth, issuer_tls=tls)
 
 
 def _kerberos_server(config: SecurityValues) -> KerberosServerSettings | None:
-    entry = _read_jaas_entry(config.within("gssapi."), KERBEROS_MODULE)
+    entry = select_entry(config.within("gssapi."), KERBEROS_MODULE)
     try:
         rules = parse_kafka_rules(_listed(config, KERBEROS_RULES))
     except ValueError as error:
@@ -554,7 +577,7 @@ def _kerberos_server(config: SecurityValues) -> KerberosServerSettings | None:
         return None
     if entry is None:
         return None
-    if entry.keytab is None or entry.principal is None:
+    if not entry.is_on("useKeyTab") or entry.principal is None:
         why = 'A listener\'s Kerberos entry must contain useKeyTab=true, keyTab="..." and principal="...".'
         config.within("gssapi.").problem("sasl.jaas.config", why)
         return None
@@ -563,7 +586,7 @@ def _kerberos_server(config: SecurityValues) -> KerberosServerSettings | None:
 
 def _kerberos_client(config: SecurityValues) -> SaslClientSettings | None:
     service, config = config.text(KERBEROS_SERVICE), config.within("gssapi.")
-    entry = _read_jaas_entry(config, KERBEROS_MODULE)
+    entry = select_entry(config, KERBEROS_MODULE)
     if service is None and entry is not None:
         service = entry.options.get("serviceName") or None
     if service is None:
@@ -573,33 +596,15 @@ def _kerberos_client(config: SecurityValues) -> SaslClientSettings | None:
         config.problem(KERBEROS_SERVICE, why)
     if entry is None or service is None:
         return None
-    if entry.keytab is not None and entry.principal is None:
+    if entry.keytab is not None and entry.principal is None and not entry.is_on("useTicketCache"):
         config.problem("sasl.jaas.config", 'With a keytab, it must contain principal="...".')
         return None
+    if "ticketCache" in entry.options and not entry.is_on("useTicketCache"):
+        report = config.problem if entry.keytab is None else config.warn
+        report("sasl.jaas.config", "The option ticketCache needs useTicketCache=true, as in Kafka.")
+    if (in_entry := entry.options.get("serviceName", service)) not in (service, service.partition("/")[0]):
+        config.warn(
+            KERBEROS_SERVICE, f"{service} is used, but Kafka would reject it beside serviceName={in_entry}"
+        )
     server_principal = service if "/" in service else f"{service}/_HOST"
     return SaslClientSettings(mechanism=GSSAPI, login=entry, server_principal=server_principal)
-
-
-def _read_jaas_entry(config: SecurityValues, module: str) -> LoginEntry | None:
-    key = "sasl.jaas.config"
-    text = config.text(key)
-    try:
-        # A key without the mechanism's prefix may be meant for another mechanism.
-        is_for_other = module not in (text or "") and not config.has_own(key)
-        entry = config.file_entry(module) if text is None or is_for_other else None
-        if entry is None and text is not None:
-            entry = parse_login_entry(text, MODULES if module in MODULES else (module,))
-    except ValueError as error:
-        config.problem(key, f"{error}.")
-        return None
-    if entry is None:
-        config.problem(
-            key,
-            f'It is missing. It must be: {module} required option="value" ...; '
-            f"Or name a JAAS file in {FILE_KEY}, or with -Djava.security.auth.login.config in KAFKA_OPTS.",
-        )
-        return None
-    if entry.module != module:
-        config.problem(key, f"This mechanism needs the login module {module}, not {entry.module}.")
-        return None
-    return entry

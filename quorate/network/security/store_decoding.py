@@ -14,20 +14,23 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, pkcs12
 
 from quorate.network.security.certificates import certification_path, parse_certificates
-from quorate.network.security.pkcs12_trust import trusted_certificates
+from quorate.network.security.key_choice import KeyChoice, choose_key
+from quorate.network.security.pkcs12_trust import key_entries, trusted_certificates
 from quorate.network.security.settings import StoreSource
-from quorate.network.security.store_formats import Block, UnusableStore
+from quorate.network.security.store_formats import Block, UnusableStore, read_pem
 
 _UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm, InternalError, x509.InvalidVersion)
+_KEY_BAG = bytes.fromhex("2a864886f70d010c0a0102")
+"""The object identifier that precedes each encrypted key."""
 
 
-def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
-    """The first key of a PKCS12 store and its chain. Other entries are left out.
+def decode_keystore(content: bytes, source: StoreSource) -> tuple[bytes, KeyChoice | None]:
+    """Returns a PKCS12 store's chosen key and its chain as PEM, and the choice if there was one.
 
     Raises:
         UnusableStore: with the reason.
     """
-    store, _ = _open(content, source)
+    store, password = _open(content, source)
     if store.key is None:
         raise UnusableStore(
             "this PKCS12 store has no private key; it may be a truststore",
@@ -37,21 +40,32 @@ def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
         raise UnusableStore(
             "this PKCS12 store has no certificate for its key", "import it with keytool -importcert"
         )
-    leaf_pem = _pem([store.cert])
-    others = [
-        certificate
-        for certificate in parse_certificates(_pem(store.additional_certs))
-        if certificate is not None
-    ]
-    others.sort(
-        key=lambda certificate: -certificate.not_after_s
-    )  # of two issuers with one key, the renewed one
-    leaf = [certificate for certificate in parse_certificates(leaf_pem) if certificate is not None]
-    issuers = "".join(certificate.pem for certificate in certification_path(leaf, others, math.inf)[1:])
-    encryption = serialization.NoEncryption()
-    return (
-        leaf_pem + issuers.encode() + store.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption)
-    )
+    others = list(filter(None, parse_certificates(_pem([*store.additional_certs, store.cert]))))
+    others.sort(key=lambda issuer: -issuer.not_after_s)  # of two issuers with one key, the renewed one
+
+    def chain(leaf: bytes) -> list[bytes]:
+        parsed = list(filter(None, parse_certificates(Block("CERTIFICATE", leaf).pem)))
+        issuers = certification_path(parsed, others, math.inf)[1:]
+        return [leaf, *(read_pem(issuer.pem.encode(), "", with_key=False)[0].data for issuer in issuers)]
+
+    key, leaf, choice = store.key, store.cert.certificate.public_bytes(Encoding.DER), None
+    try:
+        if (source.alias or content.count(_KEY_BAG) != 1) and (keys := key_entries(content, password)):
+            chains = {alias: chain(certificate) for alias, (_, certificate) in keys.items()}
+            choice = choose_key(
+                chains, source, default=min(chains, key=lambda alias: chains[alias][0] != leaf)
+            )
+            if source.alias or source.as_kafka:
+                encrypted, leaf = keys[choice.alias]
+                key = serialization.load_der_private_key(encrypted, password.encode(errors="replace"))
+    except (*_UNREADABLE, LookupError, RecursionError):
+        if source.alias:
+            raise UnusableStore(
+                f"the key that {source.keys.alias} names cannot be read",
+                "write the store again with keytool -importkeystore, with one password for it and its keys",
+            ) from None
+    pem = b"".join(Block("CERTIFICATE", certificate).pem for certificate in chain(leaf))
+    return pem + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, serialization.NoEncryption()), choice
 
 
 def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:

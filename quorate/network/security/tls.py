@@ -17,6 +17,7 @@ import attrs
 from quorate.metadata import system
 from quorate.metadata.explained import ExplainedError, Kind
 from quorate.network.security.jks import JavaStore
+from quorate.network.security.key_choice import KeyChoice
 from quorate.network.security.peer_verification import VerifyingContext
 from quorate.network.security.settings import StoreSource, TlsSettings
 from quorate.network.security.store_formats import (
@@ -67,7 +68,7 @@ class Store:
         """The store as PEM that OpenSSL can read. Raises TlsConfigError."""
         try:
             if is_pkcs12(self.content):
-                return self._from_pkcs12()
+                return self._from_pkcs12[0]
             if is_jks(self.content):
                 return JavaStore(self.content, self.source).pem(with_key=isinstance(self, Keystore))
             blocks = self.blocks()
@@ -86,16 +87,26 @@ class Store:
         kind = "keystore" if isinstance(self, Keystore) else "truststore"
         return TlsConfigError(f"Cannot read the {kind} in {self.where}", why=fault.why, remedy=fault.remedy)
 
-    def _from_pkcs12(self) -> bytes:
-        from quorate.network.security.store_decoding import keystore_as_pem, truststore_as_pem
+    @cached_property
+    def _from_pkcs12(self) -> tuple[bytes, KeyChoice | None]:
+        from quorate.network.security.store_decoding import decode_keystore, truststore_as_pem
 
         if isinstance(self, Keystore):
-            return keystore_as_pem(self.content, self.source)
-        return truststore_as_pem(self.content, self.source)
+            return decode_keystore(self.content, self.source)
+        return truststore_as_pem(self.content, self.source), None
 
 
 class Keystore(Store):
     """A store that holds a certificate, its chain and its private key."""
+
+    def key_choice(self) -> KeyChoice | None:
+        """Returns the keys by alias, and the one in use. PEM has no aliases. Raises TlsConfigError."""
+        try:
+            if is_jks(self.content):
+                return JavaStore(self.content, self.source).key_choice()
+            return self._from_pkcs12[1] if is_pkcs12(self.content) else None
+        except UnusableStore as fault:
+            raise self.error(fault) from None
 
     def password(self) -> str:
         """Returns the password of the key in `pem`. OpenSSL asks for it only if that key is encrypted."""

@@ -1,17 +1,25 @@
 """Looks up the TLS and SASL keys of a configuration, under the prefixes of a listener and of a mechanism."""
 
+import copy
+import os
 import pathlib
 from collections.abc import Callable, Mapping, Sequence
 
 from quorate.metadata.configs.keys import BROKER_KEYS, InvalidConfigValue
 from quorate.metadata.configs.validators import ConfigValue
 from quorate.network.security.file_names import parse_path
-from quorate.network.security.jaas import FILE_KEY, LoginEntry
+from quorate.network.security.jaas import FILE_KEY, FILE_PREFIX, LoginEntry
 
 JaasFile = Callable[[str | None, Sequence[str], str], LoginEntry | None]
 """Gets the configured path, the sections and a login module. Returns None without a file, and raises ValueError."""
 OnProblem = Callable[[str, str], None]
 """Receives a key and what is wrong with it. The reason never includes the value, which may be a secret."""
+
+
+class OtherIdentity(str):
+    """The text of a warning that Kafka would select another identity from the same files."""
+
+    __slots__ = ()
 
 
 class SecurityValues:
@@ -24,20 +32,51 @@ class SecurityValues:
         *prefixes: str,
         warn: OnProblem | None = None,
         jaas_file: JaasFile | None = None,
+        entries: dict[str, LoginEntry] | None = None,
     ) -> None:
-        """Wraps `texts`. `warn` receives keys without effect, if ignoring them changes neither trust nor identity."""
+        """Wraps `texts`. `warn` receives keys that have no effect, or another one than in Kafka."""
         self._texts = texts
         self._problem = problem
         self._warn = warn
         self._jaas_file = jaas_file
         self._prefixes = (*prefixes, "")
+        self.entries = {} if entries is None else entries
+        """Collects the selected login entries, by `kafka_jaas_key`."""
+        self.follows_kafka = False
+        """Whether a JAAS key that Kafka ignores gives way to Kafka's entry."""
+
+    def follow_kafka_if_invalid(self, read: Callable[["SecurityValues"], bool]) -> None:
+        """Sets `follows_kafka` unless the settings work without it, in which case they keep their identity.
+
+        `read` reads them, and tells whether they have all that release 0.7.0 required.
+        """
+        if any(key.endswith("sasl.jaas.config") for key in self._texts):
+            problems: dict[str, str] = {}
+            trial = SecurityValues(self._texts, problems.__setitem__, jaas_file=self._jaas_file)
+            is_complete = read(trial)
+            has_keytabs = all(
+                entry.principal and os.path.exists(FILE_PREFIX.sub("", entry.keytab))
+                for entry in trial.entries.values()
+                if entry.keytab
+            )
+            self.follows_kafka = bool(problems) or not (is_complete and has_keytabs)
+
+    @property
+    def kafka_jaas_key(self) -> str:
+        """The only key from which Kafka takes the login entry, within the prefix of a mechanism."""
+        return (
+            self._prefixes[0] if self._prefixes[0].startswith("listener.name.") else ""
+        ) + "sasl.jaas.config"
+
+    def exact(self, key: str) -> str | None:
+        """Like `text`, but tries no prefix."""
+        return self._texts.get(key, "").strip() or None
 
     def within(self, prefix: str) -> "SecurityValues":
         """Returns a view in which the keys under a further prefix take precedence."""
-        prefixes = (self._prefixes[0] + prefix, *self._prefixes[:-1])
-        return SecurityValues(
-            self._texts, self._problem, *prefixes, warn=self._warn, jaas_file=self._jaas_file
-        )
+        view = copy.copy(self)
+        view._prefixes = (self._prefixes[0] + prefix, *self._prefixes)
+        return view
 
     def file_entry(self, module: str) -> LoginEntry | None:
         """Returns the module's entry for this listener or client; None if no JAAS file applies. Raises ValueError."""
@@ -45,7 +84,7 @@ class SecurityValues:
         sections = ["KafkaClient"]
         if listeners:
             sections = [f"{listeners[-1].removeprefix('listener.name.')}KafkaServer", "KafkaServer"]
-        elif self.text("sasl.jaas.config"):
+        elif self.exact("sasl.jaas.config"):
             return None  # As in Kafka, it replaces a client's file, which may have another user.
         return None if self._jaas_file is None else self._jaas_file(self.text(FILE_KEY), sections, module)
 
@@ -63,7 +102,7 @@ class SecurityValues:
 
     def text(self, key: str) -> str | None:
         """Returns the key's value without surrounding blanks, or None if it is missing or empty."""
-        return self._texts.get(self.key_of(key), "").strip() or None
+        return self.exact(self.key_of(key))
 
     def path(self, key: str) -> pathlib.Path | None:
         """Returns the key's value as an absolute path, or None if it is missing or invalid."""

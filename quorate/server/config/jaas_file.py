@@ -1,12 +1,15 @@
 """Finds and reads Kafka's JAAS file, which has the login entries that `sasl.jaas.config` does not give (shell)."""
 
+import contextlib
 import os
+import pwd
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from quorate.network.security import jaas
 from quorate.network.security.file_names import parse_path
+from quorate.network.security.values import OtherIdentity
 from quorate.server.config import files
 from quorate.server.config.settings import InvalidSettings, SettingProblem
 
@@ -31,6 +34,22 @@ def is_applied(flag: SettingProblem, environment: Mapping[str, str]) -> bool:
     return bool(value) and flag.key == JAAS_PROPERTY
 
 
+def flag_warnings(entries: Iterable[jaas.LoginEntry]) -> Iterator[OtherIdentity]:
+    """Warns of the JVM flags with which Kafka would have another Kerberos principal or realm."""
+    flags = jvm_properties(os.environ)
+    for entry in entries:
+        in_use = {
+            "sun.security.krb5.principal": entry.principal or "the ticket cache",
+            KRB5_PROPERTY: os.environ.get("KRB5_CONFIG", "/etc/krb5.conf"),
+            "java.security.krb5.realm": "the realm in krb5.conf",
+        }
+        for name, value in in_use.items():
+            if entry.module == jaas.KERBEROS and flags.get(name, value) != value:
+                yield OtherIdentity(
+                    f"Quorate uses {value}, but Kafka would use {flags[name]}, because of -D{name}"
+                )
+
+
 def jaas_path(configured: str | None) -> str | None:
     """Returns the configured JAAS file, or else the one that Kafka would read in this environment."""
     path = configured or jvm_properties(os.environ).get(JAAS_PROPERTY, "")
@@ -47,6 +66,8 @@ def read_entry(configured: str | None, sections: Sequence[str], module: str) -> 
     if path is None:
         return None
     properties = {"user.home": os.path.expanduser("~"), **jvm_properties(os.environ)}
+    with contextlib.suppress(KeyError):
+        properties.setdefault("user.name", pwd.getpwuid(os.getuid()).pw_name)
     try:
         return jaas.kafka_entry(files.read_text(parse_path(path)), sections, module, properties.get)
     except InvalidSettings as error:

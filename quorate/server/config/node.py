@@ -37,6 +37,7 @@ from quorate.network.security.file_names import parse_path
 from quorate.network.security.settings import (
     KERBEROS_RULES,
     KERBEROS_SERVICE,
+    KEY_ALIAS,
     ClientSettings,
     ListenerSettings,
 )
@@ -255,6 +256,12 @@ class NodeConfig:
         "A JAAS file, whose section KafkaServer applies where sasl.jaas.config is not set. By default, the file that "
         "-Djava.security.auth.login.config names in KAFKA_OPTS.",
     )
+    key_alias: str | None = own_setting(
+        KEY_ALIAS.removeprefix(OWN_PREFIX),
+        ConfigType.STRING,
+        None,
+        "The key to present, if a JKS or PKCS12 keystore has several. It can have the prefix of a listener.",
+    )
     former_spelling_grants: bool = own_setting(
         FORMER_SPELLING_KEY.removeprefix(OWN_PREFIX),
         ConfigType.BOOLEAN,
@@ -314,6 +321,16 @@ class NodeConfig:
         Raises:
             InvalidSettings: with all problems.
         """
+        reader, fields = cls.examine(raw, host_name, also_used)
+        reader.check()
+        values = {name: reader.values[declared.key] for name, declared in settings.settings_of(cls)}
+        return cls(**values, **fields, source=ConfigSource(raw)), reader.warnings
+
+    @classmethod
+    def examine(
+        cls, raw: settings.RawSettings, host_name: str | None, also_used: Collection[str] = ()
+    ) -> tuple[Reader, dict[str, Any]]:
+        """Completes and checks the settings. Returns the reader with all problems, and the derived fields."""
         reader = Reader(
             node_checks.with_synonyms(node_checks.with_rename_advice(raw.cleaned(cls._is_strict_key)))
         )
@@ -338,15 +355,11 @@ class NodeConfig:
                 authorizer_configs[key] = text.value
             else:
                 check_unused(reader, key, used, cls.ROLE)
-        reader.check()
-        values = {name: reader.values[declared.key] for name, declared in settings.settings_of(cls)}
-        return cls(
-            **values,
-            static=_static(reader.raw, used),
-            authorizer_configs=authorizer_configs,
-            source=ConfigSource(raw),
+        return reader, {
             **security,
-        ), reader.warnings
+            "static": _static(reader.raw, used),
+            "authorizer_configs": authorizer_configs,
+        }
 
     @classmethod
     def check_deployment(cls, reader: Reader, host_name: str | None) -> None:

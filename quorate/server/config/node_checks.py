@@ -263,28 +263,37 @@ def _check_protocols(reader: Reader, names: Iterable[str], protocols: Mapping[st
 
 def security_settings(reader: Reader) -> tuple[Mapping[str, ListenerSettings], ClientSettings]:
     """The security settings of this node's listeners, and of its connections to the controllers."""
-    protocols = reader.values.get("listener.security.protocol.map") or {}
-    listeners = reader.values.get("listeners") or ()
-    names = reader.values.get("controller.listener.names") or ()
     texts = {key: text.value for key, text in reader.raw.texts.items()}
     security_values = SecurityValues(
         texts,
         lambda key, why: reader.problem(key, why, hide=is_sensitive(ResourceType.BROKER, key)),
         warn=reader.warn,
         jaas_file=jaas_file.read_entry,
+        entries=reader.login_entries,
     )
-    by_listener = {
-        listener.name: listener_settings(security_values, listener.name, protocols[listener.name])
-        for listener in listeners
-        if listener.name in protocols
-    }
-    _warn_of_unused_security_keys(
-        reader, {protocols[name] for name in (*by_listener, *names[:1]) if name in protocols}
-    )
-    if not names or names[0] not in protocols:
-        return by_listener, ClientSettings()
-    client = controller_client_settings(security_values, names[0], protocols[names[0]])
-    if (why := client.password_warning()) is not None:
+    protocols = reader.values.get("listener.security.protocol.map") or {}
+    listeners = [
+        listener.name for listener in reader.values.get("listeners") or () if listener.name in protocols
+    ]
+    names = [name for name in (reader.values.get("controller.listener.names") or ())[:1] if name in protocols]
+
+    def read(values: SecurityValues) -> tuple[Mapping[str, ListenerSettings], ClientSettings]:
+        return (
+            {name: listener_settings(values, name, protocols[name]) for name in listeners},
+            controller_client_settings(values, names[0], protocols[names[0]]) if names else ClientSettings(),
+        )
+
+    def names_keytabs(values: SecurityValues) -> bool:
+        servers = [listener.sasl for listener in read(values)[0].values()]
+        return all(sasl.kerberos.keytab for sasl in servers if sasl and sasl.kerberos)
+
+    security_values.follow_kafka_if_invalid(names_keytabs)
+    by_listener, client = read(security_values)
+    if protocols and "listeners" in reader.values:
+        _warn_of_unused_security_keys(reader, {protocols[name] for name in (*listeners, *names)})
+    for why in filter(
+        None, (client.password_warning(), *jaas_file.flag_warnings(reader.login_entries.values()))
+    ):
         reader.warn("sasl.jaas.config", why)
     return by_listener, client
 
@@ -293,7 +302,7 @@ def _warn_of_unused_security_keys(reader: Reader, in_use: Collection[SecurityPro
     """Warns of TLS and SASL keys that no listener or connection uses: they suggest a protection that is missing."""
     for key in sorted(SECURITY_KEYS):
         if reader.given(key) and not any(uses(protocol, key) for protocol in in_use):
-            reader.warn(
+            reader.warn_unused(
                 key,
                 "it has no effect: no listener of this node uses "
                 + ("TLS" if key.startswith("ssl.") else "SASL"),

@@ -48,6 +48,53 @@ def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
     return attrs.evolve(expanded, warnings=(*expanded.warnings, *warnings)) if warnings else expanded
 
 
+def without_unused(raw: RawSettings) -> RawSettings:
+    """Leaves out the declarations of the providers that no value uses."""
+    texts = dict(raw.texts)
+    names = texts.get(_PROVIDERS_KEY, Text("", raw.file))
+    values = [text.value for key, text in texts.items() if not key.startswith(_PROVIDERS_KEY)]
+    used = [name for name in split_list(names.cleaned) if any(f"${{{name}:" in value for value in values)]
+    if used:
+        texts[_PROVIDERS_KEY] = Text(",".join(used), names.origin)
+    else:
+        texts.pop(_PROVIDERS_KEY, None)
+    kept = tuple(f"{PREFIX}{name}." for name in used)
+    return attrs.evolve(
+        raw,
+        texts={
+            key: text for key, text in texts.items() if key.startswith(kept) or not key.startswith(PREFIX)
+        },
+    )
+
+
+def available_value(raw: RawSettings, key: str, value: str, environ: Mapping[str, str]) -> str | None:
+    """Resolves one value, or returns None. A missing secret or provider thus hides no other value."""
+    if not has_placeholder(key, value):
+        return value
+    declared = {name: text for name, text in raw.texts.items() if name.startswith(_PROVIDERS_KEY)}
+    try:
+        alone = without_unused(attrs.evolve(raw, texts={**declared, key: Text(value, raw.file)}))
+        value = resolved(alone, environ).texts.get(key, Text(value, raw.file)).value
+    except InvalidSettings:
+        return None
+    return None if declared and has_placeholder(key, value) else value
+
+
+def with_paths(raw: RawSettings, value: str, change: Callable[[str], str]) -> str:
+    """Applies `change` to the path in each placeholder of a file or directory provider."""
+
+    def changed(match: re.Match[str]) -> str:
+        kind = raw.texts.get(f"{PREFIX}{match[1]}.class")
+        has_path = (
+            match[2]
+            and kind
+            and kind.cleaned.strip().endswith(("FileConfigProvider", "DirectoryConfigProvider"))
+        )
+        return f"${{{match[1]}:{change(match[2])}:{match[3]}}}" if has_path else match[0]
+
+    return _PLACEHOLDER.sub(changed, value)
+
+
 def value_warnings(raw: RawSettings) -> list[SettingProblem]:
     """A warning for each key of resolved settings that still has a placeholder, or that Java reads differently."""
     why = "its ${…} is taken as plain text: " + (

@@ -25,6 +25,7 @@ from quorate.metadata.configs.spelling import closest
 from quorate.metadata.configs.validators import ConfigValue, InRange, Validator
 from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.values import FROZEN_VALUES
+from quorate.network.security.jaas import LoginEntry
 
 ENVIRONMENT_PREFIX: Final = "QUORATE_"
 OWN_PREFIX: Final = "quorate."
@@ -365,6 +366,10 @@ class Reader:
         self.raw = raw
         self.values: dict[str, Any] = {}
         """The parsed values by key. A key with a problem has no value."""
+        self.unused: dict[str, str] = {}
+        """The keys that have no effect, with the reason."""
+        self.login_entries: dict[str, LoginEntry] = {}
+        """The JAAS entries in use, by the key that would set each in Kafka."""
         self._problems: dict[str, SettingProblem] = {}
         self._causes: set[str] = set()
         self._secret_keys: set[str] = set()
@@ -434,6 +439,10 @@ class Reader:
             )
         )
 
+    def warn_unused(self, key: str, why: str) -> None:
+        self.unused[key] = why
+        self.warn(key, why)
+
     def unknown(self, key: str, suggestion: str | None, role: str) -> None:
         """Records a problem for a key that does not exist. `suggestion`: the key that it resembles."""
         self._problems.setdefault(key, self._unknown(key, suggestion, role))
@@ -441,7 +450,7 @@ class Reader:
     def misspelt(self, key: str, suggestion: str, role: str) -> None:
         """Warns of a key that resembles a missing one. It is listed with any problems, which it may have caused."""
         self._misspelt[key] = self._unknown(key, suggestion, role)
-        self.warn(key, f"a {role} has no such key, so it is ignored{_did_you_mean(suggestion)}")
+        self.warn_unused(key, f"a {role} has no such key, so it is ignored{_did_you_mean(suggestion)}")
 
     def _unknown(self, key: str, suggestion: str | None, role: str) -> SettingProblem:
         """Builds the problem for an unknown key. Its value is hidden, because it may be a secret."""

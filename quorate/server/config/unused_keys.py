@@ -13,7 +13,7 @@ from typing import Final
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
 from quorate.metadata.configs.spelling import closest
 from quorate.network.addresses import SecurityProtocol
-from quorate.network.security.settings import REFUSED, listener_prefix, uses
+from quorate.network.security.settings import KEY_ALIAS, REFUSED, listener_prefix, uses
 from quorate.network.security.settings import USED as SECURITY_KEYS
 from quorate.server.config.settings import OWN_PREFIX, Reader, closest_key
 
@@ -90,16 +90,18 @@ REMOVED_KEYS: Final = frozenset({
 
 
 def _check_listener_of(reader: Reader, key: str) -> None:
-    protocols = reader.values.get("listener.security.protocol.map") or {}
+    protocols = reader.values.get("listener.security.protocol.map")
+    if protocols is None:  # It is invalid, so any listener may need the key.
+        return
     named = [name for name in protocols if key.startswith(listener_prefix(name))]
     if not named:
-        reader.warn(key, "no listener of that name is configured, so this key has no effect")
+        reader.warn_unused(key, "no listener of that name is configured, so this key has no effect")
     elif not uses(protocols[named[0]], base_name(key)):
-        reader.warn(key, f"that listener uses {protocols[named[0]].name}, so this key has no effect")
+        reader.warn_unused(key, f"that listener uses {protocols[named[0]].name}, so this key has no effect")
     elif base_name(key).startswith("ssl.") and not any(
         key == listener_prefix(name) + base_name(key) for name in named
     ):
-        reader.warn(
+        reader.warn_unused(
             key,
             f"TLS keys have no mechanism, so it has no effect; write {listener_prefix(named[0])}{base_name(key)}",
         )
@@ -112,14 +114,14 @@ def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> N
     base = base_name(key)
     if base in REFUSED:
         check_unsupported(reader, key, _protocols_for(reader, key))
-    elif base in SECURITY_KEYS:
+    elif base in SECURITY_KEYS or base == KEY_ALIAS:
         _check_listener_of(reader, key)
     elif key in _IGNORED_BECAUSE:
-        reader.warn(key, f"this Kafka key is ignored: {_IGNORED_BECAUSE[key]}")
+        reader.warn_unused(key, f"this Kafka key is ignored: {_IGNORED_BECAUSE[key]}")
     elif key in REMOVED_KEYS or key.startswith("zookeeper."):
-        reader.warn(key, "this key is ignored; newer Kafka releases do not have it either")
+        reader.warn_unused(key, "this key is ignored; newer Kafka releases do not have it either")
     elif key in BROKER_KEYS.by_name or key.startswith("listener.name."):
-        reader.warn(key, "this Kafka key has no effect on this node and is ignored")
+        reader.warn_unused(key, "this Kafka key has no effect on this node and is ignored")
     else:
         protective = _ACCESS_KEYS | security_keys(_protocols_for(reader, key))
         check_unknown(
@@ -133,11 +135,11 @@ def check_unsupported(reader: Reader, key: str, protocols: Collection[SecurityPr
     if not text:
         return
     if text in BUILT_IN_CLASSES:
-        reader.warn(key, "this key is ignored: it names Kafka's default, which is built in")
+        reader.warn_unused(key, "this key is ignored: it names Kafka's default, which is built in")
     elif any(base in _ACCESS_KEYS or uses(protocol, base) for protocol in protocols):
         reader.problem(key, REFUSED[base])
     else:
-        reader.warn(key, "this key is ignored: it applies to no connection of this process")
+        reader.warn_unused(key, "this key is ignored: it applies to no connection of this process")
 
 
 def check_unknown(
@@ -150,9 +152,11 @@ def check_unknown(
     elif key.startswith(OWN_PREFIX):
         reader.unknown(key, suggestion, role)
     elif _belongs_to_other_program(key, known_keys):
-        reader.warn(key, f"this key has a prefix that Kafka does not use; it has no effect on this {role}")
+        reader.warn_unused(
+            key, f"this key has a prefix that Kafka does not use; it has no effect on this {role}"
+        )
     elif suggestion is None or reader.given(suggestion):
-        reader.warn(key, f"a {role} has no such key, so it is ignored, as in Kafka")
+        reader.warn_unused(key, f"a {role} has no such key, so it is ignored, as in Kafka")
     elif suggestion in protective:
         reader.unknown(key, suggestion, role)
     else:

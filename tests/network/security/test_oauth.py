@@ -7,14 +7,14 @@ import pytest
 import trio
 
 from quorate.library.cluster.client_settings import client_settings_from
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.protocol.sasl import (
     SaslAuthenticateResponse,
     SaslHandshakeRequest,
     SaslHandshakeResponse,
 )
 from quorate.network.addresses import Address
-from quorate.network.connection import AuthenticationFailed, Disconnected
+from quorate.network.connection import AuthenticationFailed, Disconnected, FailureKind
 from quorate.network.security.oauth import IssuedTokens
 from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
 from quorate.server.config.settings import InvalidSettings, RawSettings
@@ -205,3 +205,37 @@ def test_invalid_setting_is_reported_without_secrets(issuer, key, value, why):
         settings(issuer.client_settings() | {key: value})
 
     assert "hush" not in str(refusal.value)
+
+
+@pytest.mark.parametrize(("exp", "expires_in"), [(100, 3600), (3600, 100), (100, 0), ("soon", 100)])
+def test_token_is_renewed_by_the_earlier_expiry(issuer, exp, expires_in):
+    issuer.fixed_response = response(
+        200, f'{{"access_token": "{issuer.token(exp=exp)}", "expires_in": {expires_in}}}'
+    )
+    issued = tokens(issuer.client_settings(), iter([0, 79, 80]).__next__)
+    assert [issued.get() and len(issuer.requests) for _ in range(3)] == [1, 1, 2]
+
+
+async def test_transient_error_is_retried_and_does_not_end_a_command(issuer, monkeypatch):
+    monkeypatch.setattr("quorate.network.security.oauth._PAUSE_S", 0)
+    issuer.fixed_response = response(503, "")
+    with pytest.raises(Disconnected, match="503") as failed:
+        await sent(settings(issuer.client_settings()).client_security())
+    assert (len(issuer.requests) > 1, failed.value.failure_kind) == (True, FailureKind.TIMED_OUT)
+
+
+def test_check_of_the_issuers_host_cannot_be_disabled(issuer):
+    keys = issuer.client_settings('ssl.endpoint.identification.algorithm=""') | {
+        TOKEN_URL: "https://127.0.0.1:1"
+    }
+    assert client_settings_from(RawSettings.of(keys), list).security.sasl.issuer_tls.check_host
+
+
+async def test_malformed_response_after_the_handshake_is_an_authentication_failure(issuer):
+    async def call(request):
+        if isinstance(request, SaslHandshakeRequest):
+            return SaslHandshakeResponse(mechanisms=("OAUTHBEARER",))
+        raise RemoteProtocolError("null bytes")
+
+    with pytest.raises(AuthenticationFailed, match="malformed"):
+        await settings(issuer.client_settings()).client_security().renew(call, Address("broker", 9092))

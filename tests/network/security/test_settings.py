@@ -300,7 +300,7 @@ def test_half_a_truststore_does_not_fall_back_to_the_system(more: dict[str, str]
     assert why in problems(TLS_MAP | TLS | more)[key]
 
 
-ZOOKEEPER = {"zookeeper.connect": "localhost:2181"}
+ZOOKEEPER = {"zookeeper.connect": "localhost:2181", "zookeeper.metadata.migration.enable": "true"}
 
 
 @pytest.mark.parametrize(

@@ -176,13 +176,17 @@ def _write(
             kafka, config, attrs.evolve(location, logged=logged, is_static=is_static), accepted
         )
     printer.warn(_assumption_warnings(kafka, written, location))
+    if write_only:  # otherwise the check reports them
+        printer.warn(
+            printable(f"the controller would not start here: {problem}") for problem in written.problems
+        )
     return written
 
 
 def _assumption_warnings(
     kafka: KafkaFile, written: WrittenFile, location: ControllerLocation
 ) -> Iterator[str]:
-    yield from map(printable, written.monitoring_warnings)
+    yield from map(printable, (*written.monitoring_warnings, *written.warnings))
     if written.lacks_host:
         yield (
             f"neither the Kafka configuration nor the quorum has the host of controller {kafka.node_id}, so it "
@@ -304,7 +308,7 @@ def _written_lines(config: pathlib.Path, written: WrittenFile, owner: Owner | No
         yield printable(f"  set {key} = {value}")
     keys_by_reason: dict[str, list[str]] = {}
     for key, why in written.dropped.items():
-        keys_by_reason.setdefault(why, []).append(key)
+        keys_by_reason.setdefault(why, []).append(f"{key} (line {written.lines[key]})")
     for why, keys in keys_by_reason.items():
         yield printable(f"  dropped {', '.join(keys)}: {why}")
     yield from map(printable, unit_advice(config, written.directory, owner))

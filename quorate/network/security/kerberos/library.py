@@ -9,11 +9,11 @@ host.
 """
 
 import contextlib
+import hashlib
 import importlib
 import logging
 import os
 import pathlib
-import re
 import socket
 import threading
 import time
@@ -26,8 +26,9 @@ from typing import Any, Final
 import attrs
 
 from quorate.metadata import system
-from quorate.network.security.kerberos.renewal import RenewedTicket, Ticket
-from quorate.network.security.kerberos.sasl import KdcUnreachable, KerberosError, SecurityContext
+from quorate.network.security.jaas import FILE_PREFIX
+from quorate.network.security.kerberos.renewal import LockoutGuard, RenewedTicket, Ticket
+from quorate.network.security.kerberos.sasl import KdcUnreachable, KerberosError, KeyRejected, SecurityContext
 
 LONG_WAIT_S: Final = 120.0
 """How long an authentication that is not retried waits for the KDC. The library usually gives up sooner."""
@@ -36,9 +37,13 @@ _ROUNDING_S: Final = 1
 _MAX_KEYTAB_BYTES: Final = 16 * 1024 * 1024
 _HOST_PATTERN: Final = "_HOST"
 _SERVICE: Final = "zookeeper"
-_FILE_PREFIX: Final = re.compile(r"\AFILE:", re.IGNORECASE)
-"""Matches the optional prefix of a keytab's name, which Java and MIT's tools both accept."""
-_KRB5_KDC_UNREACH: Final = 0x96C73A9C
+_FAILURES: Final[dict[int, type[KerberosError]]] = {
+    0x96C73A9C: KdcUnreachable,  # KRB5_KDC_UNREACH
+    0x96C73A18: KeyRejected,  # KRB5KDC_ERR_PREAUTH_FAILED
+    0x96C73A1F: KeyRejected,  # KRB5KRB_AP_ERR_BAD_INTEGRITY, which some KDCs send instead
+}
+_NO_SUCH_KEY: Final = (0x96C73A23, 0x96C73A2C, 0x96C73A2D)
+"""KRB5KRB_AP_ERR_NOT_US, BADKEYVER and NOKEY."""
 _NOT_INSTALLED: Final = (
     "Kerberos needs the package gssapi, which cannot be imported ({error}). Install Quorate with its extra "
     "[kerberos], or run: pip install gssapi. On Linux that needs a C compiler, and the headers of Python and of "
@@ -70,7 +75,7 @@ def _as_kerberos_error(what: str) -> Iterator[None]:
             reasons = error.get_all_statuses(error.maj_code, True)
         if reasons == [os.strerror(0)]:  # The library says "Success" of a token that is cut short.
             reasons = ["the token is malformed"]
-        failure = KdcUnreachable if error.min_code == _KRB5_KDC_UNREACH else KerberosError
+        failure = _FAILURES.get(error.min_code, KerberosError)
         raise failure(f"{what}: {'; '.join(reasons):.300}") from None
 
 
@@ -100,21 +105,21 @@ def _with_host(principal: str, host: str | None = None) -> str:
 def _read_keytab(keytab: str) -> bytes:
     """Reads a keytab. Raises KerberosError with the OS error, where the library would only report a missing key."""
     try:
-        with pathlib.Path(_FILE_PREFIX.sub("", keytab)).open("rb") as file:
+        with pathlib.Path(FILE_PREFIX.sub("", keytab)).open("rb") as file:
             return file.read(_MAX_KEYTAB_BYTES)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise KerberosError(f"The keytab {keytab} cannot be read: {reason}") from None
 
 
-def _keytab_name(keytab: str) -> bytes:
-    return b"FILE:" + os.fsencode(os.path.abspath(_FILE_PREFIX.sub("", keytab)))
+def _file_name(path: str) -> bytes:
+    return b"FILE:" + os.fsencode(os.path.abspath(FILE_PREFIX.sub("", path)))
 
 
 def _accepting_credentials(keytab: str, name: Any) -> Any:
     """Acquires a server's credentials from a keytab; any key if `name` is None. Raises the library's error."""
     gssapi = _gssapi()
-    store = {b"keytab": _keytab_name(keytab)}
+    store = {b"keytab": _file_name(keytab)}
     return gssapi.acquire_cred_from(store, name, mechs=[gssapi.MechType.kerberos], usage="accept").creds
 
 
@@ -134,6 +139,51 @@ def default_realm() -> str:
     except gssapi.GSSError:
         return ""
     return _name_text(name).partition("@")[2]
+
+
+def _setting(section: str, name: str) -> str | None:
+    try:
+        return system.kerberos_setting(_gssapi().creds.__file__, section, name)
+    except KerberosError:  # Authentication reports the missing package.
+        return None
+
+
+def default_keytab() -> str:
+    """Returns the keytab that Java uses without the option keyTab. Java ignores KRB5_KTNAME."""
+    names = (_setting("libdefaults", "default_keytab_name") or "").split() or [
+        os.path.expanduser("~/krb5.keytab")
+    ]
+    return next((name for name in names if os.path.exists(FILE_PREFIX.sub("", name))), names[-1])
+
+
+def mapped_realm(host: str) -> str | None:
+    """Returns a host's realm in [domain_realm], unless that is the default realm."""
+    labels = host.lower().removesuffix(".").split(".")
+    _, *names = (dot + ".".join(labels[start:]) for start in range(len(labels)) for dot in (".", ""))
+    realm = next(filter(None, (_setting("domain_realm", name) for name in names)), None)
+    return None if realm is None or realm == default_realm() else realm
+
+
+def _cached_credentials(cache: str | None, principal: str | None) -> Any:
+    """Acquires a client's credentials from a ticket cache, by default that of `kinit`."""
+    gssapi = _gssapi()
+    with _as_kerberos_error(
+        "there is no Kerberos ticket" + ("" if cache is None else f" in the ticketCache {cache}")
+    ):
+        name, mechs = _client_name(principal), [gssapi.MechType.kerberos]
+        if cache is None:
+            return gssapi.acquire_cred(name, mechs=mechs, usage="initiate").creds
+        # The library would fill an empty cache from the user's default keytab, as whoever that names.
+        store = {b"ccache": _file_name(cache), b"client_keytab": b"MEMORY:quorate-empty"}
+        return gssapi.acquire_cred_from(store, name, mechs=mechs, usage="initiate").creds
+
+
+def cached_principal(cache: str | None, principal: str | None) -> str | None:
+    """Returns whose valid ticket a cache has. It is None if there is none, or none of `principal`."""
+    with contextlib.suppress(KerberosError), _as_kerberos_error("the ticket has expired"):
+        details = _gssapi().inquire_cred(_cached_credentials(cache, principal))
+        return _name_text(details.name) if details.lifetime else None
+    return None
 
 
 def unwritable_replay_folder() -> str | None:
@@ -166,8 +216,8 @@ class _ServerContext(_Context):
         self._key = key
 
     def step(self, token: bytes) -> bytes:
-        with _as_kerberos_error("the ticket is not accepted"), self._key.credentials() as credentials:
-            result = _gssapi().accept_sec_context(token, credentials, self._context)
+        with _as_kerberos_error("the ticket is not accepted"):
+            result = self._key.accept(token, self._context)
             self._context = result.context
             if not result.more_steps:
                 self.client_principal = _name_text(result.initiator_name)
@@ -216,21 +266,39 @@ class ServerKey:
         principal = _with_host(principal)
         with _as_kerberos_error(f"The keytab {keytab} has no usable key of {principal}"):
             self._name = _principal_name(principal)
-            self._credentials = _accepting_credentials(keytab, self._name)
+            _accepting_credentials(keytab, self._name)
             name = gssapi.canonicalize_name(_principal_name(principal), gssapi.MechType.kerberos)
-        self.realm: Final = _name_text(name).rpartition("@")[2]
+        self.principal: Final = _name_text(name)
+        self.realm: Final = self.principal.rpartition("@")[2]
 
     def new_context(self) -> SecurityContext:
         return _ServerContext(self)
 
+    def accept(self, token: bytes, context: Any) -> Any:
+        """Accepts a ticket with the principal's keys of any version, as in Java. Raises the library's error."""
+        gssapi = _gssapi()
+        with self.credentials() as acquire:
+            try:
+                return gssapi.accept_sec_context(token, acquire(self._name), context)
+            except gssapi.GSSError as error:
+                if context is not None or error.min_code not in _NO_SUCH_KEY:
+                    raise
+                # Without a name, the library tries every key, and reports the owner of the key that fits.
+                with contextlib.suppress(gssapi.GSSError):
+                    result = gssapi.accept_sec_context(token, acquire(None))
+                    owner = None if result.more_steps else gssapi.inquire_context(result.context).target_name
+                    if owner is not None and _name_text(owner) == self.principal:
+                        return result
+                raise
+
     @contextlib.contextmanager
-    def credentials(self) -> Iterator[Any]:
-        """Yields credentials to accept one ticket. As in Java, the former keys serve while the keytab is rewritten."""
+    def credentials(self) -> Iterator[Callable[[Any], Any]]:
+        """Yields what acquires credentials by name. As in Java, the former keys serve while the keytab is rewritten."""
         content = _read_keytab(self._keytab)
         if content == self._content or _has_any_key(self._keytab):
             self._content = content
             self._has_warned = False
-            yield self._credentials
+            yield partial(_accepting_credentials, self._keytab)
             return
         if not self._has_warned:
             self._has_warned = True
@@ -240,7 +308,7 @@ class ServerKey:
         with system.memory_file(self._content) as copy:
             if not os.path.isfile(copy):  # It is a pipe, and the library opens a keytab several times.
                 raise KerberosError(f"the keytab {self._keytab} is damaged")
-            yield _accepting_credentials(copy, self._name)
+            yield partial(_accepting_credentials, copy)
 
 
 def _destroy_cache(name: bytes) -> None:
@@ -255,13 +323,14 @@ def _client_name(principal: str | None) -> Any:
 def _fetch_ticket(keytab: str, principal: str | None, server: Any) -> Ticket:
     """Gets a ticket from the KDC, in a new memory cache, so the ticket in use and those of `kinit` stay untouched."""
     gssapi = _gssapi()
-    if principal is not None:
-        ServerKey(keytab, principal)  # If the keytab is at fault, this says how.
+    # If the keytab is at fault, ServerKey says how.
+    guard = _TICKETS.guard(keytab if principal is None else ServerKey(keytab, principal).principal)
+    digest = hashlib.sha256(_read_keytab(keytab)).digest()
     cache = f"MEMORY:quorate-{uuid.uuid4()}".encode()
     try:
-        with _as_kerberos_error("there is no Kerberos ticket"):
+        with guard.attempt(digest), _as_kerberos_error("there is no Kerberos ticket"):
             credentials = gssapi.acquire_cred_from(
-                {b"client_keytab": _keytab_name(keytab), b"ccache": cache},
+                {b"client_keytab": _file_name(keytab), b"ccache": cache},
                 _client_name(principal),
                 mechs=[gssapi.MechType.kerberos],
                 usage="initiate",
@@ -289,6 +358,11 @@ class _ProcessTickets:
         self._lock = threading.Lock()
         self._tickets: dict[tuple[str, str | None, str], RenewedTicket] = {}
         """The tickets by keytab, client principal and server principal."""
+        self._guards: dict[str, LockoutGuard] = {}
+
+    def guard(self, principal: str) -> LockoutGuard:
+        with self._lock:
+            return self._guards.setdefault(principal, LockoutGuard())
 
     def use(self, key: "ClientKey", keytab: str, server: Any) -> RenewedTicket:
         """Returns the ticket for this server, which is renewed for `key` from now on."""
@@ -320,6 +394,10 @@ class ClientKey:
 
     keytab: str | None = None
     principal: str | None = None
+    cache: str | None = None
+    """The file of the ticket cache, if that is not the default one."""
+    prefers_cache: bool = False
+    """Whether a valid ticket of the principal in the cache comes before the keytab."""
     server_principal: str | None = None
     """The server's principal. None means the service `zookeeper` on its host, which krb5.conf may canonicalize."""
     warn: Callable[[str], object] = _logger.warning
@@ -330,7 +408,7 @@ class ClientKey:
         _gssapi()
         if any(ticket.is_valid for ticket in _TICKETS.of(self)):
             return  # The keytab may be in the midst of its renewal, and is not needed now.
-        if self.keytab is not None and self.principal is not None:
+        if self.keytab is not None and self.principal is not None and not self._uses_cache():
             ServerKey(self.keytab, self.principal)  # Authentication would only report a missing cache.
 
     def drop_server_tickets(self) -> None:
@@ -353,20 +431,23 @@ class ClientKey:
             ticket.remove_user(self)
 
     def new_context(self, host: str, patience_s: float = LONG_WAIT_S) -> SecurityContext:
-        """Begins authenticating to the server on `host`. With a keytab, `patience_s` goes to `RenewedTicket.get`."""
-        gssapi = _gssapi()
+        """Begins authenticating to HOST or HOST@REALM. With a keytab, `patience_s` goes to `RenewedTicket.get`."""
         server = self._server_name(host)
-        if self.keytab is not None:
+        if self.keytab is not None and not self._uses_cache():
             ticket = _TICKETS.use(self, self.keytab, server).get(patience_s)
             return _ClientContext(ticket.credentials, server, ticket)
-        with _as_kerberos_error("there is no Kerberos ticket"):
-            name = _client_name(self.principal)
-            acquired = gssapi.acquire_cred(name, mechs=[gssapi.MechType.kerberos], usage="initiate")
-        return _ClientContext(acquired.creds, server)
+        return _ClientContext(_cached_credentials(self.cache, self.principal), server)
+
+    def _uses_cache(self) -> bool:
+        """Tells whether the cache replaces the keytab now. Tickets that were fetched in advance need no KDC."""
+        if not self.prefers_cache or any(ticket.is_valid for ticket in _TICKETS.of(self)):
+            return False
+        return cached_principal(self.cache, self.principal) is not None
 
     def _server_name(self, host: str) -> Any:
         gssapi = _gssapi()
         with _as_kerberos_error("the server's principal is invalid"):
             if self.server_principal is None:
                 return gssapi.import_name(f"{_SERVICE}@{host}".encode(), gssapi.NameType.hostbased_service)
-            return _principal_name(_with_host(self.server_principal, host))
+            host, at_sign, realm = host.partition("@")
+            return _principal_name(_with_host(self.server_principal, host) + at_sign + realm)

@@ -5,12 +5,13 @@ Both functions read the keytab, so a node calls them before it serves. Neither w
 
 import contextlib
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
+import attrs
 import structlog
 
 from quorate.network.security.client_authentication import Account
-from quorate.network.security.kerberos import library, quorum_port
+from quorate.network.security.kerberos import library, quorum_port, selection
 from quorate.network.security.kerberos.renewal import SHORT_WAIT_S
 from quorate.network.security.kerberos.sasl import MECHANISM, KerberosError
 from quorate.network.security.kerberos_names import KafkaNames
@@ -24,7 +25,7 @@ _log = structlog.get_logger("kerberos")
 def listener_mechanisms(listener: str, settings: KerberosServerSettings) -> Mechanisms:
     """Returns GSSAPI as a listener's mechanism. Raises TlsConfigError."""
     with _as_config_error(listener):
-        key = library.ServerKey(settings.keytab, settings.principal, _log.warning)
+        key = library.ServerKey(settings.keytab or library.default_keytab(), settings.principal, _log.warning)
         names = KafkaNames(library.default_realm(), settings.rules)
     folder = library.unwritable_replay_folder()
 
@@ -40,19 +41,26 @@ def listener_mechanisms(listener: str, settings: KerberosServerSettings) -> Mech
 
 def node_account(listener: str, settings: SaslClientSettings, hosts: Sequence[str]) -> Account:
     """Returns a node's account. It keeps tickets for `hosts`, so an election needs no KDC. Raises TlsConfigError."""
-    key = library.ClientKey(
-        keytab=settings.login.keytab,
-        principal=settings.login.principal,
-        server_principal=settings.server_principal,
-        warn=_log.warning,
-    )
+    key = attrs.evolve(selection.client_key(settings), warn=_log.warning)
+    for warning in selection.cache_warnings(settings.login):
+        _log.warning(warning, listener=listener)
+
+    def prepare(servers: Iterable[str]) -> None:
+        key.prepare(name for host in servers for name in selection.in_realms(key.server_principal, host))
+
     with _as_config_error(listener):
-        key.check()
-        key.prepare(hosts)
+        # The default keytab may be missing: such an entry also works after a later kinit.
+        attrs.evolve(key, keytab=settings.login.keytab).check()
+        prepare(hosts)
     full_names = map(quorum_port.full_name, hosts)  # The thread does these DNS lookups.
-    threading.Thread(target=key.prepare, args=(full_names,), name="quorate-kerberos", daemon=True).start()
+    threading.Thread(target=prepare, args=(full_names,), name="quorate-kerberos", daemon=True).start()
     return quorum_port.kerberos_account(
-        key, quorum_port.CLIENT_ADVICE, SHORT_WAIT_S, tries_full_name=True, is_retried=True
+        key,
+        quorum_port.CLIENT_ADVICE,
+        SHORT_WAIT_S,
+        tries_full_name=True,
+        is_retried=True,
+        warn_of_realm=_log.warning,
     )
 
 

@@ -7,8 +7,8 @@ The tokens are those of `sasl`. A client may wait for the KDC, so it gets its ti
 import contextlib
 import re
 import socket
-from collections.abc import Set
-from functools import partial
+from collections.abc import Callable, Set
+from functools import lru_cache, partial
 from typing import Final
 
 import trio
@@ -16,7 +16,7 @@ import trio
 from quorate.network.addresses import Address
 from quorate.network.connection import AuthenticationFailed, Disconnected
 from quorate.network.security.client_authentication import Account, AuthenticationAdvice
-from quorate.network.security.kerberos import sasl
+from quorate.network.security.kerberos import sasl, selection
 from quorate.network.security.kerberos.library import ClientKey
 from quorate.network.security.kerberos_names import KafkaNames, NameMapping
 from quorate.network.security.sasl_mechanisms import Identity, SaslAuthenticationError
@@ -28,7 +28,7 @@ THREADS: Final = 20
 _COMMAND_WAIT_S: Final = 10.0
 """How long a command waits before it reports an unresponsive KDC. Its own timeout would blame the member."""
 _REFUSAL_PAUSE_S: Final = 0.5
-"""Raft retries within milliseconds, and each attempt with a wrong key is a failed login at the KDC."""
+"""Raft retries within milliseconds, and each attempt may be a request to the KDC."""
 _WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
 """Without a rule, the identity of a principal is its whole name."""
 _CHECK_KDC: Final = "Check that the KDC runs, and its address in krb5.conf"
@@ -93,6 +93,19 @@ class _KerberosClient:
             raise SaslAuthenticationError(str(error)) from None
 
 
+def _in_any_realm(
+    key: ClientKey, patience_s: float, warn: Callable[[str], object] | None, host: str
+) -> _KerberosClient:
+    names = selection.in_realms(key.server_principal, host) if warn else [host]
+    if warn and len(names) > 1:
+        with contextlib.suppress(sasl.KerberosError):
+            client = _KerberosClient(key, host, patience_s)
+            for warning in selection.realm_warnings(key.server_principal, host):
+                warn(warning)
+            return client
+    return _KerberosClient(key, names[-1], patience_s)
+
+
 def kerberos_account(
     key: ClientKey,
     advice: AuthenticationAdvice,
@@ -101,26 +114,28 @@ def kerberos_account(
     *,
     tries_full_name: bool = False,
     is_retried: bool = False,
+    warn_of_realm: Callable[[str], object] | None = None,
 ) -> Account:
     """Returns the account that authenticates with this key. A ticket that arrives too late serves the next attempt.
 
     With `tries_full_name`, a host that the KDC does not know is looked up in the DNS. With `is_retried`, a KDC that
-    does not respond counts as a lost connection.
+    does not respond counts as a lost connection. With `warn_of_realm`, the realm in [domain_realm] is tried second.
     """
     limiter = trio.CapacityLimiter(threads)
     full_names: dict[str, str] = {}
+    in_any_realm = partial(_in_any_realm, key, patience_s, warn_of_realm and lru_cache(warn_of_realm))
 
     def get_ticket(host: str) -> _KerberosClient:
         tried = full_names.get(host, host)
         try:
-            return _KerberosClient(key, tried, patience_s)
+            return in_any_realm(tried)
         except sasl.KerberosError as error:
             if not tries_full_name or (isinstance(error, sasl.KdcUnreachable) and not is_retried):
                 raise
             other = full_name(host) if tried == host else host
             with contextlib.suppress(sasl.KerberosError):
                 if other != tried:
-                    client = _KerberosClient(key, other, patience_s)
+                    client = in_any_realm(other)
                     full_names[host] = other
                     return client
             raise
@@ -151,10 +166,9 @@ def full_name(host: str) -> str:
     return name if is_address or name.startswith(f"{host.lower()}.") else host
 
 
-def client_account(settings: SaslClientSettings) -> Account:
+def client_account(settings: SaslClientSettings, warn: Callable[[str], object]) -> Account:
     """Returns the account of a command whose `--command-config` has `sasl.mechanism=GSSAPI`."""
-    jaas_entry = settings.login
-    key = ClientKey(
-        keytab=jaas_entry.keytab, principal=jaas_entry.principal, server_principal=settings.server_principal
-    )
-    return kerberos_account(key, CLIENT_ADVICE, _COMMAND_WAIT_S, tries_full_name=True)
+    for warning in selection.cache_warnings(settings.login):
+        warn(warning)
+    key = selection.client_key(settings)
+    return kerberos_account(key, CLIENT_ADVICE, _COMMAND_WAIT_S, tries_full_name=True, warn_of_realm=warn)

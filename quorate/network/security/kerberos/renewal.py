@@ -5,19 +5,21 @@ current ticket, and waits only if there is no valid one. A ticket is replaced at
 its successor has arrived.
 """
 
+import contextlib
 import math
 import threading
 import time
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final, Protocol
 
 import attrs
 
-from quorate.network.security.kerberos.sasl import KdcUnreachable, KerberosError
+from quorate.network.security.kerberos.sasl import KdcUnreachable, KerberosError, KeyRejected
 
 SHORT_WAIT_S: Final = 1.0
 """How long an authentication that will be retried waits for the KDC. A member gives up a connection after 2 s."""
+_REJECTED_KEY_PAUSE_S: Final = 300
 _MIN_PAUSE_S: Final = 1.0
 _MAX_RETRY_S: Final = 60.0
 _MIN_REPLACEMENT_INTERVAL_S: Final = 2.0
@@ -41,6 +43,34 @@ class User(Protocol):
     """A client that may need the ticket again. A ticket without users is not renewed."""
 
     def warn(self, text: str, /) -> object: ...
+
+
+class LockoutGuard:
+    """Holds back the rejected keys of one principal. Attempts take turns, so several servers cost only one failure."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._rejected: dict[bytes, tuple[float, str]] = {}
+        """The end of the pause and its reason, by the digest of the keytab."""
+
+    @contextlib.contextmanager
+    def attempt(self, digest: bytes) -> Iterator[None]:
+        """Surrounds a request to the KDC with a keytab. Raises KeyRejected instead, during that keytab's pause."""
+        with self._lock:
+            self._rejected = {
+                key: pause for key, pause in self._rejected.items() if pause[0] > time.monotonic()
+            }
+            if digest not in self._rejected:
+                try:
+                    yield
+                except KeyRejected as error:
+                    self._rejected[digest] = time.monotonic() + _REJECTED_KEY_PAUSE_S, str(error)
+                else:
+                    return
+            raise KeyRejected(
+                f"{self._rejected[digest][1]}. This process does not send that key again until the keytab changes, "
+                f"or for {_REJECTED_KEY_PAUSE_S} s"
+            )
 
 
 class RenewedTicket:

@@ -31,6 +31,10 @@ class KdcUnreachable(KerberosError):
     """No KDC has answered, so a later attempt may succeed."""
 
 
+class KeyRejected(KerberosError):
+    """The KDC has rejected a client's key. It may lock the account if that repeats."""
+
+
 class SecurityContext(Protocol):
     """One side of a GSSAPI exchange. Each method raises KerberosError."""
 
