@@ -1,0 +1,318 @@
+"""Random security files select the same entry, principal, realm, key and trust as in Kafka, or Quorate says so.
+
+Kafka's classes run in one JVM, and both sides get real tickets. `-s` prints the counts.
+"""
+
+import collections
+import contextlib
+import pathlib
+import random
+import re
+import subprocess
+
+import attrs
+import pytest
+
+from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
+from quorate.admin.text.config_text import properties_text
+from quorate.controller.config import ControllerConfig
+from quorate.library.cluster.client_settings import load_client_settings
+from quorate.network.security.certificates import parse_certificates
+from quorate.network.security.jaas import KERBEROS, PLAIN, SCRAM
+from quorate.network.security.kerberos import library, quorum_port, selection
+from quorate.network.security.kerberos.sasl import KerberosError
+from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
+from quorate.network.security.tls import read_stores
+from quorate.network.security.tls_checks import key_warnings
+from quorate.server.config.settings import InvalidSettings
+from tests.e2e.conftest import needs
+from tests.e2e.java.artifacts import VERSIONS
+from tests.ensemble.kdc import REALM, run, running_realm
+from tests.rigs.identities import keystore, node_keys
+from tests.rigs.issuer import Issuer, response
+from tests.rigs.jks_stores import jks
+from tests.rigs.jvms import program
+from tests.rigs.pki import authority, issue
+from tests.rigs.sizes import size
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+USERS = ("ann", "bob", "cyd")
+HOSTS = ("a.test", "a.test", "a.mapped.test")
+AUTHORITIES = {name: authority(name) for name in ("ca", "web", "spare")}
+ALIASES = ("1", "new", "a", "q", "admin", "reader", "node", "old", "b", "r", "localhost", "kafka", "x1", "x2")
+KEYS = {(alias, name): issue(alias, AUTHORITIES[name]) for alias in ALIASES for name in ("ca", "web")}
+
+
+def random_entry(rng, module, realm):
+    user = rng.choice(USERS)
+    options = {"username": user, "password": "hush"}
+    if module == PLAIN and rng.random() < 0.9:
+        options[f"user_{rng.choice(USERS)}"] = "hush"
+    if module == OAUTH_MODULE:
+        options = {
+            "clientId": user,
+            "clientSecret": "hush",
+            rng.choice(("scope", "clientid", "extension_a")): "b",
+        }
+    if module == KERBEROS:
+        options, prefix = {}, rng.choice(("", "", "FILE:", "file:"))
+        if rng.random() < 0.8:
+            options["principal"] = rng.choice((user, f"{user}@{REALM}"))
+        for switch, option, suffix, share in (
+            ("useKeyTab", "keyTab", "keytab", 0.8),
+            ("useTicketCache", "ticketCache", "cache", 0.5),
+        ):
+            if rng.random() < share:
+                options[switch] = rng.choice(("true",) * 8 + ("TRUE", "True", "false", "yes"))
+                if rng.random() < 0.8:
+                    name = option if rng.random() < 0.95 else option.lower()
+                    options[name] = (
+                        f"{prefix}{realm.directory}/{rng.choice((user,) * 8 + ('bob', 'absent'))}.{suffix}"
+                    )
+        extras = (
+            "storeKey",
+            "doNotPrompt",
+            "renewTGT",
+            "isInitiator",
+            "clearPass",
+            "storePass",
+            "tryFirstPass",
+            "useFirstPass",
+            "refreshKrb5Config",
+        )
+        options |= {name: rng.choice(("true", "false")) for name in extras if rng.random() < 0.1}
+    quote = rng.choice("\"'")
+    pairs = [
+        name
+        + rng.choice(("=", " = "))
+        + (value if value.isalpha() and rng.random() < 0.5 else quote + value + quote)
+        for name, value in rng.sample(list(options.items()), len(options))
+    ]
+    return f"{module} {rng.choice(('required', 'REQUIRED', 'sufficient'))} {' '.join(pairs)};"
+
+
+def random_sasl(rng, realm, is_node):
+    modules = [
+        ("PLAIN", PLAIN),
+        ("GSSAPI", KERBEROS),
+        ("GSSAPI", KERBEROS),
+        ("SCRAM-SHA-256", SCRAM),
+        ("OAUTHBEARER", OAUTH_MODULE),
+    ]
+    mechanism, module = rng.choice(modules[:3] if is_node else modules)
+    names = (
+        ("sasl.enabled.mechanisms", "sasl.mechanism.controller.protocol") if is_node else ("sasl.mechanism",)
+    )
+    keys = dict.fromkeys(names, mechanism) | {"sasl.kerberos.service.name": "kafka"}
+    own = f"{mechanism.lower()}."
+    shares = {
+        "": 0.4,
+        own: 0.1,
+        "listener.name.c.": 0.2,
+        f"listener.name.c.{own}": 0.4,
+        f"listener.name.C.{own}": 0.05,
+    }
+    keys |= {
+        f"{prefix}sasl.jaas.config": random_entry(rng, module, realm)
+        for prefix, share in shares.items()
+        if rng.random() < share
+    }
+    text = f"Client {{ {PLAIN} required; }};\n"
+    for section, share in (
+        ("KafkaServer", 0.9),
+        ("c.KafkaServer", 0.3),
+        ("C.KafkaServer", 0.1),
+        ("KafkaClient", 0.9),
+    ):
+        listed = (
+            rng.sample((PLAIN, SCRAM), 2) if module in (PLAIN, SCRAM) and rng.random() < 0.2 else [module]
+        )
+        if rng.random() < share:
+            text += (
+                f"{section} {{ // users\n{' '.join(random_entry(rng, name, realm) for name in listed)}\n}};\n"
+            )
+    (realm.directory / "jaas").write_text(text.replace("'", '"'))  # Java's files have no single quotes.
+    return keys
+
+
+def random_tls(rng, directory):
+    keys = {}
+    for prefix in (
+        "",
+        *rng.sample(("listener.name.c.", "listener.name.C.", "listener.name.d."), rng.randrange(2)),
+    ):
+        kind, path = rng.choice(("JKS", "PKCS12")), directory / f"{prefix}keys"
+        aliases = rng.sample(ALIASES, rng.choice((1, 1, 2, 2, 3, 4, 14)))
+        path.write_bytes(
+            keystore(kind, {alias: KEYS[alias, rng.choice(("ca", "ca", "web"))] for alias in aliases})
+        )
+        keys |= {
+            f"{prefix}ssl.keystore.{name}": value
+            for name, value in (("location", str(path)), ("type", kind), ("password", "sesame"))
+        }
+        if not prefix or rng.random() < 0.5:
+            path = directory / f"{prefix}trust"
+            path.write_bytes(
+                jks({name: AUTHORITIES[name].pem for name in rng.choice((["ca"], ["ca", "spare"]))})
+            )
+            keys[f"{prefix}ssl.truststore.location"] = str(path)
+    return keys
+
+
+def selected(role, path, host, realm, warnings):
+    """Returns Quorate's selection in the form of Selections.java."""
+    if role == "client":
+        side = load_client_settings(path, warnings.extend).security
+    else:
+        config, notes = ControllerConfig.load(path, {})
+        warnings += map(str, notes)
+        side = config.listener_security["C"] if role == "listener" else config.controller_security
+    if side.tls:
+        stores = read_stores(side.tls)
+        warnings += key_warnings(stores, serves=role != "client")
+        trusted = sorted(certificate.subject for certificate in parse_certificates(stores.truststore.pem))
+        return " ".join([parse_certificates(stores.keystore.pem)[0].subject, *trusted])
+    if role == "listener":
+        if kerberos := side.sasl.kerberos:
+            return library.ServerKey(
+                kerberos.keytab or library.default_keytab(), kerberos.principal
+            ).principal
+        return " ".join(sorted(side.sasl.plain_users))
+    if side.sasl.mechanism != "GSSAPI":
+        return side.sasl.oauth.client_id if side.sasl.oauth else side.sasl.login.username
+    warnings += selection.cache_warnings(side.sasl.login)
+    key = selection.client_key(side.sasl)
+    try:
+        ticket = quorum_port._in_any_realm(key, 60, warnings.append, host).first()
+    finally:
+        key.stop_renewing()
+    server = library.ServerKey(str(realm.keytab(f"kafka/{host}")), f"kafka/{host}")
+    context = server.new_context()
+    context.step(ticket)
+    return f"{context.client_principal} {server.realm}"
+
+
+def verdict(role, path, host, realm, expected):
+    warnings = []
+    try:
+        actual = selected(role, path, host, realm, warnings)
+    except (InvalidSettings, KerberosError) as error:
+        if "hush" in str(error):
+            return "WRONG: the error has a password"
+        if expected.startswith("!"):
+            return "both refuse"
+        # Kafka starts a listener without a user or a key, which then admits nobody.
+        is_useless = re.search("no user is defined|A listener's Kerberos entry", str(error))
+        is_useless = is_useless or (role == "listener" and "The keytab" in str(error))
+        is_displaced = any("Kafka would ignore" in warning for warning in warnings)
+        return "refused with the cause" if is_useless or is_displaced else f"WRONG: refused: {error}"
+    assert "hush" not in str(warnings)
+    if expected.startswith("!"):
+        is_silent_kinit = "for a password" in expected and actual.startswith("cyd@") and role != "listener"
+        return "WRONG: kinit is used" if is_silent_kinit and not warnings else "only Kafka refuses"
+    if actual == expected:
+        return "equal"
+    said = " ".join(warning for warning in warnings if "Kafka would" in warning)
+    if role != "voter" and expected.startswith("CN=") and f"present '{expected.split()[0][3:]}'" not in said:
+        return f"WRONG: {actual}: {said}"
+    names = [name.partition("@")[0] for name in set(actual.split()) ^ set(expected.split())]
+    said = said.replace("cache of kinit", "cyd")
+    return "warned" if all(name in said for name in names) else f"WRONG: {actual}: {warnings}"
+
+
+@contextlib.contextmanager
+def comparison(directory, version, monkeypatch):
+    """Yields a function that compares the file of a seed, and yields a verdict for each role."""
+    needs("java")
+    with running_realm(directory) as realm, Issuer() as issuer:
+        issuer.fixed_response = response(200, f'{{"access_token": "{issuer.token()}"}}')
+        text = realm.krb5_conf.read_text().replace(
+            "rdns", f"default_keytab_name = FILE:{directory}/ann.keytab\nrdns"
+        )
+        realm.krb5_conf.write_text(f"{text}[domain_realm]\n.mapped.test = MAPPED.TEST\n")
+        for user, host in zip(USERS, HOSTS, strict=True):
+            realm.keytab(f"kafka/{host}")
+            run("kinit", "-k", "-t", realm.keytab(user), "-c", directory / f"{user}.cache", user)
+        run("kinit", "-k", "-t", realm.keytab("cyd"), "cyd")
+        flags = [
+            f"-Djava.security.auth.login.config={directory}/jaas",
+            f"-Djava.security.krb5.conf={realm.krb5_conf}",
+        ]
+        monkeypatch.setenv("KAFKA_OPTS", " ".join(flags))
+        (directory / "hosts").write_text("127.0.0.1 localhost\n")
+        (directory / "peer.jks").write_bytes(keystore("JKS", {"node": KEYS["node", "ca"]}))
+        for role in ("listener", "voter", "client"):
+            trusted = "".join(
+                AUTHORITIES[name].pem for name in (AUTHORITIES if role == "listener" else ["ca"])
+            )
+            peer = {
+                "keystore.location": f"{directory}/peer.jks",
+                "keystore.password": "sesame",
+                "truststore.type": "PEM",
+                "truststore.certificates": trusted,
+            }
+            (directory / role).write_text(
+                properties_text({f"ssl.{key}": value for key, value in peer.items()})
+            )
+        command = program(
+            pathlib.Path(__file__).with_name("Selections.java"),
+            version,
+            [
+                *flags,
+                f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={issuer.url}",
+                f"-Djdk.net.hosts.file={directory}/hosts",
+            ],
+        )
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as java:
+            yield lambda seed: verdicts(java, issuer, realm, seed)
+
+
+def verdicts(java, issuer, realm, seed):
+    rng, path, written = random.Random(seed), realm.directory / "file", realm.directory / "written"
+    is_node, protocol, host = (
+        rng.random() < 0.5,
+        rng.choice(("SSL", *["SASL_PLAINTEXT"] * 4)),
+        rng.choice(HOSTS),
+    )
+    keys = random_tls(rng, realm.directory) if protocol == "SSL" else random_sasl(rng, realm, is_node)
+    keys |= {TOKEN_URL: issuer.url} if "OAUTHBEARER" in keys.values() else {}
+    path.write_text(
+        properties_text(keys | (node_keys(protocol) if is_node else {"security.protocol": protocol}))
+    )
+    for role in ("listener", "voter") if is_node else ("client",):
+        print(role, path, realm.directory / role, host, sep="\t", file=java.stdin, flush=True)
+        expected = java.stdout.readline()
+        assert expected, "the JVM has exited"
+        if expected == "see the issuer\n":
+            expected = issuer.requests.pop()[1].partition(":")[0]
+        result = verdict(role, path, host, realm, expected.strip())
+        if result == "warned" and role == "listener":
+            written.unlink(missing_ok=True)
+            write_from(read_kafka_file(path), written, ControllerLocation(directory=realm.directory / "new"))
+            if verdict(role, written, host, realm, expected.strip()) not in (
+                "equal",
+                "refused with the cause",
+            ):
+                result = "WRONG: the written file differs from Kafka's"
+        yield f"{result}; seed {seed}, {role}, Kafka: {expected}" if result.startswith("WRONG") else result
+
+
+@pytest.mark.parametrize(
+    ("version", "count"),
+    [(VERSIONS[-1], size(150, full=2000)), pytest.param(VERSIONS[0], 300, marks=pytest.mark.full)],
+)
+def test_random_files_select_what_kafka_selects(tmp_path, monkeypatch, version, count):
+    with comparison(tmp_path, version, monkeypatch) as compare:
+        counts = collections.Counter(result for seed in range(count) for result in compare(seed))
+        print(version, count, *counts.items(), sep="\n")  # noqa: T201
+        assert not [result for result in counts if result.startswith("WRONG")]
+        assert counts["equal"] > count / 2
+        assert counts["warned"] > count / 20
+
+        # The comparison must notice a client that ignores ticketCache.
+        client_key = selection.client_key
+        monkeypatch.setattr(
+            selection, "client_key", lambda settings: attrs.evolve(client_key(settings), cache=None)
+        )
+        assert any(result.startswith("WRONG: cyd@") for seed in range(2000) for result in compare(seed))
