@@ -3,7 +3,8 @@
 A group's module is imported when it is called (`lazy`).
 """
 
-from collections.abc import Sequence
+import functools
+from collections.abc import Callable, Sequence
 from typing import Annotated, Any, Final
 
 import typer
@@ -82,7 +83,19 @@ def root() -> Any:
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     app.callback()(_quorate)
-    return typer.main.get_command(app)
+    command: Any = typer.main.get_command(app)
+    for option in command.params:
+        if option.opts[0] in ("--install-completion", "--show-completion"):
+            option.callback = functools.partial(_set_up_completion, option.callback)
+    return command
+
+
+def _set_up_completion(by_typer: Callable[..., Any], ctx: Any, option: Any, value: Any) -> Any:
+    if not value or ctx.resilient_parsing:
+        return value
+    from quorate.admin.cli import completion_setup  # only these two options need it
+
+    return completion_setup.run(option.opts[0], lambda: by_typer(ctx, option, value))
 
 
 def _quorate(

@@ -7,6 +7,7 @@
   because they may hold user data.
 
 All of them keep the connection options and --dry-run, quote for the shell, and show no secret.
+The exception is a guess at an unknown command: if it would change the cluster, it has a placeholder for the cluster.
 """
 
 import contextlib
@@ -35,6 +36,16 @@ _STANDARD_NAMES: Final = {
     "--validate-only": "--dry-run",
 }
 _SECRET_OPTIONS: Final = ("--password", "--hmac", "--add-scram", "--delegation-token")
+_PLACEHOLDERS: Final = {
+    "--profile": "PROFILE",
+    **dict.fromkeys(("--bootstrap", "--endpoints", "--zookeeper"), "HOST:PORT"),
+}
+_READING_COMMANDS: Final = re.compile(
+    r"(profiles|image|log|snapshot) .*|console|.* (list|describe|status|health|id|watch|wait|verify|generate|plan"
+    r"|inspect|ls|get|dump|check-controller|check-recovery)"
+)
+"""The commands that change no cluster, unless they have one of `_CHANGING_OPTIONS`. Any other is assumed to."""
+_CHANGING_OPTIONS: Final = ("--elect", "--remove-throttles")
 _SUGGESTION: Final = re.compile(r"(?<=`)quorate [a-z][^`\n]*(?=`)")
 
 
@@ -127,6 +138,9 @@ def corrected(*added: object, without: Collection[str] = ()) -> str:
 def related(*args: object) -> str:
     """Returns `quorate ARGS…` with the running command's connection options and --dry-run, as far as it takes them."""
     line = _parse([str(arg) for arg in args])
+    if _is_guessed_change(line):
+        typed = (_with_placeholder(line.name_of(token), token.argv) for token in line.tokens)
+        line = line_of(line.path, line.command, list(itertools.chain(*typed)))
     numbers = itertools.count(1)
     parts = [
         " ".join(filter(None, (token.name, secret_placeholder(next(numbers)))))
@@ -193,6 +207,22 @@ def _completed(text: str) -> str:
     return text + inherited
 
 
+def _is_guessed_change(suggested: Line) -> bool:
+    """Tells whether the running command is unknown, and the suggested one may change a cluster."""
+    running = _RUNNING.get(_Running()).line
+    if running is None or not hasattr(running.command, "commands"):
+        return False
+    if suggested.accepts("--dry-run") and "--dry-run" in running.given():
+        return False
+    is_reading = _READING_COMMANDS.fullmatch(" ".join(suggested.path))
+    return not is_reading or any(name in suggested.given() for name in _CHANGING_OPTIONS)
+
+
+def _with_placeholder(name: str, args: Sequence[str]) -> Sequence[str]:
+    """Replaces the value of an option that names a cluster. Without the option, another cluster could be changed."""
+    return (name, _PLACEHOLDERS[name]) if name in _PLACEHOLDERS else args
+
+
 def _inherited(suggested: Line) -> list[str]:
     """Returns the running command's connection options and --dry-run that a suggested command takes, but lacks."""
     running = _RUNNING.get(_Running()).line
@@ -212,7 +242,9 @@ def _inherited(suggested: Line) -> list[str]:
             values[name] = (text,) if text and not files else given.get(name)
         values[suggested.settings_option(servers)] = given.get(running.settings_option(servers))
         values["--broker-command-config"] = given.get("--broker-command-config")
-    options = [(name, *value) for name, value in values.items() if value]
+    options: list[Sequence[str]] = [(name, *value) for name, value in values.items() if value]
+    if _is_guessed_change(suggested):
+        options = [_with_placeholder(option[0], option) for option in options]
     if "--dry-run" in given:
         options.append(("--dry-run",))
     missing = (option for option in options if suggested.accepts(option[0]) and option[0] not in present)

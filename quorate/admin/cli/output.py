@@ -108,12 +108,20 @@ def _print_table(table: Table) -> None:
     from rich.console import Console
     from rich.table import Table as RichTable
 
+    console = Console(highlight=False)
+    if table.has_config_keys():  # rich would split them, and they could not be copied or searched for
+        margins = 3 * len(table.titles) - 1
+        wrapped = table.wrapped(console.width - margins)
+        if wrapped is None:
+            say("\n".join(table.stacked_lines()))
+            return
+        table = wrapped
     grid = RichTable(box=box.SIMPLE_HEAD, pad_edge=False, header_style="bold")
     for title in table.titles:
         grid.add_column(title, overflow="fold")
     for row in table.cells():
         grid.add_row(*(cell.replace("[", "\\[") for cell in row))
-    Console(highlight=False).print(grid)
+    console.print(grid)
 
 
 def warn(warnings: Iterable[object]) -> None:

@@ -25,6 +25,7 @@ _BACKUP: Final = (
     "back up with `quorate snapshot save FILE`, check a backup with `quorate snapshot verify FILE`,\n"
     "and restore it with `quorate storage restore FILE CONFIG`"
 )
+_KAFKA_TOOL: Final = "Quorate manages only metadata: use Kafka's own tool"
 _TASKS: Final = {
     "backup, snapshot create, snapshot take, snapshot status, snapshot list": _BACKUP,
     "stop, shutdown, restart, kafka down": "for a graceful shutdown, send SIGTERM to the process;\n"
@@ -39,13 +40,14 @@ _TASKS: Final = {
     "protect, unprotect": "use `quorate guardrails set protect.topic.NAME`,\n"
     "and lift the protection with `quorate guardrails remove protect.topic.NAME`",
     "member promote": "use `quorate quorum add-controller NODE_ID`",
-    "move-leader, transfer-leader": "restart the active controller: it hands over leadership on SIGTERM;\n"
+    "move-leader, transfer-leader": "use `quorate quorum move-leader NODE_ID`;\n"
     "for partition leaders, use `quorate partitions elect-leaders` or `quorate brokers demote`",
     "init, bootstrap": "if the cluster has run before, see docs/recovery.md; for a new one, "
     "use `quorate storage format CONFIG`, or `quorate dev` for a local cluster",
     "controller run, broker run, zookeeper run, serve, server": "use `quorate controller start CONFIG`, "
     "`quorate broker start CONFIG` or `quorate zookeeper start ZOO_CFG`",
-    "kafka start": "use `quorate kafka up`",
+    "kafka start": "for a local development cluster, use `quorate kafka up`;\n"
+    "for any other, see docs/kafka-brokers.md#production",
     "passwd, password": "use `quorate users alter`",
     "role, auth, grant, revoke": "use `quorate users` for credentials, and `quorate acls` for permissions",
     "defrag, compact, compaction": "nodes take snapshots and delete old log segments automatically;\n"
@@ -56,9 +58,10 @@ _TASKS: Final = {
     "zkserver": "use `quorate zookeeper start ZOO_CFG`",
     "zkcli, zookeeper-shell, put, txn, lease, zookeeper set, zookeeper create, zookeeper delete": "read znodes with "
     "`quorate zookeeper ls` and `quorate zookeeper get`; write them with any ZooKeeper client",
-    "produce, consume, group, consumer-group, kafka-console-producer, kafka-console-consumer, kafka-consumer-group, "
-    "kafka-get-offset, kafka-log-dir, kafka-delete-record, kafka-transaction, kafka-broker-api-version": "Quorate "
-    "manages only metadata: run Kafka's own tool against a Kafka broker.\n`quorate kafka up` starts one locally",
+    "produce, kafka-console-producer": f"{_KAFKA_TOOL}, `kafka-console-producer.sh`",
+    "consume, kafka-console-consumer": f"{_KAFKA_TOOL}, `kafka-console-consumer.sh`",
+    "group, consumer-group, lag, kafka-consumer-group": f"{_KAFKA_TOOL}, `kafka-consumer-groups.sh`",
+    "kafka-get-offset, kafka-log-dir, kafka-delete-record, kafka-transaction, kafka-broker-api-version": _KAFKA_TOOL,
     "man, manual, documentation": "use `quorate docs`",
 }
 """Tasks that share no word with their command: comma-separated `WORD` or `NOUN VERB` phrases, and the advice."""

@@ -1,5 +1,6 @@
 """Holds a table of command output, and formats it as plain text with aligned columns."""
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -7,6 +8,9 @@ import attrs
 
 _GAP: Final = "  "
 _NOTHING: Final = "-"
+_CONFIG_KEY: Final = re.compile(r"(?<![\w./-])[a-z][a-z0-9-]*(?:[._][a-z0-9-]+)++(?!:\d)")
+"""A name such as `retention.ms` or `producer_byte_rate`, but no address."""
+_LINE_BREAK: Final = re.compile(r"(?<=[ ,])|(?<=[A-Z]{4}_)")
 
 
 @attrs.frozen
@@ -25,3 +29,37 @@ class Table:
         widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
         for row in cells:
             yield _GAP.join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+
+    def has_config_keys(self) -> bool:
+        return any(_CONFIG_KEY.search(cell) for row in self.cells() for cell in row)
+
+    def wrapped(self, width: int) -> "Table | None":
+        """Wraps cells between words until the columns add up to `width`. Returns None if that is impossible."""
+        rows = [list(self.titles), *self.cells()]
+        columns = ["\n".join(column) for column in zip(*rows, strict=True)]
+        widths = [max(map(len, column.split("\n"))) for column in columns]
+        floors = [max(map(len, _wrapped(column, 0).split("\n"))) for column in columns]
+        if sum(floors) > width:
+            return None
+        for _ in range(sum(widths) - width):
+            spare = [current - floor for current, floor in zip(widths, floors, strict=True)]
+            widths[spare.index(max(spare))] -= 1
+        titles, *cells = (tuple(map(_wrapped, row, widths)) for row in rows)
+        return Table(titles, cells)
+
+    def stacked_lines(self) -> Iterator[str]:
+        """Yields the first cell of each row, and below it the others with their titles."""
+        for first, *others in self.cells():
+            yield first
+            yield from (f"  {title}: {cell}" for title, cell in zip(self.titles[1:], others, strict=True))
+
+
+def _wrapped(text: str, width: int) -> str:
+    lines: list[str] = []
+    for paragraph in text.split("\n"):
+        lines.append("")
+        for word in filter(None, _LINE_BREAK.split(paragraph)):
+            if lines[-1] and len(lines[-1] + word.rstrip()) > width:
+                lines.append("")
+            lines[-1] += word
+    return "\n".join(line.rstrip() for line in lines)

@@ -7,7 +7,9 @@ from collections.abc import Iterator
 from typing import Final, TextIO
 
 _MIN_WIDTH: Final = 20
-_COMMAND_LINE: Final = re.compile(r" *(\$|export|cp|scp|mv|rm|cat|kubectl|docker|helm|systemctl|\S+\.sh) ")
+_COMMAND_LINE: Final = re.compile(
+    r" *(\$|export|eval|source(?= \$?')|cp|scp|mv|rm|cat|kubectl|docker|helm|systemctl|\S+\.sh) "
+)
 _SETTING_LINE: Final = re.compile(r" *[\w.-]+(=| = )(\S+ required |[\"\[{]|\S+$)")
 """A line for a configuration file, which a line break would make invalid."""
 _WORD: Final = re.compile(r"( *)((?:quorate [a-z]|kafka-[\w.-]+ --)[^`]*$|(?:`[^`]*`|[^ ])+)")

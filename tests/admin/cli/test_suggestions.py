@@ -25,7 +25,7 @@ from quorate.admin.entry import main
         ("brokers decommission 1", "`quorate brokers drain --id ID`"),
         ("controller stop", "SIGTERM"),
         ("controllers remove 3", "mean `quorate quorum remove-controller 3`?"),
-        ("--endpoints h:1 member add 3", "mean `quorate quorum add-controller --endpoints h:1 3`?"),
+        ("--endpoints h:1 member add 3", "mean `quorate quorum add-controller --bootstrap HOST:PORT 3`?"),
         ("cluster status", "use `quorate cluster health`"),
         ("guardrails set --topic a", "is protect.topic.NAME"),
         ("topics protect --topic a", "`quorate guardrails set protect.topic.NAME`"),
@@ -49,3 +49,29 @@ def test_the_advice_names_only_existing_commands_and_options():
     for line in re.findall(r"`quorate (.+?)`", " ".join(suggestions._TASKS.values())):
         command = commands[tuple(word for word in line.split() if word[0].islower() and "." not in word)]
         assert set(re.findall(r"--[\w-]+", line)) <= {name for param in command.params for name in param.opts}
+
+
+@pytest.mark.parametrize(
+    "target", ["--profile live", "--bootstrap-server=live:1", "QUORATE_PROFILE", "QUORATE_BOOTSTRAP"]
+)
+@pytest.mark.parametrize(
+    ("line", "is_kept"),
+    [
+        ("group list", False),
+        ("kafka start", False),
+        ("decommission", False),
+        ("broker rm 1", False),
+        ("topics delte a", False),
+        ("topcis rm a", False),
+        ("brokers wiat --elect", False),
+        ("kafka start --dry-run", False),
+        ("topics delte a --dry-run", True),
+        ("topics lsit", True),
+        ("cluster status", True),
+    ],
+)
+def test_a_hint_keeps_the_cluster_only_if_it_changes_nothing(line, is_kept, target, monkeypatch, capsys):
+    if target.isupper():
+        monkeypatch.setenv(target, "live")
+    assert main([*line.split(), *([] if target.isupper() else target.split())]) == 2
+    assert ("live" in capsys.readouterr().err) == is_kept
