@@ -22,7 +22,10 @@ root_doc = "docs/README"
 include_patterns = [
     "docs/**.md",
     "tests/README.md",
-    *(f"{name}.md" for name in ("ARCHITECTURE", "CHANGELOG", "CONTRIBUTING", "GLOSSARY", "README")),
+    *(
+        f"{name}.md"
+        for name in ("ARCHITECTURE", "CHANGELOG", "CONTRIBUTING", "GLOSSARY", "README", "SECURITY")
+    ),
 ]
 # Sphinx walks every folder that is not excluded.
 exclude_patterns = [".*", "build", "data", "quorate", "tools"]

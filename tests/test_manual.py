@@ -47,6 +47,11 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
 
 
 _SEARCHES: Final = {
+    "system requirements memory": "limits.html#sizing",
+    "uninstall go back to kafka": "mixed-quorum.html#roll-back",
+    "consumer lag": "troubleshooting.html#consumer-lag",
+    "port already in use": "troubleshooting.html#port-already-in-use",
+    "rack awareness": "moving-replicas.html#missing-racks",
     "add broker": "operations.html#add-a-broker",
     "delete topic": "daily-tasks.html#delete-.*topic",
     "change retention": "daily-tasks.html#.*retention",

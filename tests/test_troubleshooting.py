@@ -33,7 +33,8 @@ def _contains(source: str, message: str) -> bool:
 
 def test_every_quoted_message_exists_in_the_source() -> None:
     page = (ROOT / "docs/troubleshooting.md").read_text()
-    messages = re.findall(r"^\| (?!message \|)`?(.+?)`? \|", page, re.MULTILINE)
+    tables = "".join(re.findall(r"^\| message \|.*\n((?:\|.*\n)+)", page, re.MULTILINE))
+    messages = re.findall(r"^\| `?(.+?)`? \|", tables, re.MULTILINE)
     sources = [path.read_text() for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
     assert messages
     assert [

@@ -1,4 +1,4 @@
-"""The commands of the README, of docs/getting-started.md, and of the three hosts in docs/deploy.md, run as printed.
+"""The commands of the README, of docs/getting-started.md, and of a production cluster, run as printed.
 
 Only directories, addresses and ports are replaced. A step fails if a node ends only because its shutdown has timed out.
 """
@@ -37,6 +37,13 @@ def stack() -> Iterator[contextlib.ExitStack]:
         yield stack
 
 
+def _kafka_class_path() -> str:
+    """Downloads Kafka beforehand, because a first download may outlast a terminal's waits."""
+    for program in ("java", "mvn", "kcat"):
+        needs(program)
+    return from_maven("4.4.0")
+
+
 def _check_no_timeout(directory: pathlib.Path, command: str) -> None:
     logs = [path for path in directory.glob("*/*.log") if "shutdown timed out" in path.read_text()]
     assert not logs, f"`{command}` ends through a timeout"
@@ -44,8 +51,9 @@ def _check_no_timeout(directory: pathlib.Path, command: str) -> None:
 
 @pytest.mark.e2e
 @pytest.mark.slow
+@pytest.mark.parametrize("with_kafka", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_the_readme_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
-    tmp_path: pathlib.Path, stack: contextlib.ExitStack
+    with_kafka: bool, tmp_path: pathlib.Path, stack: contextlib.ExitStack
 ) -> None:
     held = stack.enter_context(HeldPorts())
     free_ports = {port: str(held.reserve(random.Random())) for port in _CONFIGURED_PORTS}
@@ -59,11 +67,15 @@ def test_the_readme_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
             config.write_text(with_free_ports(config.read_text()))
     terminal = Terminal("clone", tmp_path, stack)
     steps = _PROMPT.findall((ROOT / "README.md").read_text())
+    if with_kafka:
+        _kafka_class_path()
+    else:
+        steps = [step for step in steps if not re.search("kafka up|greetings", step[0])]
 
     for command, shown in steps:
         if command.startswith("kill $BROKERS"):
             terminal.run("jobs -r | wc -l")
-            assert terminal.output.split() == ["5"], "a node has exited"
+            assert terminal.output.split() == ["6" if with_kafka else "5"], "a node has exited"
             # Only a broker that serves needs the controllers to shut down, and a reader is slower than this test.
             wait_for_site(lambda: (tmp_path / "data/brokers.log").read_text().count("] serving ") == 2)
         if command == "quorate migrate demo" and not FULL:
@@ -71,6 +83,8 @@ def test_the_readme_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
             output = quorate(*command.split()[1:], cwd=tmp_path, within_s=3 * WITHIN_S).checked().output
         else:
             terminal.run(with_free_ports(command))
+            if command.endswith("&") and shown:
+                terminal.wait_for(shown)
             output = terminal.output
         assert shows(output, shown), command
         _check_no_timeout(tmp_path, command)
@@ -120,11 +134,9 @@ def test_getting_started_leads_to_a_topic_a_failover_and_a_message(
     second.run("quorate topics create --topic later --replication-factor 2")
 
 
-@pytest.mark.e2e
-@pytest.mark.slow
-def test_three_hosts_form_a_quorum_that_requires_a_certificate(
-    tmp_path: pathlib.Path, stack: contextlib.ExitStack
-) -> None:
+@pytest.fixture
+def workstation(tmp_path: pathlib.Path, stack: contextlib.ExitStack) -> Terminal:
+    """The administrator's terminal after the steps for three hosts in docs/deploy.md."""
     needs("openssl")
     ports = stack.enter_context(HeldPorts())
     port, metrics_port = (ports.reserve(random.Random()) for _ in range(2))
@@ -148,9 +160,50 @@ def test_three_hosts_form_a_quorum_that_requires_a_certificate(
     workstation.run(check)
 
     assert re.findall(r"in sync +(\S+)", workstation.output) == [f"{probe.host}:{port}" for probe in probes]
+    return workstation
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_three_hosts_form_a_quorum_that_requires_a_certificate(workstation: Terminal) -> None:
     workstation.run("grep -v keystore admin.properties > anonymous.properties")
     workstation.run("! quorate quorum status --command-config anonymous.properties")
     assert "requires a client certificate" in workstation.output
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+@pytest.mark.full
+def test_a_production_broker_applies_the_dynamic_defaults_and_stores_a_message(
+    workstation: Terminal, tmp_path: pathlib.Path, stack: contextlib.ExitStack
+) -> None:
+    port = stack.enter_context(HeldPorts()).reserve(random.Random())
+    page = (ROOT / "docs/kafka-brokers.md").read_text()
+    page = page.replace("10.0.0.", _NETWORK).replace(":9092", f":{port}")
+    page = page.replace("/etc/kafka", f"{tmp_path}/etc").replace("/var/lib/kafka", f"{tmp_path}/kafka")
+    write, describe, start, check, enable = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    admin = "--command-config admin.properties --timeout 60"
+    # Kafka rejects this thread count unless the broker's file has it too.
+    workstation.run(f"quorate configs alter --broker-defaults --add-config num.io.threads=2 {admin}")
+
+    workstation.run(write)
+    workstation.run(describe)
+    cluster_id = workstation.output.split()[-1]
+    for key, value in re.findall(r"(\S+) +(\S+) +DYNAMIC_DEFAULT", workstation.output):
+        workstation.run(f"echo {key}={value} >> server.properties")
+    workstation.run("mkdir etc; cp server.properties ca.pem broker-$ID.pem etc")
+    host = Terminal("broker", tmp_path, stack)
+    java = f"java -Xmx512m -XX:TieredStopAtLevel=1 -cp {_kafka_class_path()} -Dlog4j2.level=INFO kafka.Kafka"
+    host.type(start.replace("CLUSTER_ID", cluster_id).replace("kafka-server-start.sh", java) + "exit")
+    host.wait_for("Kafka Server started")
+    workstation.run(check + enable)
+
+    workstation.run(f"quorate quorum status {admin}; quorate topics create --topic greetings {admin}")
+    kcat = f"kcat -b $HOST:{port} -t greetings -X security.protocol=ssl -X ssl.ca.location=ca.pem"
+    kcat += " -X ssl.certificate.location=admin.pem -X ssl.key.location=admin.pem"
+    kcat += " -X ssl.endpoint.identification.algorithm=none"  # with older OpenSSL, it matches only DNS names
+    workstation.run(f"echo hello | {kcat} -P; {kcat} -C -c 1")
+    assert "hello" in workstation.output.split()
 
 
 @pytest.mark.parametrize(

@@ -334,7 +334,7 @@ tests:
                 left.
               fix: Free some space or enlarge the volume, and the node resumes automatically. Never delete log segments or the
                 newest snapshot.
-              guide: docs/disks-and-networks.md#full-disk
+              guide: docs/troubleshooting.md#full-disk
               runbook_url: docs/alerts.md#quoratedisklow
 
   - interval: 1m
@@ -351,7 +351,7 @@ tests:
               summary: A disk flush hangs, so this node does not count towards a majority.
               cause: The disk or network volume has not completed an fsync for more than ten seconds.
               fix: Repair the storage or replace the node. Do not restart any other voter until then.
-              guide: docs/disks-and-networks.md#stalled-disk
+              guide: docs/troubleshooting.md#stalled-disk
               runbook_url: docs/alerts.md#quoratediskstalled
 
   - interval: 1m
@@ -368,7 +368,7 @@ tests:
               summary: Snapshots cannot be written, so the log keeps growing.
               cause: The data directory is usually full or not writable.
               fix: Correct the error that the node's log reports. The node retries automatically.
-              guide: docs/disks-and-networks.md#full-disk
+              guide: docs/troubleshooting.md#full-disk
               runbook_url: docs/alerts.md#quoratesnapshotfailing
 
   - interval: 1m

@@ -291,7 +291,7 @@ groups:
             cannot hand over rejects administrative writes. A follower keeps replicating until only its reserve is left.
           fix: Free some space or enlarge the volume, and the node resumes automatically. Never delete log segments or the
             newest snapshot.
-          guide: docs/disks-and-networks.md#full-disk
+          guide: docs/troubleshooting.md#full-disk
           runbook_url: docs/alerts.md#quoratedisklow
 
       - alert: QuorateDiskStalled
@@ -301,7 +301,7 @@ groups:
           summary: A disk flush hangs, so this node does not count towards a majority.
           cause: The disk or network volume has not completed an fsync for more than ten seconds.
           fix: Repair the storage or replace the node. Do not restart any other voter until then.
-          guide: docs/disks-and-networks.md#stalled-disk
+          guide: docs/troubleshooting.md#stalled-disk
           runbook_url: docs/alerts.md#quoratediskstalled
 
       - alert: QuorateSnapshotFailing
@@ -312,7 +312,7 @@ groups:
           summary: Snapshots cannot be written, so the log keeps growing.
           cause: The data directory is usually full or not writable.
           fix: Correct the error that the node's log reports. The node retries automatically.
-          guide: docs/disks-and-networks.md#full-disk
+          guide: docs/troubleshooting.md#full-disk
           runbook_url: docs/alerts.md#quoratesnapshotfailing
 
       - alert: QuorateDiskSlow

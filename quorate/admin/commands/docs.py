@@ -16,9 +16,14 @@ from quorate.admin.errors import WrongUsage
 from quorate.admin.text import manual, manual_search
 from quorate.admin.text.manual_layout import Layout
 
-_MERGED_PAGES: Final = {"zookeeper-mode": "migration"}
+_MERGED_PAGES: Final = {"zookeeper-mode": "migration", "disks-and-networks": "troubleshooting"}
 """Pages of earlier releases, each with the page that now has its content."""
-_SPLIT_PAGES: Final = {"commands": "commands/", "operations": "disks-and-networks", "upgrading": "upgrading-"}
+_SPLIT_PAGES: Final = {
+    "commands": "commands/",
+    "command-line": "recovery-reference",
+    "operations": "troubleshooting",
+    "upgrading": "upgrading-",
+}
 """Pages whose sections have moved, each with the start of their new pages' names."""
 _MAX_RESULTS: Final = 8
 _MAX_WIDTH: Final = 100

@@ -77,7 +77,13 @@ def test_every_page_and_section_that_the_source_cites_is_installed():
     [
         ("zookeeper-mode", "migration", ""),
         ("commands#topics-create", "commands/topics", "topics-create"),
-        ("docs/operations.md#full-disk", "disks-and-networks", "full-disk"),
+        ("docs/operations.md#full-disk", "troubleshooting", "full-disk"),
+        ("docs/disks-and-networks.md#stalled-disk", "troubleshooting", "stalled-disk"),
+        (
+            "command-line#a-single-voter-that-finds-the-real-quorum",
+            "recovery-reference",
+            "a-single-voter-that-finds-the-real-quorum",
+        ),
         ("topics", "commands/topics", ""),
         ("console", "console", ""),
         ("docs/commands/console.md", "commands/console", ""),
