@@ -8,7 +8,7 @@ import attrs
 
 _GAP: Final = "  "
 _NOTHING: Final = "-"
-_CONFIG_KEY: Final = re.compile(r"(?<![\w./-])[a-z][a-z0-9-]*(?:[._][a-z0-9-]+)++(?!:\d)")
+_CONFIG_KEY: Final = re.compile(r"(?<![\w./-])(?![\w.-]+:\d)[a-z][a-z0-9-]*[._][a-z0-9]")
 """A name such as `retention.ms` or `producer_byte_rate`, but no address."""
 _LINE_BREAK: Final = re.compile(r"(?<=[ ,])|(?<=[A-Z]{4}_)")
 
