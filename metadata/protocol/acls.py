@@ -10,6 +10,7 @@ from quorate.metadata.errors import ErrorCode
 @attrs.frozen(kw_only=True)
 class DescribeAclsRequest:
     api_key: ClassVar[int] = 29
+    response_type: ClassVar["type[DescribeAclsResponse]"]
 
     resource_type_filter: int
     resource_name_filter: str | None = None
@@ -60,6 +61,7 @@ class AclCreation:
 @attrs.frozen(kw_only=True)
 class CreateAclsRequest:
     api_key: ClassVar[int] = 30
+    response_type: ClassVar["type[CreateAclsResponse]"]
 
     creations: tuple[AclCreation, ...] = ()
 
@@ -92,6 +94,7 @@ class DeleteAclsFilter:
 @attrs.frozen(kw_only=True)
 class DeleteAclsRequest:
     api_key: ClassVar[int] = 31
+    response_type: ClassVar["type[DeleteAclsResponse]"]
 
     filters: tuple[DeleteAclsFilter, ...] = ()
 

@@ -32,6 +32,7 @@ class Feature:
 @attrs.frozen(kw_only=True)
 class BrokerRegistrationRequest:
     api_key: ClassVar[int] = 62
+    response_type: ClassVar["type[BrokerRegistrationResponse]"]
 
     broker_id: int
     cluster_id: str
@@ -56,6 +57,7 @@ class BrokerRegistrationResponse:
 @attrs.frozen(kw_only=True)
 class BrokerHeartbeatRequest:
     api_key: ClassVar[int] = 63
+    response_type: ClassVar["type[BrokerHeartbeatResponse]"]
 
     broker_id: int
     broker_epoch: int = -1
@@ -80,6 +82,7 @@ class BrokerHeartbeatResponse:
 @attrs.frozen(kw_only=True)
 class UnregisterBrokerRequest:
     api_key: ClassVar[int] = 64
+    response_type: ClassVar["type[UnregisterBrokerResponse]"]
 
     broker_id: int
 
@@ -96,6 +99,7 @@ class UnregisterBrokerResponse:
 @attrs.frozen(kw_only=True)
 class ControllerRegistrationRequest:
     api_key: ClassVar[int] = 70
+    response_type: ClassVar["type[ControllerRegistrationResponse]"]
 
     controller_id: int
     incarnation_id: uuid.UUID
@@ -116,6 +120,7 @@ class ControllerRegistrationResponse:
 @attrs.frozen(kw_only=True)
 class UnregisterControllerRequest:
     api_key: ClassVar[int] = 94
+    response_type: ClassVar["type[UnregisterControllerResponse]"]
 
     controller_id: int
 

@@ -21,6 +21,7 @@ AUTHORIZED_OPERATIONS_OMITTED: Final = -(2**31)
 @attrs.frozen(kw_only=True)
 class ApiVersionsRequest:
     api_key: ClassVar[int] = 18
+    response_type: ClassVar["type[ApiVersionsResponse]"]
 
     client_software_name: str = ""
     client_software_version: str = ""
@@ -97,6 +98,7 @@ class MetadataRequestTopic:
 @attrs.frozen(kw_only=True)
 class MetadataRequest:
     api_key: ClassVar[int] = 3
+    response_type: ClassVar["type[MetadataResponse]"]
 
     topics: tuple[MetadataRequestTopic, ...] | None = None
     allow_auto_topic_creation: bool = True
@@ -149,6 +151,7 @@ class MetadataResponse:
 @attrs.frozen(kw_only=True)
 class DescribeClusterRequest:
     api_key: ClassVar[int] = 60
+    response_type: ClassVar["type[DescribeClusterResponse]"]
 
     include_cluster_authorized_operations: bool = False
     endpoint_type: int = 1

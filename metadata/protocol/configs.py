@@ -29,6 +29,7 @@ class IncrementalAlterConfigsResource:
 @value_class(kw_only=True)
 class IncrementalAlterConfigsRequest:
     api_key: ClassVar[int] = 44
+    response_type: ClassVar["type[IncrementalAlterConfigsResponse]"]
 
     resources: tuple[IncrementalAlterConfigsResource, ...] = ()
     validate_only: bool = False
@@ -89,6 +90,7 @@ class DescribeConfigsResource:
 @attrs.frozen(kw_only=True)
 class DescribeConfigsRequest:
     api_key: ClassVar[int] = 32
+    response_type: ClassVar["type[DescribeConfigsResponse]"]
 
     resources: tuple[DescribeConfigsResource, ...] = ()
     include_synonyms: bool = False
@@ -136,6 +138,7 @@ class ListConfigResourcesRequest:
     """Lists the resources that can have configs (KIP-714, KIP-1142)."""
 
     api_key: ClassVar[int] = 74
+    response_type: ClassVar["type[ListConfigResourcesResponse]"]
 
     resource_types: tuple[int, ...] = (16,)
     """The types to list, or empty for all. Version 0 lacks this field, and lists client metrics."""

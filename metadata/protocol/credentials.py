@@ -15,6 +15,7 @@ class UserName:
 @attrs.frozen(kw_only=True)
 class DescribeUserScramCredentialsRequest:
     api_key: ClassVar[int] = 50
+    response_type: ClassVar["type[DescribeUserScramCredentialsResponse]"]
 
     users: tuple[UserName, ...] | None = None
     """The users to describe. None or an empty list means all users."""
@@ -62,6 +63,7 @@ class ScramCredentialUpsertion:
 @attrs.frozen(kw_only=True)
 class AlterUserScramCredentialsRequest:
     api_key: ClassVar[int] = 51
+    response_type: ClassVar["type[AlterUserScramCredentialsResponse]"]
 
     deletions: tuple[ScramCredentialDeletion, ...] = ()
     upsertions: tuple[ScramCredentialUpsertion, ...] = ()

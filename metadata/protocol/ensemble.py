@@ -38,6 +38,7 @@ class DescribeMemberRequest:
     """Queries the identity and configuration of an ensemble member, which responds even before it has a log."""
 
     api_key: ClassVar[int] = 20_002
+    response_type: ClassVar["type[DescribeMemberResponse]"]
 
     member_id: int = -1
     """The sender's member id."""

@@ -24,6 +24,7 @@ class FeatureUpdateKey:
 @attrs.frozen(kw_only=True)
 class UpdateFeaturesRequest:
     api_key: ClassVar[int] = 57
+    response_type: ClassVar["type[UpdateFeaturesResponse]"]
 
     timeout_ms: int = 60000
     feature_updates: tuple[FeatureUpdateKey, ...] = ()

@@ -18,6 +18,7 @@ class MoveLeaderRequest:
     """A request to a Quorate leader, or to the target if the leader is a Kafka controller."""
 
     api_key: ClassVar[int] = 20_004
+    response_type: ClassVar["type[MoveLeaderResponse]"]
 
     cluster_id: str | None = None
     leader_epoch: int = -1

@@ -16,6 +16,7 @@ class DescribableLogDirTopic:
 @attrs.frozen(kw_only=True)
 class DescribeLogDirsRequest:
     api_key: ClassVar[int] = 35
+    response_type: ClassVar["type[DescribeLogDirsResponse]"]
 
     topics: tuple[DescribableLogDirTopic, ...] | None = None
     """The topics to describe, or None for all."""

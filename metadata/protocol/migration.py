@@ -26,6 +26,7 @@ STEPS: Final = (STATUS, RUN, FINALIZE, ROLL_BACK, WITHDRAW, REPLACE)
 @attrs.frozen(kw_only=True)
 class SteerMigrationRequest:
     api_key: ClassVar[int] = 20_000
+    response_type: ClassVar["type[SteerMigrationResponse]"]
 
     step: str = STATUS
     """One of STEPS."""

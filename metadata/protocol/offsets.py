@@ -37,6 +37,7 @@ class ListOffsetsTopic:
 @attrs.frozen(kw_only=True)
 class ListOffsetsRequest:
     api_key: ClassVar[int] = 2
+    response_type: ClassVar["type[ListOffsetsResponse]"]
 
     replica_id: int
     isolation_level: int = 0

@@ -17,6 +17,7 @@ class ComponentData:
 @attrs.frozen(kw_only=True)
 class DescribeClientQuotasRequest:
     api_key: ClassVar[int] = 48
+    response_type: ClassVar["type[DescribeClientQuotasResponse]"]
 
     components: tuple[ComponentData, ...] = ()
     strict: bool = False
@@ -66,6 +67,7 @@ class AlteredEntry:
 @attrs.frozen(kw_only=True)
 class AlterClientQuotasRequest:
     api_key: ClassVar[int] = 49
+    response_type: ClassVar["type[AlterClientQuotasResponse]"]
 
     entries: tuple[AlteredEntry, ...] = ()
     validate_only: bool = False

@@ -235,6 +235,7 @@ class ForgottenTopic:
 @value_class(kw_only=True)
 class FetchRequest:
     api_key: ClassVar[int] = 1
+    response_type: ClassVar["type[FetchResponse]"]
 
     cluster_id: str | None = None
     replica_state: FetchReplicaState = FetchReplicaState()
@@ -385,6 +386,7 @@ class DescribeQuorumRequestTopicData:
 @attrs.frozen(kw_only=True)
 class DescribeQuorumRequest:
     api_key: ClassVar[int] = 55
+    response_type: ClassVar["type[DescribeQuorumResponse]"]
 
     topics: tuple[DescribeQuorumRequestTopicData, ...] = ()
 
@@ -439,6 +441,7 @@ class DescribeQuorumResponse:
 @attrs.frozen(kw_only=True)
 class AddRaftVoterRequest:
     api_key: ClassVar[int] = 80
+    response_type: ClassVar["type[AddRaftVoterResponse]"]
 
     cluster_id: str | None = None
     timeout_ms: int
@@ -460,6 +463,7 @@ class AddRaftVoterResponse:
 @attrs.frozen(kw_only=True)
 class RemoveRaftVoterRequest:
     api_key: ClassVar[int] = 81
+    response_type: ClassVar["type[RemoveRaftVoterResponse]"]
 
     cluster_id: str | None = None
     voter_id: int

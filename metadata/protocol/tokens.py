@@ -19,6 +19,7 @@ class TokenPrincipal:
 @attrs.frozen(kw_only=True)
 class CreateDelegationTokenRequest:
     api_key: ClassVar[int] = 38
+    response_type: ClassVar["type[CreateDelegationTokenResponse]"]
 
     owner_principal_type: str | None = None
     owner_principal_name: str | None = None
@@ -48,6 +49,7 @@ class CreateDelegationTokenResponse:
 @attrs.frozen(kw_only=True)
 class RenewDelegationTokenRequest:
     api_key: ClassVar[int] = 39
+    response_type: ClassVar["type[RenewDelegationTokenResponse]"]
 
     hmac: bytes = attrs.field(repr=False)
     renew_period_ms: int = -1
@@ -66,6 +68,7 @@ class RenewDelegationTokenResponse:
 @attrs.frozen(kw_only=True)
 class ExpireDelegationTokenRequest:
     api_key: ClassVar[int] = 40
+    response_type: ClassVar["type[ExpireDelegationTokenResponse]"]
 
     hmac: bytes = attrs.field(repr=False)
     expiry_time_period_ms: int = -1
@@ -84,6 +87,7 @@ class ExpireDelegationTokenResponse:
 @attrs.frozen(kw_only=True)
 class DescribeDelegationTokenRequest:
     api_key: ClassVar[int] = 41
+    response_type: ClassVar["type[DescribeDelegationTokenResponse]"]
 
     owners: tuple[TokenPrincipal, ...] | None = None
     """The owners whose tokens to describe, or None for all owners."""

@@ -40,6 +40,7 @@ class CreatableTopic:
 @attrs.frozen(kw_only=True)
 class CreateTopicsRequest:
     api_key: ClassVar[int] = 19
+    response_type: ClassVar["type[CreateTopicsResponse]"]
 
     topics: tuple[CreatableTopic, ...] = ()
     timeout_ms: int = 60000
@@ -84,6 +85,7 @@ class DeleteTopicState:
 @attrs.frozen(kw_only=True)
 class DeleteTopicsRequest:
     api_key: ClassVar[int] = 20
+    response_type: ClassVar["type[DeleteTopicsResponse]"]
 
     topics: tuple[DeleteTopicState, ...] = ()
     timeout_ms: int
@@ -120,6 +122,7 @@ class CreatePartitionsTopic:
 @attrs.frozen(kw_only=True)
 class CreatePartitionsRequest:
     api_key: ClassVar[int] = 37
+    response_type: ClassVar["type[CreatePartitionsResponse]"]
 
     topics: tuple[CreatePartitionsTopic, ...] = ()
     timeout_ms: int
@@ -150,6 +153,7 @@ class TopicPartitions:
 @attrs.frozen(kw_only=True)
 class ElectLeadersRequest:
     api_key: ClassVar[int] = 43
+    response_type: ClassVar["type[ElectLeadersResponse]"]
 
     election_type: int = 0
     topic_partitions: tuple[TopicPartitions, ...] | None = None
@@ -193,6 +197,7 @@ class ReassignableTopic:
 @attrs.frozen(kw_only=True)
 class AlterPartitionReassignmentsRequest:
     api_key: ClassVar[int] = 45
+    response_type: ClassVar["type[AlterPartitionReassignmentsResponse]"]
 
     timeout_ms: int = 60000
     allow_replication_factor_change: bool = True
@@ -237,6 +242,7 @@ class Cursor:
 @attrs.frozen(kw_only=True)
 class DescribeTopicPartitionsRequest:
     api_key: ClassVar[int] = 75
+    response_type: ClassVar["type[DescribeTopicPartitionsResponse]"]
 
     topics: tuple[TopicRequest, ...] = ()
     response_partition_limit: int = 2000
@@ -284,6 +290,7 @@ class ListPartitionReassignmentsTopics:
 @attrs.frozen(kw_only=True)
 class ListPartitionReassignmentsRequest:
     api_key: ClassVar[int] = 46
+    response_type: ClassVar["type[ListPartitionReassignmentsResponse]"]
 
     timeout_ms: int = 60000
     topics: tuple[ListPartitionReassignmentsTopics, ...] | None = None

@@ -13,11 +13,11 @@ import trio
 
 from quorate.admin.cli import connection
 from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.session import Session, open_session
 from quorate.library.reporting import CollectedWarnings, ignore
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import RequestRejected
-from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import ListConfigResourcesRequest
 
 TIMEOUT_S: Final = 2.0
@@ -57,9 +57,7 @@ async def topics(session: Session) -> list[str]:
         )
         if names := [resource.resource_name for resource in resources]:
             return names
-    metadata = await session.client.call_any(
-        MetadataRequest(topics=None, allow_auto_topic_creation=False), session.timeout_ms
-    )
+    metadata = await session.client.call_any(ALL_TOPICS, session.timeout_ms)
     return [topic.name for topic in metadata.topics if topic.name]
 
 

@@ -7,12 +7,13 @@ from typing import Annotated, Final
 import typer
 
 from quorate.admin.cli.command_line import corrected
+from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text import parsing
 from quorate.admin.text.shell import in_quotes
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponseTopic
+from quorate.metadata.protocol.cluster import MetadataResponseTopic
 
 ABSENT: Final = frozenset({ErrorCode.unknown_topic_or_partition, ErrorCode.unknown_topic_id})
 """The error codes of a missing topic."""
@@ -37,7 +38,7 @@ IfExists = Annotated[bool, typer.Option("--if-exists", help="Skip topics that do
 
 
 async def all_topics(session: Session) -> list[MetadataResponseTopic]:
-    response = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    response = await session.read(ALL_TOPICS)
     return sorted(response.topics, key=lambda topic: topic.name or "")
 
 

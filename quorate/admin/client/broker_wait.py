@@ -6,7 +6,6 @@ its own metadata never shows the ISRs of its previous process. A broker that was
 so the result must stay the same for a while.
 """
 
-import contextlib
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
@@ -17,17 +16,15 @@ import trio
 from quorate.admin.client.adding_replicas import AddingReplicas, adding_replicas
 from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.impact import hidden_topic_warnings, partition_names
+from quorate.admin.client.min_isr import read_at_broker
+from quorate.admin.client.partitions import ALL_TOPICS, NO_TOPICS
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
-from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import Kind
-from quorate.metadata.isr_conditions import parse_min_isr
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse, MetadataResponsePartition
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.cluster import MetadataResponse, MetadataResponsePartition
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
@@ -35,8 +32,6 @@ from quorate.network.failures import Failure, FailureKind
 
 DEFAULT_WAIT_S: Final = 3600
 _POLL_S: Final = 1.0
-_ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
-_NO_TOPICS: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 
 _Partitions = Mapping[TopicPartition, MetadataResponsePartition]
 
@@ -95,7 +90,7 @@ async def observe_broker(session: Session, broker: int) -> Observation:
 
 
 async def _observe_broker(session: Session, broker: int) -> Observation:
-    cluster = await session.write(_ALL_TOPICS)
+    cluster = await session.write(ALL_TOPICS)
     addresses = {node.node_id: Address(node.host, node.port) for node in cluster.brokers}
     if broker not in addresses:
         # The metadata of a controller also lists that controller.
@@ -116,7 +111,7 @@ async def _observe_broker(session: Session, broker: int) -> Observation:
     )
     if obstacles:
         return Observation(obstacles)
-    broker_metadata = await session.client.call_at(addresses[broker], _ALL_TOPICS, session.timeout_ms)
+    broker_metadata = await session.client.call_at(addresses[broker], ALL_TOPICS, session.timeout_ms)
     if broker_metadata.cluster_id != cluster.cluster_id or all(
         node.node_id != broker for node in broker_metadata.brokers
     ):
@@ -131,7 +126,7 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
     Raises:
         NoResponse: authentication fails at all of them. Waiting cannot help then.
     """
-    responses = await session.call_each(dict(sorted(addresses.items())), lambda _: _NO_TOPICS)
+    responses = await session.call_each(dict(sorted(addresses.items())), lambda _: NO_TOPICS)
     failures = {id: response for id, response in responses.items() if isinstance(response, Failure)}
     kinds = [failure.kind for failure in failures.values()]
     if kinds.count(FailureKind.AUTHENTICATION_FAILED) == len(addresses):
@@ -165,18 +160,8 @@ async def min_isr_warnings(session: Session, observation: Observation) -> list[s
     """Returns warnings about risks that waiting cannot fix, such as an ISR no larger than min.insync.replicas."""
     if observation.address is None or observation.obstacles:
         return []
-    minimums: dict[str, int] = {}
-    topics = sorted({topic for topic, _ in observation.partitions})
-    with contextlib.suppress(NoResponse):
-        for part in in_parts(topics):
-            response = await session.client.call_at(
-                observation.address, _min_isr_request(part), session.timeout_ms
-            )
-            minimums |= {
-                result.resource_name: parse_min_isr(config.value)
-                for result in response.results
-                for config in result.configs
-            }
+    topics = {topic for topic, _ in observation.partitions}
+    minimums = await read_at_broker(session, observation.address, topics)
     at_min_isr = [
         topic_partition
         for topic_partition, partition in observation.partitions.items()
@@ -191,18 +176,6 @@ async def min_isr_warnings(session: Session, observation: Observation) -> list[s
             "writes with acks=all fail there while one of the replicas is stopped"
         )
     return warnings
-
-
-def _min_isr_request(topics: Sequence[str]) -> DescribeConfigsRequest:
-    keys = ("min.insync.replicas",)
-    return DescribeConfigsRequest(
-        resources=tuple(
-            DescribeConfigsResource(
-                resource_type=ResourceType.TOPIC, resource_name=topic, configuration_keys=keys
-            )
-            for topic in topics
-        )
-    )
 
 
 async def _adding_replicas(session: Session) -> AddingReplicas:

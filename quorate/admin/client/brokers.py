@@ -11,9 +11,11 @@ from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.metadata.protocol.cluster import DescribeClusterBroker, DescribeClusterRequest
 from quorate.network.addresses import Address
+from quorate.network.cluster_client import CONTROLLERS
 
-_CONTROLLERS: Final = 2
-"""DescribeCluster's endpoint type (KIP-919)."""
+ALL_BROKERS: Final = DescribeClusterRequest(include_fenced_brokers=True)
+UNFENCED_BROKERS: Final = DescribeClusterRequest()
+LIST_CONTROLLERS: Final = DescribeClusterRequest(endpoint_type=CONTROLLERS)
 
 
 @attrs.frozen(kw_only=True)
@@ -45,7 +47,7 @@ async def read_brokers(session: Session) -> BrokerList:
     """
     response, has_fenced = await session.brokers()
     check_response("Could not list the brokers.", response.error_code, response.error_message)
-    controllers = await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))
+    controllers = await session.read(LIST_CONTROLLERS)
     # The list is empty if a broker responded, because brokers reject this request.
     controller_keys = {
         (controller.broker_id, controller.host, controller.port) for controller in controllers.brokers

@@ -12,20 +12,18 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.brokers import LIST_CONTROLLERS, UNFENCED_BROKERS
 from quorate.admin.client.config_losses import Layers, Values, altered, broker_keys, inherited, losses
+from quorate.admin.client.configs import describe_request, node_configs_request
 from quorate.admin.client.impact import Impact, hidden_topic_warnings
 from quorate.admin.client.partitions import read_partitions
-from quorate.admin.client.quorum_view import call_nodes
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.configs.losses import LOSSES
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.protocol.configs import (
-    DescribeConfigsRequest,
-    DescribeConfigsResource,
     DescribeConfigsResult,
     IncrementalAlterableConfig,
 )
@@ -34,9 +32,6 @@ from quorate.network.cluster_client import NeedsBroker
 from quorate.network.connection import Failure
 
 _Changes = Sequence[IncrementalAlterableConfig]
-_MAX_CONCURRENT_REQUESTS: Final = 100
-_CONTROLLERS: Final = 2
-"""DescribeCluster's endpoint type."""
 _ALL_BROKERS: Final = ""
 _UNKNOWN_DEFAULTS_WARNING: Final = (
     "not every broker has described its defaults, so this may delete more messages than shown. "
@@ -128,7 +123,9 @@ async def describe_topics(session: Session, names: Sequence[str]) -> tuple[dict[
     """Returns the topics that could be described, and the names of those that could not but may exist."""
     topics, unread = {}, []
     for part in in_parts(names):
-        for result in (await session.write(configs_request(ResourceType.TOPIC, part, LOSSES))).results:
+        for result in (
+            await session.write(describe_request(ResourceType.TOPIC, part, LOSSES, synonyms=True))
+        ).results:
             if result.error_code is ErrorCode.none:
                 effective = {config.name: config.value or "" for config in result.configs}
                 topics[result.resource_name] = _Topic(
@@ -148,21 +145,21 @@ async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
     """Returns the configs of the running brokers that describe them, and whether all did."""
     addresses = await broker_addresses(session)
     configs = {}
-    for part in in_parts(sorted(addresses), _MAX_CONCURRENT_REQUESTS):
-        requests = {
-            id: (addresses[id], configs_request(ResourceType.BROKER, [id], broker_keys())) for id in part
-        }
-        for id, response in (await call_nodes(requests, session.request_options)).items():
-            if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:
-                configs[id] = layers_of(response.results[0])
+    requests = {
+        id: (addresses[id], node_configs_request(id, *broker_keys(), synonyms=True))
+        for id in sorted(addresses)
+    }
+    for id, response in (await call_nodes(requests, session.request_options)).items():
+        if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:
+            configs[id] = layers_of(response.results[0])
     return configs, bool(configs) and len(configs) == len(addresses)
 
 
 async def broker_addresses(session: Session) -> Mapping[str, Address]:
     """Returns the brokers' addresses by id, without the active controller, which lists itself among them."""
     with contextlib.suppress(NeedsBroker):
-        nodes = (await session.read(DescribeClusterRequest())).brokers
-        controllers = (await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))).brokers
+        nodes = (await session.read(UNFENCED_BROKERS)).brokers
+        controllers = (await session.read(LIST_CONTROLLERS)).brokers
         return {
             str(node.broker_id): Address(node.host, node.port) for node in nodes if node not in controllers
         }
@@ -170,7 +167,7 @@ async def broker_addresses(session: Session) -> Mapping[str, Address]:
 
 
 async def cluster_defaults(session: Session) -> Layers:
-    response = await session.write(configs_request(ResourceType.BROKER, [_ALL_BROKERS], broker_keys()))
+    response = await session.write(node_configs_request(_ALL_BROKERS, *broker_keys(), synonyms=True))
     return layers_of(response.results[0])
 
 
@@ -183,13 +180,3 @@ def layers_of(result: DescribeConfigsResult) -> Layers:
             if synonym.value is not None:
                 layers[synonym.source][synonym.name] = synonym.value
     return layers
-
-
-def configs_request(
-    kind: ResourceType, names: Sequence[str], keys: Collection[str]
-) -> DescribeConfigsRequest:
-    resources = tuple(
-        DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=tuple(keys))
-        for name in names
-    )
-    return DescribeConfigsRequest(resources=resources, include_synonyms=True)

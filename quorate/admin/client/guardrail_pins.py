@@ -12,18 +12,17 @@ import attrs
 
 from quorate.admin.client.config_impact import (
     cluster_defaults,
-    configs_request,
     describe_topics,
     layers_of,
     topics_text,
 )
 from quorate.admin.client.config_losses import Values, broker_keys, inherited
-from quorate.admin.client.guardrails import described
+from quorate.admin.client.configs import described, node_configs_request
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import first_names
-from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.losses import (
     DEFAULT_KEYS,
@@ -36,6 +35,7 @@ from quorate.metadata.configs.losses import (
     may_apply,
 )
 from quorate.network.addresses import Address
+from quorate.network.failures import Failure
 
 _TOPICS_PER_COMMAND: Final = 100
 
@@ -78,12 +78,12 @@ async def _read_defaults(
 ) -> Defaults:
     cluster = (await cluster_defaults(session)).get(ConfigSource.DYNAMIC_DEFAULT_BROKER, {})
     responses = await session.call_each(
-        running, lambda id: configs_request(ResourceType.BROKER, [str(id)], broker_keys())
+        running, lambda id: node_configs_request(str(id), *broker_keys(), synonyms=True)
     )
     levels, unasked = [cluster], set(brokers)
     applied: defaultdict[str, set[str]] = defaultdict(set)
     for id, response in responses.items():
-        if values := described(response):
+        if not isinstance(response, Failure) and (values := described(response)):
             unasked.discard(id)
             levels.append(layers_of(response.results[0]).get(ConfigSource.DYNAMIC_BROKER, {}))
             in_effect = {name: text for name, text in values.items() if text is not None}

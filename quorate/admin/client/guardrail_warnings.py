@@ -9,23 +9,15 @@ import attrs
 
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.guardrail_pins import inheritance_warnings
-from quorate.admin.client.guardrails import (
-    REQUEST_ERRORS,
-    Values,
-    described,
-    leader_address,
-    node_configs_request,
-    voter_reports,
-)
+from quorate.admin.client.guardrails import REQUEST_ERRORS, Values, leader_address, voter_reports
 from quorate.admin.client.impact import hidden_topic_warnings
-from quorate.admin.client.min_isr import MIN_ISR, ask_brokers, read_topic_settings
+from quorate.admin.client.min_isr import MIN_ISR, ask_brokers, read_at_controller, read_topic_settings
+from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.session import Session
 from quorate.admin.text.guardrails import Row, floor_and_mark_obstacles, guardrail_rows
 from quorate.admin.text.wording import first_names, plural
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.image.guardrails import PREFIX, Guardrails, Kind
-from quorate.metadata.isr_conditions import parse_min_isr
-from quorate.metadata.protocol.cluster import MetadataRequest
 
 _SET_DEFAULT: Final = "`quorate configs alter --broker-defaults --add-config min.insync.replicas={}`"
 _WITH_FAILOVER: Final = 1.25
@@ -104,10 +96,10 @@ async def check_guardrails(session: Session, values: Values) -> tuple[list[Row],
 async def _read_cluster(session: Session) -> _Cluster:
     cluster = _Cluster()
     with contextlib.suppress(*REQUEST_ERRORS):
-        response = await session.write(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-        for topic in sorted(response.topics, key=lambda topic: topic.name):
+        response = await session.write(ALL_TOPICS)
+        for topic in sorted(response.topics, key=lambda topic: topic.name or ""):
             replicas = [partition.replica_nodes for partition in topic.partitions]
-            cluster.factors[topic.name] = max(map(len, replicas), default=0)
+            cluster.factors[topic.name or ""] = max(map(len, replicas), default=0)
             cluster.partitions += len(replicas)
             cluster.holders.update(*replicas)
         cluster.has_all_topics = not await hidden_topic_warnings(session)
@@ -136,9 +128,7 @@ async def _check_min_isr(
     """Compares each broker's min.insync.replicas with the controller's, which cannot see a broker's own file."""
     patient = attrs.evolve(session, probe_ms=session.timeout_ms)
     values = await ask_brokers(patient, cluster.brokers.running)
-    cluster_wide = (described(await session.write(node_configs_request("", MIN_ISR))) or {}).get(MIN_ISR)
-    at_leader = await ask_brokers(patient, await leader_address(session))
-    seen = max(at_leader.values(), default=parse_min_isr(cluster_wide))
+    seen, cluster_wide = await read_at_controller(patient, await leader_address(session))
     floor = guardrails.limit(Kind.MIN_INSYNC_REPLICAS) or 1
     command = _SET_DEFAULT.format(max(floor, seen, *values.values()))
     if differing := [f"{value} on broker {id}" for id, value in sorted(values.items()) if value != seen]:

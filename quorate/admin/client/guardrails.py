@@ -7,20 +7,15 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.client.configs import described, node_configs_request
 from quorate.admin.client.quorum_health import Kind, QuorumView
-from quorate.admin.client.quorum_view import call_nodes, describe_quorum, quorum_view
+from quorate.admin.client.quorum_view import describe_quorum, quorum_view
 from quorate.admin.client.results import check_response
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.text.wording import first_names
-from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.guardrails import OBSERVED_REFUSALS, PREFIX, Guardrails
-from quorate.metadata.protocol.configs import (
-    DescribeConfigsRequest,
-    DescribeConfigsResource,
-    DescribeConfigsResponse,
-)
 from quorate.network.addresses import Address, parse_server
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import CallFailed
@@ -156,22 +151,6 @@ async def enforcement_warnings(session: Session) -> list[str]:
 async def with_guardrail_warnings(session: Session, view: QuorumView) -> QuorumView:
     """Returns the quorum status with a warning if a voter would not enforce guardrails."""
     return attrs.evolve(view, warnings=(*view.warnings, *(await ask_voters(session, view)).warnings))
-
-
-def node_configs_request(node: int | str, *keys: str) -> DescribeConfigsRequest:
-    """Builds the request for these configs of a node, or for all. The empty name is the cluster-wide default."""
-    resource = DescribeConfigsResource(
-        resource_type=ResourceType.BROKER, resource_name=str(node), configuration_keys=keys or None
-    )
-    return DescribeConfigsRequest(resources=(resource,))
-
-
-def described(response: object) -> Values | None:
-    """Returns the configs in the response to `node_configs_request`, or None for a failure."""
-    for result in response.results if isinstance(response, DescribeConfigsResponse) else ():
-        if result.error_code is ErrorCode.none:
-            return {config.name: config.value for config in result.configs}
-    return None
 
 
 def _guardrail_values(configs: Mapping[str, str | None]) -> Values:

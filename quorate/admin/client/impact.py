@@ -13,7 +13,7 @@ import attrs
 
 from quorate.admin.client.guardrails import REQUEST_ERRORS, StoredGuardrails, read_guardrails
 from quorate.admin.client.marks import read_preferred_leaders
-from quorate.admin.client.partitions import has_leader, read_partitions
+from quorate.admin.client.partitions import has_leader, read_partitions, topics_request
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
@@ -23,7 +23,7 @@ from quorate.admin.text.wording import first_names, plural
 from quorate.metadata.acls.permissions import ANY, Operation, Permission, Resource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.acls import DescribeAclsRequest
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic, MetadataResponseTopic
+from quorate.metadata.protocol.cluster import MetadataResponseTopic
 from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest, UserName
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
@@ -285,6 +285,5 @@ async def token_expiry_impact(session: Session, hmac: bytes) -> Impact:
 
 
 async def _topics(session: Session, names: Sequence[str]) -> list[MetadataResponseTopic]:
-    named = tuple(MetadataRequestTopic(name=name) for name in names)
-    response = await session.write(MetadataRequest(topics=named, allow_auto_topic_creation=False))
+    response = await session.write(topics_request(names))
     return sorted(response.topics, key=lambda topic: topic.name or "")

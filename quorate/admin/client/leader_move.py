@@ -11,9 +11,9 @@ import attrs
 import trio
 
 from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, Replica
-from quorate.admin.client.quorum_view import call_nodes, check_reachable, describe_quorum, quorum_view
+from quorate.admin.client.quorum_view import check_reachable, describe_quorum, quorum_view
 from quorate.admin.client.results import check_response
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.errors import Refused, TimedOut, belongs_to_ensemble
 from quorate.library.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.errors import ErrorCode

@@ -5,12 +5,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 from quorate.admin.client.authorized_operations import may_describe_configs
-from quorate.admin.client.guardrails import (
-    REQUEST_ERRORS,
-    described,
-    node_configs_request,
-    readable_guardrails,
-)
+from quorate.admin.client.configs import described, node_configs_request
+from quorate.admin.client.guardrails import REQUEST_ERRORS, readable_guardrails
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.image.guardrails import BROKER_KINDS, Guardrails

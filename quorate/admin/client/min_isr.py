@@ -1,29 +1,41 @@
-"""Finds the min.insync.replicas that a partition's leader applies.
+"""Finds min.insync.replicas for all commands.
 
-Unless the topic overrides it, the value is the leader's default, which may come from its configuration file. A node
-describes a topic with its own default, and that of a controller often differs. So the leaders are asked for theirs.
+Unless a topic overrides it, the value is a default that may come from a node's configuration file, so nodes can
+disagree. Each caller chooses whose value counts:
+
+- `BrokerDefaults.effective`: that of the partition's leader, which decides whether a write succeeds now.
+- `read_highest`: the highest, because any broker may lead after a reassignment.
+- `read_at_broker`: that of one broker, in a rolling restart.
+- `read_at_controller`: the active controller's, on which guardrails act.
+- `read_own_defaults`: each broker's own, which eligible leader replicas would override.
 """
 
+import contextlib
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 import attrs
+import trio
 
 from quorate.admin.client.authorized_operations import may_describe_configs
 from quorate.admin.client.brokers import BrokerList
-from quorate.admin.client.session import Session
+from quorate.admin.client.configs import describe_request, described, node_configs_request
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.client.topic_batches import in_parts
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
-    DescribeConfigsResource,
     DescribeConfigsResponse,
 )
 from quorate.network.addresses import Address
+from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import Failure
 
 MIN_ISR: Final = "min.insync.replicas"
+_BROKERS_ASKED_AT_ONCE: Final = 50
 UNKNOWN_MIN_ISR: Final = (
     f"{MIN_ISR} is unknown for some topics: it needs DESCRIBE_CONFIGS, and a connection to the brokers"
 )
@@ -64,7 +76,7 @@ async def read_defaults(session: Session, brokers: BrokerList) -> BrokerDefaults
 async def ask_brokers(session: Session, addresses: Mapping[int, Address]) -> dict[int, int]:
     """Returns the default of each of these brokers that responds promptly."""
     impatient = attrs.evolve(session, timeout_ms=min(session.timeout_ms, session.probe_ms))
-    responses = await impatient.call_each(addresses, lambda id: _request(ResourceType.BROKER, [str(id)]))
+    responses = await impatient.call_each(addresses, lambda id: node_configs_request(id, MIN_ISR))
     return {
         id: setting.value
         for id, response in responses.items()
@@ -77,7 +89,7 @@ async def read_topic_settings(session: Session, topics: Collection[str]) -> dict
     """Returns the setting of each of these topics whose configs can be read."""
     settings: dict[str, Setting] = {}
     for names in in_parts(sorted(topics)):
-        settings |= settings_in(await session.read(_request(ResourceType.TOPIC, names)))
+        settings |= settings_in(await session.read(_topics_request(names)))
     return settings
 
 
@@ -91,10 +103,75 @@ def settings_in(response: DescribeConfigsResponse) -> dict[str, Setting]:
     }
 
 
-def _request(kind: ResourceType, names: Iterable[str]) -> DescribeConfigsRequest:
-    return DescribeConfigsRequest(
-        resources=tuple(
-            DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=(MIN_ISR,))
-            for name in names
-        )
-    )
+async def read_highest(session: Session, brokers: BrokerList, topics: Collection[str]) -> dict[str, int]:
+    """Returns each topic's highest value among the controller and the running brokers."""
+    request = _topics_request(sorted(topics))
+    results = [*(await session.write(request)).results]
+    responses = await session.call_each(brokers.running_with_data, lambda _: request)
+    for broker, response in responses.items():
+        if isinstance(response, Failure):
+            session.reporter.warn([f"broker {broker} could not be asked for its {MIN_ISR}: {response.text}"])
+        else:
+            results += response.results
+    min_isr = dict.fromkeys(topics, 1)
+    for result in results:
+        topic = result.resource_name
+        if result.error_code is not ErrorCode.unknown_topic_or_partition:
+            check_response(
+                f"Could not read {MIN_ISR} of topic {topic}.", result.error_code, result.error_message
+            )
+        for config in result.configs:
+            min_isr[topic] = max(min_isr[topic], parse_min_isr(config.value))
+    return min_isr
+
+
+async def read_at_broker(session: Session, address: Address, topics: Collection[str]) -> dict[str, int]:
+    """Returns the values of those topics that this broker describes."""
+    settings: dict[str, Setting] = {}
+    with contextlib.suppress(NoResponse):
+        for names in in_parts(sorted(topics)):
+            settings |= settings_in(
+                await session.client.call_at(address, _topics_request(names), session.timeout_ms)
+            )
+    return {topic: setting.value for topic, setting in settings.items()}
+
+
+async def read_at_controller(session: Session, leader: Mapping[int, Address]) -> tuple[int, str | None]:
+    """Returns the active controller's default, and the cluster-wide one, which is assumed if it does not respond."""
+    cluster_wide = (described(await session.write(node_configs_request("", MIN_ISR))) or {}).get(MIN_ISR)
+    at_leader = await ask_brokers(session, leader)
+    return max(at_leader.values(), default=parse_min_isr(cluster_wide)), cluster_wide
+
+
+async def read_own_defaults(session: Session) -> dict[int, int | None]:
+    """Returns each broker's own min.insync.replicas, or None for one that did not respond in time.
+
+    A broker that uses the cluster-wide default counts as 1.
+    """
+    try:
+        brokers = (await session.brokers())[0].brokers
+    except RequestRejected:  # Kafka controllers do not list brokers
+        return {}
+    min_isr: dict[int, int | None] = dict.fromkeys(broker.broker_id for broker in brokers)
+    with trio.move_on_after(session.timeout_ms / 1000):
+        for part in in_parts(brokers, _BROKERS_ASKED_AT_ONCE):  # finished parts survive the timeout
+            requests = {
+                broker.broker_id: (
+                    Address(broker.host, broker.port),
+                    node_configs_request(broker.broker_id, MIN_ISR),
+                )
+                for broker in part
+            }
+            responses = await call_nodes(requests, session.request_options)
+            min_isr |= {broker_id: _own_min_isr(response) for broker_id, response in responses.items()}
+    return min_isr
+
+
+def _own_min_isr(response: DescribeConfigsResponse | Failure) -> int | None:
+    for setting in () if isinstance(response, Failure) else settings_in(response).values():
+        return 1 if setting.source == ConfigSource.DYNAMIC_DEFAULT_BROKER else setting.value
+    return None
+
+
+def _topics_request(names: Iterable[str]) -> DescribeConfigsRequest:
+    return describe_request(ResourceType.TOPIC, names, [MIN_ISR])

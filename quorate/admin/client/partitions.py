@@ -1,6 +1,8 @@
 """Reads a cluster's topics and partitions with Metadata requests to the node that it names as the controller."""
 
+import uuid
 from collections.abc import Iterable, Mapping
+from typing import Final
 
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
@@ -12,6 +14,20 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponsePartition,
     MetadataResponseTopic,
 )
+
+ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+NO_TOPICS: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
+
+
+def topics_request(topics: Iterable[str | uuid.UUID], *, with_operations: bool = False) -> MetadataRequest:
+    """Builds the Metadata request for these topic names or ids. It never creates a topic."""
+    named = tuple(
+        MetadataRequestTopic(name=topic) if isinstance(topic, str) else MetadataRequestTopic(topic_id=topic)
+        for topic in topics
+    )
+    return MetadataRequest(
+        topics=named, allow_auto_topic_creation=False, include_topic_authorized_operations=with_operations
+    )
 
 
 async def read_partitions(
@@ -25,12 +41,11 @@ async def read_topics(
     session: Session, topics: Iterable[str] | None = None
 ) -> dict[str, MetadataResponseTopic]:
     """Returns these topics, or all, by name. A topic that does not exist has no partitions."""
-    names = None if topics is None else tuple(MetadataRequestTopic(name=name) for name in sorted(set(topics)))
-    response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
+    response = await session.write(ALL_TOPICS if topics is None else topics_request(sorted(set(topics))))
     for topic in response.topics:
         if topic.error_code is not ErrorCode.unknown_topic_or_partition:
             check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
-    return {topic.name: topic for topic in response.topics}
+    return {topic.name or "": topic for topic in response.topics}
 
 
 def partitions_of(
@@ -54,8 +69,7 @@ def has_leader(partition: MetadataResponsePartition) -> bool:
 
 async def require_topics(session: Session, topics: Iterable[str]) -> None:
     """Raises `Refused` if one of these topics does not exist or may not be described."""
-    names = tuple(MetadataRequestTopic(name=name) for name in sorted(topics))
-    response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
+    response = await session.write(topics_request(sorted(topics)))
     for topic in response.topics:
         check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
 

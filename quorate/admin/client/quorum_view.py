@@ -15,34 +15,30 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
-import trio
 
+from quorate.admin.client.brokers import LIST_CONTROLLERS
+from quorate.admin.client.configs import node_configs_request
+from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.errors import Refused, TimedOut
 from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.library.cluster.node_client import (
     ACCEPTED_CONNECTION,
     API_VERSIONS,
-    PROBE_MS,
-    RequestOptions,
     call_node,
     failure_text,
 )
 from quorate.library.cluster.refusals import NoQuorum
-from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, uuid_to_text
 from quorate.metadata.protocol.api_names import OWN_NAMES
 from quorate.metadata.protocol.cluster import (
     ApiVersionsResponse,
-    DescribeClusterRequest,
-    MetadataRequest,
     MetadataResponse,
 )
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
-    DescribeConfigsResource,
     DescribeConfigsResponse,
 )
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest
@@ -56,7 +52,7 @@ from quorate.metadata.protocol.raft import (
     FetchTopic,
 )
 from quorate.network.addresses import Address
-from quorate.network.cluster_client import CONTROLLERS, DiscoveryDenied, NoResponse
+from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 from quorate.network.connection import Failure, FailureKind
 from quorate.raft.disk.disk_speed import (
     OBSERVED_FLUSH,
@@ -71,7 +67,7 @@ from quorate.server.reported_quorums import (
 
 _DENIES_VOTERS: Final = "it denies the requests of Kafka voters; correct its super.users"
 _LOST_LOG: Final = "it has lost its log, and must first catch up with a leader"
-IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
+IDENTITY_REQUEST: Final = NO_TOPICS
 """A request that every node except a Kafka controller responds to, in any state."""
 
 
@@ -493,7 +489,7 @@ async def _kafka_controllers(
 
     Registrations are used because in a Kafka quorum only the leader reports the voters.
     """
-    request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
+    request = LIST_CONTROLLERS
     requests = {
         str(address): (address, request)
         for address in session.servers
@@ -544,12 +540,7 @@ def _addresses(response: DescribeQuorumResponse) -> dict[int, Address]:
 
 def flush_times_request(node_id: int) -> DescribeConfigsRequest:
     """Builds the request for a node's flush times. A response also shows that the node is running."""
-    resource = DescribeConfigsResource(
-        resource_type=ResourceType.BROKER,
-        resource_name=str(node_id),
-        configuration_keys=(SLOW_FLUSH, OBSERVED_FLUSH, OBSERVED_OVERDUE),
-    )
-    return DescribeConfigsRequest(resources=(resource,))
+    return node_configs_request(node_id, SLOW_FLUSH, OBSERVED_FLUSH, OBSERVED_OVERDUE)
 
 
 def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) -> Replica:
@@ -564,22 +555,3 @@ def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) 
         flush_slow_ms=int(slow) if slow else None,
         disk_stalled=OBSERVED_OVERDUE in values,
     )
-
-
-async def call_nodes(
-    requests: Mapping[Any, tuple[Address, Any]], request_options: RequestOptions | None = None
-) -> dict[Any, Any]:
-    """Sends the requests concurrently, and returns each response or failure in the order of the requests."""
-    request_options = request_options or RequestOptions(timeout_ms=PROBE_MS)
-    request_options = attrs.evolve(
-        request_options, timeout_ms=min(request_options.probe_ms, request_options.timeout_ms)
-    )
-    responses: dict[Any, Any] = dict.fromkeys(requests)
-
-    async def call_one(key: Any, address: Address, request: Any) -> None:
-        responses[key] = await call_node(address, request, request_options)
-
-    async with trio.open_nursery() as nursery:
-        for key, (address, request) in requests.items():
-            nursery.start_soon(call_one, key, address, request)
-    return responses

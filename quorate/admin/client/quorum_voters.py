@@ -13,20 +13,14 @@ from typing import Any, Final
 import attrs
 import trio
 
+from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView, Replica
-from quorate.admin.client.quorum_view import (
-    call_nodes,
-    describe_quorum,
-    is_from_ensemble,
-    quorum_view,
-    replicas_of,
-)
-from quorate.admin.client.session import Session
+from quorate.admin.client.quorum_view import describe_quorum, is_from_ensemble, quorum_view, replicas_of
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.errors import Refused, TimedOut
 from quorate.library.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, uuid_to_text
-from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.protocol.raft import AddRaftVoterRequest, Listener, RemoveRaftVoterRequest
 from quorate.network import cluster_client
 from quorate.network.addresses import Address
@@ -36,7 +30,6 @@ _RETRY_INTERVAL_S: Final = 0.25
 _RETRIABLE: Final = frozenset(
     (ErrorCode.request_timed_out, ErrorCode.not_leader_or_follower, ErrorCode.not_controller)
 )
-_CONTROLLERS: Final = 2  # DescribeCluster's endpoint type
 _MAKE_DYNAMIC: Final = (
     "first run `quorate features upgrade --feature kraft.version=1`\n"
     "while a Kafka controller of 4.1 or later leads (docs/static-quorum.md)"
@@ -229,7 +222,7 @@ async def _is_only_broker(session: Session, report: VoterReport, node_id: int) -
 
 async def registered_controllers(session: Session, report: VoterReport) -> dict[int, Endpoint]:
     leader = report.endpoints[report.leader_id]
-    request = DescribeClusterRequest(endpoint_type=_CONTROLLERS)
+    request = LIST_CONTROLLERS
     response = await session.client.call_at(Address(leader.host, leader.port), request, session.timeout_ms)
     if response.error_code is not ErrorCode.none:
         raise RequestRejected(
@@ -516,9 +509,7 @@ async def check_stopped(session: Session, node_id: int) -> bool:
     request_options = attrs.evolve(
         session.request_options, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS)
     )
-    registered = await call_node(
-        Address(leader.host, leader.port), DescribeClusterRequest(endpoint_type=_CONTROLLERS), request_options
-    )
+    registered = await call_node(Address(leader.host, leader.port), LIST_CONTROLLERS, request_options)
     if isinstance(registered, Failure) or registered.error_code is not ErrorCode.none:
         return True
     for controller in registered.brokers:

@@ -12,16 +12,14 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.quorum_health import QuorumView
-from quorate.admin.client.quorum_view import call_nodes
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.kafka_disks.hold import HOLD, HOLD_MS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.keys import GUARDRAIL_PREFIX, key_for
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.configs import (
-    DescribeConfigsRequest,
-    DescribeConfigsResource,
     DescribeConfigsResourceResult,
 )
 from quorate.network.addresses import Address
@@ -32,7 +30,6 @@ REMEDY: Final = "write the dynamic values into that broker's configuration, and 
 
 _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
 _REQUEST_ERRORS: Final = (NoResponse, CallFailed, RequestRejected)
-_MAX_CONCURRENT_REQUESTS: Final = 100
 _ALWAYS_SET: Final = "min.insync.replicas"
 """A default that the controller sets itself for eligible leader replicas, and that no broker rejects."""
 
@@ -144,26 +141,28 @@ async def _describe_brokers(session: Session, ids: Collection[int]) -> _ConfigsB
     configs_by_broker: _ConfigsByBroker = {
         broker.broker_id: "it is fenced" for broker in brokers if broker.is_fenced
     }
-    running = [broker for broker in brokers if not broker.is_fenced]
-    for first in range(0, len(running), _MAX_CONCURRENT_REQUESTS):
-        requests = {
-            broker.broker_id: (Address(broker.host, broker.port), _request(str(broker.broker_id)))
-            for broker in running[first : first + _MAX_CONCURRENT_REQUESTS]
-        }
-        for id, response in (await call_nodes(requests, session.request_options)).items():
-            if isinstance(response, Failure):
-                configs_by_broker[id] = response.text
-                continue
-            for result in response.results:
-                is_described = result.error_code is ErrorCode.none
-                configs_by_broker[id] = result.configs if is_described else result.error_code.name.upper()
+    requests = {
+        broker.broker_id: (
+            Address(broker.host, broker.port),
+            node_configs_request(broker.broker_id, synonyms=True),
+        )
+        for broker in brokers
+        if not broker.is_fenced
+    }
+    for id, response in (await call_nodes(requests, session.request_options)).items():
+        if isinstance(response, Failure):
+            configs_by_broker[id] = response.text
+            continue
+        for result in response.results:
+            is_described = result.error_code is ErrorCode.none
+            configs_by_broker[id] = result.configs if is_described else result.error_code.name.upper()
     return dict(sorted(configs_by_broker.items()))
 
 
 async def _may_have_defaults(session: Session) -> bool:
     """Tells whether the cluster may have dynamic broker defaults. Without them, a new broker has nothing to reject."""
     try:
-        response = await session.read(_request(""))
+        response = await session.read(node_configs_request(""))
     except _REQUEST_ERRORS:
         return True
     if any(result.error_code is not ErrorCode.none for result in response.results):
@@ -174,14 +173,9 @@ async def _may_have_defaults(session: Session) -> bool:
 async def has_guardrails(session: Session) -> bool:
     """Tells whether this client can see a guardrail. It spares `quorum status` the imports for parsing them."""
     try:
-        response = await session.client.call_any(_request(""), session.timeout_ms)
+        response = await session.client.call_any(node_configs_request(""), session.timeout_ms)
     except _REQUEST_ERRORS:
         return False
     return any(
         config.name.startswith(GUARDRAIL_PREFIX) for result in response.results for config in result.configs
     )
-
-
-def _request(broker: str) -> DescribeConfigsRequest:
-    resource = DescribeConfigsResource(resource_type=ResourceType.BROKER, resource_name=broker)
-    return DescribeConfigsRequest(resources=(resource,), include_synonyms=True)

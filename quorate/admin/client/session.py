@@ -7,7 +7,7 @@ async with open_session(parse_servers(["localhost:9092"]), reporter=CollectedWar
 
 import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, Protocol, TypeVar, cast
 
 import attrs
 import trio
@@ -15,14 +15,21 @@ import trio
 from quorate.admin.errors import belongs_to_ensemble
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
 from quorate.library.cluster.access import Access
-from quorate.library.cluster.node_client import API_VERSIONS, CLIENT_ID, call_node, is_zookeeper_server
+from quorate.library.cluster.node_client import (
+    API_VERSIONS,
+    CLIENT_ID,
+    PROBE_MS,
+    RequestOptions,
+    call_node,
+    is_zookeeper_server,
+)
 from quorate.library.reporting import Reporter
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.protocol.cluster import DescribeClusterRequest
+from quorate.metadata.protocol.cluster import DescribeClusterRequest, DescribeClusterResponse
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker, NoResponse, open_client
 from quorate.network.connection import ClientSecurity, Plaintext
-from quorate.network.failures import CallFailed
+from quorate.network.failures import CallFailed, Failure
 
 _MAX_CONCURRENT_REQUESTS: Final = 100
 _PER_NODE_MS: Final = 10_000
@@ -32,11 +39,21 @@ _LEADERLESS: Final = (
 )
 
 
+Response = TypeVar("Response", covariant=True)
+
+
+class Request(Protocol[Response]):
+    """A request that declares the class of its response. Only type checkers read the declaration."""
+
+    @property
+    def response_type(self) -> type[Response]: ...
+
+
 @attrs.frozen(kw_only=True)
 class Session(Access):
     """A client session with a cluster, with the requests that many commands need."""
 
-    async def brokers(self) -> tuple[Any, bool]:
+    async def brokers(self) -> tuple[DescribeClusterResponse, bool]:
         """Returns the DescribeCluster response, and whether it lists fenced brokers, which Kafka 3.9 cannot."""
         try:
             return await self.read(DescribeClusterRequest(include_fenced_brokers=True)), True
@@ -46,21 +63,11 @@ class Session(Access):
             return await self.read(DescribeClusterRequest()), False
 
     async def call_each(
-        self, nodes: Mapping[int, Address], request_for: Callable[[int], Any]
-    ) -> dict[int, Any]:
+        self, nodes: Mapping[int, Address], request_for: Callable[[int], Request[Response]]
+    ) -> dict[int, Response | Failure]:
         """Calls these nodes concurrently, without retries. Returns the response or the `Failure` of each."""
-        options = attrs.evolve(self.request_options, timeout_ms=min(self.timeout_ms, _PER_NODE_MS))
-        responses: dict[int, Any] = dict.fromkeys(nodes)
-        limiter = trio.CapacityLimiter(_MAX_CONCURRENT_REQUESTS)
-
-        async def ask(id: int) -> None:
-            async with limiter:
-                responses[id] = await call_node(nodes[id], request_for(id), options)
-
-        async with trio.open_nursery() as nursery:
-            for id in nodes:
-                nursery.start_soon(ask, id)
-        return responses
+        options = attrs.evolve(self.request_options, probe_ms=_PER_NODE_MS)
+        return await call_nodes({id: (address, request_for(id)) for id, address in nodes.items()}, options)
 
     async def refuse_ensemble(self) -> None:
         """Raises `Refused` if the servers respond as members of a ZooKeeper ensemble."""
@@ -68,23 +75,45 @@ class Session(Access):
             if is_zookeeper_server(await self.client.call_any(API_VERSIONS, self.timeout_ms)):
                 raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
 
-    async def read(self, request: Any) -> Any:
+    async def read(self, request: Request[Response]) -> Response:
         """Sends a request to any node, and returns its response. Warns if that node knows no active controller."""
+        response: Response
         response, leaderless = await self.client.read_from_node_with_leader(request, self.timeout_ms)
         if leaderless:
             self.reporter.warn([f"{leaderless} {_LEADERLESS}"])
         return response
 
-    async def write(self, request: Any) -> Any:
+    async def write(self, request: Request[Response]) -> Response:
         """Sends a request to the active controller, directly or through a broker, and returns its response.
 
         Reads use this too if they should see the latest changes, because other nodes may lag. That is no guarantee
         through a Kafka broker, which answers reads such as Metadata itself.
         """
         try:
-            return await self.client.call_controller(request, self.timeout_ms)
+            return cast(Response, await self.client.call_controller(request, self.timeout_ms))
         except NeedsBroker:  # a read that a Kafka leader lacks; in a mixed quorum, a Quorate voter serves it
             return await self.read(request)
+
+
+async def call_nodes(
+    requests: Mapping[Any, tuple[Address, Any]], request_options: RequestOptions | None = None
+) -> dict[Any, Any]:
+    """Sends the requests concurrently, and returns each response or failure in the order of the requests."""
+    request_options = request_options or RequestOptions(timeout_ms=PROBE_MS)
+    request_options = attrs.evolve(
+        request_options, timeout_ms=min(request_options.probe_ms, request_options.timeout_ms)
+    )
+    responses: dict[Any, Any] = dict.fromkeys(requests)
+    limiter = trio.CapacityLimiter(_MAX_CONCURRENT_REQUESTS)
+
+    async def call_one(key: Any, address: Address, request: Any) -> None:
+        async with limiter:
+            responses[key] = await call_node(address, request, request_options)
+
+    async with trio.open_nursery() as nursery:
+        for key, (address, request) in requests.items():
+            nursery.start_soon(call_one, key, address, request)
+    return responses
 
 
 @contextlib.asynccontextmanager

@@ -16,6 +16,7 @@ from quorate.admin.client import min_isr
 from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
 from quorate.admin.client.authorized_operations import is_allowed_on_cluster
 from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.partitions import ALL_TOPICS, topics_request
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
@@ -23,7 +24,6 @@ from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 from quorate.metadata.protocol.topics import Cursor, DescribeTopicPartitionsRequest
 
 
@@ -154,10 +154,9 @@ class TopicScan:
         }
         if not names:
             return set()
-        topics = tuple(MetadataRequestTopic(name=name) for name in sorted(names))
-        response = await self._session.read(MetadataRequest(topics=topics, allow_auto_topic_creation=False))
+        response = await self._session.read(topics_request(sorted(names)))
         return {
-            (topic.name, part.partition_index)
+            (topic.name or "", part.partition_index)
             for topic in response.topics
             for part in topic.partitions
             if part.error_code is ErrorCode.listener_not_found
@@ -218,15 +217,17 @@ async def _read_page(
         page = await try_read_page(session, DescribeTopicPartitionsRequest(topics=(), cursor=cursor))
         if page and page.topics:
             return page.topics, page.next_cursor
-    response = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    response = await session.read(ALL_TOPICS)
     start = ("", 0) if cursor is None else (cursor.topic_name, cursor.partition_index)
     return [
         attrs.evolve(
             topic,
-            partitions=[part for part in topic.partitions if (topic.name, part.partition_index) >= start],
+            partitions=tuple(
+                part for part in topic.partitions if (topic.name, part.partition_index) >= start
+            ),
         )
         for topic in response.topics
-        if topic.name >= start[0]
+        if (topic.name or "") >= start[0]
     ], None
 
 

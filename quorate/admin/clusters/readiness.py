@@ -12,11 +12,12 @@ from typing import Any, Final, Protocol
 import attrs
 import trio
 
+from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.errors import TimedOut
 from quorate.admin.ports import LOOPBACK
 from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.ids import NodeId
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse
+from quorate.metadata.protocol.cluster import MetadataResponse
 from quorate.network.addresses import Address
 from quorate.network.connection import ClientSecurity
 
@@ -83,7 +84,7 @@ async def poll_readiness(
     responses: dict[int, Any] = {}
 
     async def call_one(node: Target) -> None:
-        request = MetadataRequest(topics=(), allow_auto_topic_creation=False)
+        request = NO_TOPICS
         responses[node.id] = await call_node(Address(LOOPBACK, node.port), request, request_options)
 
     async with trio.open_nursery() as nursery:

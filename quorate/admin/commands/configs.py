@@ -15,6 +15,8 @@ from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
 from quorate.admin.cli.topic_names import literal_names
 from quorate.admin.client.config_impact import broker_config_impact, topic_config_impact
+from quorate.admin.client.configs import resources_request
+from quorate.admin.client.partitions import ALL_TOPICS, NO_TOPICS
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import WrongUsage
@@ -33,10 +35,8 @@ from quorate.metadata.configs.keys import (
     suggest_key,
 )
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
-    DescribeConfigsResource,
     DescribeConfigsResourceResult,
     DescribeConfigsResult,
     IncrementalAlterableConfig,
@@ -203,7 +203,7 @@ async def _describe(
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
     if any(entity.type is ResourceType.BROKER and entity.name for entity in elsewhere):
         # A Kafka controller lists only controllers. This request finds a broker, or reports that one is needed.
-        listed = await session.read(MetadataRequest(topics=(), allow_auto_topic_creation=False))
+        listed = await session.read(NO_TOPICS)
         brokers |= {str(broker.node_id): Address(broker.host, broker.port) for broker in listed.brokers}
         elsewhere = [entity for entity in elsewhere if _address_of(entity, brokers) is None]
     for part in in_parts(elsewhere):
@@ -223,14 +223,8 @@ def _address_of(entity: _Entity, brokers: dict[str, Any]) -> Any | None:
 
 
 def _describe_request(entities: Sequence[_Entity], *, documentation: bool) -> DescribeConfigsRequest:
-    return DescribeConfigsRequest(
-        resources=tuple(
-            DescribeConfigsResource(resource_type=entity.type, resource_name=entity.name)
-            for entity in entities
-        ),
-        include_synonyms=True,
-        include_documentation=documentation,
-    )
+    resources = ((entity.type, entity.name) for entity in entities)
+    return resources_request(resources, synonyms=True, documentation=documentation)
 
 
 def _by_entity(results: Sequence[DescribeConfigsResult]) -> dict[_Entity, DescribeConfigsResult]:
@@ -538,13 +532,15 @@ async def _all_of_type(session: CommandSession, entities: list[_Entity]) -> list
     """Expands each entity type that was given without a name to all entities of that type."""
     if not any(entity.name == _ALL for entity in entities):
         return entities
-    view = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    view = await session.read(ALL_TOPICS)
     expanded: list[_Entity] = []
     for entity in entities:
         if entity.name != _ALL:
             expanded.append(entity)
         elif entity.type is ResourceType.TOPIC:
-            expanded += [_Entity(entity.type, name) for name in sorted(topic.name for topic in view.topics)]
+            expanded += [
+                _Entity(entity.type, name) for name in sorted(topic.name or "" for topic in view.topics)
+            ]
         elif entity.type is ResourceType.BROKER:
             expanded += [_Entity(entity.type, str(broker.node_id)) for broker in view.brokers]
         else:

@@ -2,22 +2,19 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
-import trio
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.min_isr import MIN_ISR, read_own_defaults
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
-from quorate.library.cluster.node_client import API_VERSIONS, failure_text
-from quorate.metadata.configs.codes import ConfigSource, ResourceType
-from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.features import (
     FeatureUpdateKey,
     UpdateFeaturesRequest,
@@ -30,15 +27,12 @@ from quorate.metadata.records.features import (
     METADATA_VERSIONS,
     parse_metadata_version,
 )
-from quorate.network.addresses import Address
 
 app = command_group("Describe, upgrade and downgrade feature levels.")
 
 _UPGRADE: Final = 1
 _SAFE_DOWNGRADE: Final = 2
 _UNSAFE_DOWNGRADE: Final = 3
-_MIN_ISR: Final = "min.insync.replicas"
-_BROKERS_ASKED_AT_ONCE: Final = 50
 
 LevelsOption = Annotated[
     list[str] | None,
@@ -179,7 +173,7 @@ async def _update(
         for feature in (await session.write(API_VERSIONS)).finalized_features
     }
     enables_elr = levels.get(ELR_VERSION, 0) > 0 and before.get(ELR_VERSION, 0) == 0
-    min_isr = await _brokers_min_isr(session) if enables_elr else {}
+    min_isr = await read_own_defaults(session) if enables_elr else {}
     response = await session.write(
         UpdateFeaturesRequest(
             timeout_ms=session.timeout_ms,
@@ -218,42 +212,6 @@ async def _update(
     check_items(verb, errors, len(levels))
 
 
-async def _brokers_min_isr(session: CommandSession) -> dict[int, int | None]:
-    """Returns each broker's own min.insync.replicas, or None for one that did not respond in time.
-
-    A broker that uses the cluster-wide default counts as 1.
-    """
-    try:
-        brokers = (await session.brokers())[0].brokers
-    except RequestRejected:  # Kafka controllers do not list brokers
-        return {}
-    min_isr: dict[int, int | None] = dict.fromkeys(broker.broker_id for broker in brokers)
-    with trio.move_on_after(session.timeout_ms / 1000):
-        for first in range(0, len(brokers), _BROKERS_ASKED_AT_ONCE):
-            requests = {
-                broker.broker_id: (Address(broker.host, broker.port), _min_isr_request(broker.broker_id))
-                for broker in brokers[first : first + _BROKERS_ASKED_AT_ONCE]
-            }
-            responses = await call_nodes(requests, session.request_options)
-            min_isr |= {broker_id: _own_min_isr(response) for broker_id, response in responses.items()}
-    return min_isr
-
-
-def _min_isr_request(broker_id: int) -> DescribeConfigsRequest:
-    resource = DescribeConfigsResource(
-        resource_type=ResourceType.BROKER, resource_name=str(broker_id), configuration_keys=(_MIN_ISR,)
-    )
-    return DescribeConfigsRequest(resources=(resource,))
-
-
-def _own_min_isr(response: Any) -> int | None:
-    for result in response.results if failure_text(response) is None else ():
-        for config in result.configs:
-            if config.name == _MIN_ISR and re.fullmatch(r"[0-9]{1,9}", config.value or ""):
-                return 1 if config.config_source == ConfigSource.DYNAMIC_DEFAULT_BROKER else int(config.value)
-    return None
-
-
 def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, int | None]) -> list[str]:
     """Returns warnings about how eligible leader replicas affect min.insync.replicas.
 
@@ -267,7 +225,7 @@ def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, in
     highest = max(filter(None, min_isr.values()), default=1)
     of_highest = f"; the highest is {highest}" if highest > 1 else ""
     warning = (
-        f"With eligible leader replicas, the brokers' own values of {_MIN_ISR} no longer count"
+        f"With eligible leader replicas, the brokers' own values of {MIN_ISR} no longer count"
         f"{of_highest}. Topics that do not set it get the cluster's value, "
         "or else the one in the controller's configuration. Check it with `quorate configs describe --broker-defaults`."
     )

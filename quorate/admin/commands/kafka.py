@@ -14,6 +14,7 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import announce
+from quorate.admin.client.brokers import ALL_BROKERS
 from quorate.admin.client.results import check_response
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.cluster import report_exits, stop_on_signals
@@ -32,7 +33,7 @@ from quorate.admin.text.wording import plural
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
-from quorate.metadata.protocol.cluster import ApiVersionsResponse, DescribeClusterRequest
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.raft import DescribeQuorumResponse
 from quorate.metadata.records.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED
 from quorate.network.addresses import Address
@@ -130,7 +131,7 @@ class _Quorum:
 
 
 async def _describe_quorum(session: CommandSession) -> _Quorum:
-    cluster = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
+    cluster = await session.read(ALL_BROKERS)
     check_response("Could not describe the cluster.", cluster.error_code, cluster.error_message)
     response = await session.write(DESCRIBE_QUORUM)
     check_response("Could not describe the quorum.", response.error_code, response.error_message)
@@ -235,7 +236,7 @@ async def _ready(session: CommandSession, processes: Sequence[KafkaProcess]) -> 
 
 async def _unfenced(session: CommandSession) -> set[int]:
     try:
-        response = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
+        response = await session.read(ALL_BROKERS)
     except (NoResponse, RequestRejected):  # no leader at the moment; retried
         return set()
     if response.error_code is not ErrorCode.none:

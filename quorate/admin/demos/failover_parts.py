@@ -13,6 +13,8 @@ import attrs
 import trio
 
 from quorate.admin.cli.output import OutputFormat, Printer
+from quorate.admin.client.configs import describe_request
+from quorate.admin.client.partitions import ALL_TOPICS, NO_TOPICS
 from quorate.admin.client.quorum_view import describe_quorum
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
@@ -24,10 +26,7 @@ from quorate.library.cluster.node_client import RequestOptions, call_node, conne
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
-from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import (
-    DescribeConfigsRequest,
-    DescribeConfigsResource,
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResource,
@@ -156,7 +155,7 @@ class Writer:
         self._stopped.set()
 
     async def _read_topics(self) -> None:
-        request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+        request = ALL_TOPICS
         with contextlib.suppress(NoResponse):
             if (await self._client.call_any(request, _TIMEOUT_MS)).topics:
                 self.reads += 1
@@ -239,7 +238,7 @@ class LeaderWatch:
 
     async def _poll(self, node: NodeFiles) -> None:
         """Polls a controller until a new leader is known. It keeps one connection open, so that polling is fast."""
-        request = MetadataRequest(topics=(), allow_auto_topic_creation=False)
+        request = NO_TOPICS
         async with connected_node(
             Address(LOOPBACK, node.port), RequestOptions(timeout_ms=_TIMEOUT_MS)
         ) as connection:
@@ -348,13 +347,10 @@ async def values_in_log(files: ClusterFiles) -> set[str]:
 
 async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
     """Returns each broker's value of the config that the writer changes."""
-    resource = DescribeConfigsResource(
-        resource_type=ResourceType.TOPIC, resource_name=TOPIC, configuration_keys=(KEY,)
-    )
     values: dict[str, str | None] = {}
     request_options = RequestOptions(timeout_ms=_TIMEOUT_MS, security=files.client_security())
     for node in files.brokers:
-        request = DescribeConfigsRequest(resources=(resource,))
+        request = describe_request(ResourceType.TOPIC, [TOPIC], [KEY])
         response = await call_node(Address(LOOPBACK, node.port), request, request_options)
         why = failure_text(response)
         if why is not None:

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping
 import attrs
 
 from quorate.admin.client.quorum_health import Kind
-from quorate.admin.client.quorum_view import call_nodes, is_from_another_node, kind_of
+from quorate.admin.client.quorum_view import is_from_another_node, kind_of
 from quorate.admin.client.quorum_voters import VoterReport
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.controller.mixed.compared_settings import (
     AUTO_JOIN,
     OBSERVED_REPORT,

@@ -15,9 +15,8 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.quorum_voters import Step, VoterReport, registered_controllers
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.live_image import committed_image
 from quorate.controller.mixed.compared_settings import AUTO_JOIN, settings_request

@@ -9,8 +9,8 @@ import functools
 
 import attrs
 
-from quorate.admin.client.quorum_view import call_nodes, describe_quorum
-from quorate.admin.client.session import Session
+from quorate.admin.client.quorum_view import describe_quorum
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.metadata_logs.live_image import replayed
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.log_leader import Leader, LeaderMoved

@@ -13,9 +13,10 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.configs import describe_request
+from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.results import check_response
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.effective import Configs
@@ -26,8 +27,7 @@ from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.protocol.acls import DeleteAclsFilter, DeleteAclsRequest, DescribeAclsRequest
-from quorate.metadata.protocol.cluster import MetadataRequest
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest
 from quorate.metadata.protocol.offsets import (
     EARLIEST,
@@ -99,7 +99,7 @@ async def observe_placement(
     Raises:
         Refused: it is another cluster.
     """
-    view = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    view = await session.read(ALL_TOPICS)
     if view.cluster_id != manifest.cluster_id:
         raise Refused(
             f"This is cluster {view.cluster_id}, and the manifest is of {manifest.cluster_id}.",
@@ -107,7 +107,7 @@ async def observe_placement(
         )
     brokers = {broker.node_id: Address(broker.host, broker.port) for broker in view.brokers}
     leaders = {
-        (topic.name, state.partition_index): state.leader_id
+        (topic.name or "", state.partition_index): state.leader_id
         for topic in view.topics
         for state in topic.partitions
         if state.leader_id in brokers and topic.name in manifest.topics
@@ -131,7 +131,7 @@ async def observe_placement(
             progress(len(ends))
     return Placement(
         brokers=brokers,
-        topic_ids={topic.name: uuid_to_text(topic.topic_id) for topic in view.topics},
+        topic_ids={topic.name or "": uuid_to_text(topic.topic_id) for topic in view.topics},
         leaders=leaders,
         end_offsets=ends,
         start_offsets=starts,
@@ -258,10 +258,7 @@ async def _acls(session: Session) -> frozenset[Acl] | None:
 
 
 def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfigsRequest:
-    return DescribeConfigsRequest(
-        resources=tuple(DescribeConfigsResource(resource_type=kind, resource_name=name) for name in names),
-        include_synonyms=kind is ResourceType.BROKER,
-    )
+    return describe_request(kind, names, synonyms=kind is ResourceType.BROKER)
 
 
 def _effective_configs(result: Any) -> RunningConfigs:

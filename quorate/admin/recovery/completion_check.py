@@ -8,9 +8,9 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.quorum_health import QuorumView
-from quorate.admin.client.quorum_view import call_nodes
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.metadata_logs.live_image import committed_image
 from quorate.admin.recovery.completion import (
     Expected,
@@ -33,10 +33,9 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.protocol.cluster import ApiVersionsResponse, DescribeClusterRequest
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.offsets import EARLIEST, LATEST, offsets_request
 from quorate.network.addresses import Address, parse_server
-from quorate.network.cluster_client import CONTROLLERS
 from quorate.network.connection import Failure, FailureKind
 from quorate.zookeeper.lineage import is_successor
 
@@ -140,7 +139,7 @@ async def _is_of_old_quorum(
     """
     cluster_id = view.cluster_id or ""
     if versions.is_from_kafka_controller:
-        described = await call_node(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), options)
+        described = await call_node(address, LIST_CONTROLLERS, options)
         return isinstance(described, Failure) or described.cluster_id in (cluster_id, "")
     reported_name = versions.quorum_name
     return is_quorum_of(reported_name, cluster_id) and reported_name != quorum_name(

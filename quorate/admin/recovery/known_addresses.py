@@ -8,15 +8,14 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.quorum_health import QuorumView
-from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.session import call_nodes
 from quorate.admin.recovery.broker_files import QUORUM_KEYS, configured_addresses, unknown_addresses
 from quorate.controller.wording import listed
 from quorate.library.cluster.node_client import RequestOptions
-from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
 
@@ -57,7 +56,10 @@ async def _read_configured_addresses(
     configured = {}
     for first in range(0, len(brokers), _MAX_CONCURRENT_BROKERS):
         requests = {
-            (broker.id, listener.name): (Address(listener.host, listener.port), _request(broker.id))
+            (broker.id, listener.name): (
+                Address(listener.host, listener.port),
+                node_configs_request(broker.id, *QUORUM_KEYS),
+            )
             for broker in brokers[first : first + _MAX_CONCURRENT_BROKERS]
             for listener in broker.listeners
         }
@@ -68,10 +70,3 @@ async def _read_configured_addresses(
             if addresses := configured_addresses(values):
                 configured[broker_id] = addresses
     return configured
-
-
-def _request(broker_id: int) -> DescribeConfigsRequest:
-    resource = DescribeConfigsResource(
-        resource_type=ResourceType.BROKER, resource_name=str(broker_id), configuration_keys=QUORUM_KEYS
-    )
-    return DescribeConfigsRequest(resources=(resource,))

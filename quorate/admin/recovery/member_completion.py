@@ -7,8 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from quorate.admin.client.quorum_health import EMPTY_MEMBER, QuorumView
-from quorate.admin.client.quorum_view import call_nodes
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.ensemble.agreement import servers_of
 from quorate.ensemble.settings import Server
 from quorate.metadata.ids import NodeId

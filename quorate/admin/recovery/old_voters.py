@@ -7,7 +7,8 @@ from typing import Any, Final
 
 import trio
 
-from quorate.admin.client.quorum_view import IDENTITY_REQUEST, call_nodes
+from quorate.admin.client.quorum_view import IDENTITY_REQUEST
+from quorate.admin.client.session import call_nodes
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.salvage import (
     UNKNOWN_CLUSTER,

@@ -2,17 +2,21 @@
 
 from collections.abc import Collection, Sequence
 from itertools import groupby
-from typing import Any, Final
+from typing import Final
 
 import attrs
 
 from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.configs import describe_request
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS, RATES, configs_request
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.configs import (
+    DescribeConfigsRequest,
+    DescribeConfigsResponse,
+)
 from quorate.network.connection import Failure
 
 _KEYS: Final = {
@@ -69,15 +73,10 @@ async def remove_leftover_throttles(
 
 
 def _request(kind: ResourceType, names: Collection[str]) -> DescribeConfigsRequest:
-    return DescribeConfigsRequest(
-        resources=tuple(
-            DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=_KEYS[kind])
-            for name in sorted(names)
-        )
-    )
+    return describe_request(kind, sorted(names), _KEYS[kind])
 
 
-def _leftovers(session: Session, response: Any) -> set[LeftoverThrottle]:
+def _leftovers(session: Session, response: DescribeConfigsResponse) -> set[LeftoverThrottle]:
     leftovers = set[LeftoverThrottle]()
     for result in response.results:
         kind = ResourceType(result.resource_type)

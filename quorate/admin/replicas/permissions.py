@@ -5,12 +5,13 @@ throttles (KIP-430). Reassignments have no validate-only mode.
 from collections.abc import Sequence
 
 from quorate.admin.client.authorized_operations import lacks
+from quorate.admin.client.partitions import topics_request
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.replicas.view import Move
 from quorate.admin.text.wording import first_names
 from quorate.metadata.acls.permissions import Operation
-from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest, MetadataRequestTopic
+from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
 
 async def read_permission_warnings(
@@ -31,11 +32,7 @@ async def read_permission_warnings(
         if lacks(cluster.cluster_authorized_operations, operation)
     ]
     for part in in_parts(throttled):
-        request = MetadataRequest(
-            topics=tuple(MetadataRequestTopic(name=name) for name in part),
-            allow_auto_topic_creation=False,
-            include_topic_authorized_operations=True,
-        )
+        request = topics_request(part, with_operations=True)
         missing += [
             f"ALTER_CONFIGS on topic {topic.name}"
             for topic in (await session.write(request)).topics

@@ -11,8 +11,8 @@ import attrs
 from quorate.admin.client import running_brokers
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.marks import read_marks
+from quorate.admin.client.min_isr import MIN_ISR, read_highest
 from quorate.admin.client.partitions import has_leader, read_partitions
-from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused
@@ -23,17 +23,12 @@ from quorate.admin.replicas.unlisted import BrokerStatus, read_unlisted
 from quorate.admin.replicas.view import Broker, Move, View
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.library.cluster.node_client import API_VERSIONS
-from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import Failure
 
 _PRODUCE: Final = 0
-_MIN_ISR: Final = "min.insync.replicas"
 _USUAL_FACTOR: Final = 3
 """Only partitions with fewer replicas are checked against min.insync.replicas, which is rarely higher."""
 
@@ -157,38 +152,10 @@ async def _lightweight_brokers_in_mixed_cluster(session: Session, brokers: Broke
 
 
 async def with_min_isr(session: Session, reading: Reading, topics: Collection[str]) -> View:
-    """Returns the view with the min.insync.replicas of these topics.
-
-    The default may be in a broker's static configuration, which no other node knows. All running brokers are
-    therefore asked, and the highest value counts.
-    """
+    """Returns the view with the highest min.insync.replicas of these topics."""
     if not topics:
         return reading.view
-    request = DescribeConfigsRequest(
-        resources=tuple(
-            DescribeConfigsResource(
-                resource_type=ResourceType.TOPIC, resource_name=topic, configuration_keys=(_MIN_ISR,)
-            )
-            for topic in sorted(topics)
-        )
-    )
-    results = [*(await session.write(request)).results]
-    responses = await session.call_each(reading.brokers.running_with_data, lambda _: request)
-    for broker, response in responses.items():
-        if isinstance(response, Failure):
-            session.reporter.warn([f"broker {broker} could not be asked for its {_MIN_ISR}: {response.text}"])
-        else:
-            results += response.results
-    min_isr = dict.fromkeys(topics, 1)
-    for result in results:
-        topic = result.resource_name
-        if result.error_code is not ErrorCode.unknown_topic_or_partition:
-            check_response(
-                f"Could not read {_MIN_ISR} of topic {topic}.", result.error_code, result.error_message
-            )
-        for config in result.configs:
-            min_isr[topic] = max(min_isr[topic], parse_min_isr(config.value))
-    return attrs.evolve(reading.view, min_isr=min_isr)
+    return attrs.evolve(reading.view, min_isr=await read_highest(session, reading.brokers, topics))
 
 
 async def read_outage_warnings(session: Session, reading: Reading, moves: Iterable[Move]) -> list[str]:
@@ -202,13 +169,13 @@ async def read_outage_warnings(session: Session, reading: Reading, moves: Iterab
         for part in in_parts(sorted({move.topic for move in small})):
             min_isr |= (await with_min_isr(session, reading, part)).min_isr
     except (Refused, NoResponse) as error:
-        return [f"{_MIN_ISR} was not checked: {' '.join(str(error).split())}"]
+        return [f"{MIN_ISR} was not checked: {' '.join(str(error).split())}"]
     blocked = [move.topic_partition for move in small if len(move.before) < min_isr[move.topic]]
     if not blocked:
         return []
     warning = (
         f"writes with acks=all to {partition_names(blocked)} fail until the new replicas are in sync, because "
-        f"{_MIN_ISR} is above the present replication factor. To avoid that, lower it during the move"
+        f"{MIN_ISR} is above the present replication factor. To avoid that, lower it during the move"
     )
     return [warning]
 

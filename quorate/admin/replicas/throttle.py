@@ -23,6 +23,7 @@ from typing import Final, TypeAlias
 import attrs
 import trio
 
+from quorate.admin.client.configs import describe_request, node_configs_request
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
@@ -35,8 +36,6 @@ from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.configs import (
-    DescribeConfigsRequest,
-    DescribeConfigsResource,
     DescribeConfigsResourceResult,
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
@@ -320,11 +319,8 @@ class Throttle:
 
     async def _read_rates(self, broker: int) -> dict[str, DescribeConfigsResourceResult]:
         """Returns the rates that are set for this broker or for all. Only the broker itself describes them."""
-        resource = DescribeConfigsResource(
-            resource_type=ResourceType.BROKER, resource_name=str(broker), configuration_keys=RATES
-        )
         response = await self._session.client.call_at(
-            self.addresses[broker], DescribeConfigsRequest(resources=(resource,)), self._session.timeout_ms
+            self.addresses[broker], node_configs_request(broker, *RATES), self._session.timeout_ms
         )
         (result,) = response.results
         check_response(
@@ -387,16 +383,11 @@ class Throttle:
     async def _read_lists(self, topics: Iterable[str]) -> _Lists:
         """Returns the lists of these topics, which are empty if unset. A topic that does not exist has none."""
         keys = (LEADER_REPLICAS, FOLLOWER_REPLICAS)
-        resources = tuple(
-            DescribeConfigsResource(
-                resource_type=ResourceType.TOPIC, resource_name=topic, configuration_keys=keys
-            )
-            for topic in sorted(set(topics))
-        )
-        if not resources:
+        request = describe_request(ResourceType.TOPIC, sorted(set(topics)), keys)
+        if not request.resources:
             return {}
         lists: dict[tuple[str, str], set[str]] = {}
-        for result in (await self._session.write(DescribeConfigsRequest(resources=resources))).results:
+        for result in (await self._session.write(request)).results:
             if result.error_code is not ErrorCode.unknown_topic_or_partition:
                 what = f"Could not read the throttle of topic {result.resource_name}."
                 check_response(what, result.error_code, result.error_message)

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from quorate.admin.client import quorum_view
+from quorate.admin.client.session import call_nodes
 from quorate.admin.commands.quorum import check_recovery
 from quorate.admin.commands.quorum.check_recovery import last_result
 from quorate.admin.errors import Refused, TimedOut
@@ -74,10 +74,10 @@ def test_each_voter_gets_a_share_of_the_timeout(site, monkeypatch, options, expe
         return request_options.timeout_ms
 
     async def ask_voter(session):
-        responses = await quorum_view.call_nodes({1: (None, None)}, session.request_options)
+        responses = await call_nodes({1: (None, None)}, session.request_options)
         raise Refused(f"{responses[1]} ms.")
 
-    monkeypatch.setattr(quorum_view, "call_node", report_timeout)
+    monkeypatch.setattr("quorate.admin.client.session.call_node", report_timeout)
     monkeypatch.setattr(check_recovery, "quorum_view", ask_voter)
     error = site.run("quorum", "check-recovery", "--bootstrap", "127.0.0.1:9", *options, code=1)
 

@@ -15,8 +15,10 @@ from quorate.admin.cli.impact import DryRunOption, show_impact
 from quorate.admin.cli.options import command_group
 from quorate.admin.client import early_fencing, impact
 from quorate.admin.client.adding_replicas import try_read_adding_replicas
-from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.brokers import UNFENCED_BROKERS, BrokerList, read_brokers
+from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.marks import read_marks
+from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.commands.brokers.demote import demote_brokers
 from quorate.admin.commands.brokers.drain import drain_brokers
@@ -28,12 +30,10 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
 from quorate.library.cluster.node_client import API_VERSIONS, call_node
-from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
-from quorate.metadata.protocol.cluster import DescribeClusterBroker, DescribeClusterRequest, MetadataRequest
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.cluster import DescribeClusterBroker
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker, NoResponse
 from quorate.network.connection import Failure
@@ -87,7 +87,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     listed = await _registered(session)
     registered = listed.by_id
     cordoned = await _cordoned(session, listed)
-    metadata = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    metadata = await session.read(ALL_TOPICS)
     partitions = [partition for topic in metadata.topics for partition in topic.partitions]
     leads = Counter(partition.leader_id for partition in partitions)
     holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
@@ -151,7 +151,7 @@ async def unregister_broker(
 ) -> None:
     """Removes a broker's registration. Stop the broker first: a running broker registers again."""
     with contextlib.suppress(NeedsBroker):
-        unfenced = await session.read(DescribeClusterRequest())  # every release supports this
+        unfenced = await session.read(UNFENCED_BROKERS)  # every release supports this
         session.printer.warn(
             f"broker {id} is running and will register again: stop it, then repeat this command"
             for broker in unfenced.brokers
@@ -202,13 +202,8 @@ async def _controller_reports(session: CommandSession) -> dict[str, dict[int, st
     if not listeners:
         return {}  # there is no quorum in ZooKeeper mode
     keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS, OBSERVED_EARLY_FENCING)
-    resource = DescribeConfigsResource(
-        resource_type=ResourceType.BROKER, resource_name=str(leader), configuration_keys=keys
-    )
     address = Address(listeners[0].host, listeners[0].port)
-    response = await call_node(
-        address, DescribeConfigsRequest(resources=(resource,)), session.request_options
-    )
+    response = await call_node(address, node_configs_request(str(leader), *keys), session.request_options)
     configs = () if isinstance(response, Failure) else response.results[0].configs
     return {config.name: read_observed(config.value) for config in configs}
 

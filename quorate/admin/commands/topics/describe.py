@@ -12,7 +12,9 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expand_patterns
 from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
+from quorate.admin.client.configs import describe_request
 from quorate.admin.client.min_isr import UNKNOWN_MIN_ISR, BrokerDefaults, Setting, read_defaults, settings_in
+from quorate.admin.client.partitions import topics_request
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.client.topic_health import read_topic_names, try_read_brokers, try_read_page
@@ -23,8 +25,6 @@ from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.isr_conditions import is_under_replicated
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
-from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.topics import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,
@@ -159,8 +159,7 @@ async def _names_to_describe(
         return await expand_patterns(session, parsing.names(topics), if_exists=if_exists)
     if not topic_ids:
         return await read_topic_names(session, only_degraded=only_degraded)
-    requested = tuple(MetadataRequestTopic(topic_id=_id(text)) for text in parsing.names(topic_ids))
-    response = await session.read(MetadataRequest(topics=requested, allow_auto_topic_creation=False))
+    response = await session.read(topics_request(map(_id, parsing.names(topic_ids))))
     absent = [topic for topic in response.topics if topic.error_code is not ErrorCode.none]
     if absent:
         raise Refused(
@@ -169,7 +168,7 @@ async def _names_to_describe(
             why=absent[0].error_code.name.upper(),
             remedy="`quorate topics list` shows the ids",
         )
-    return sorted(topic.name for topic in response.topics)
+    return sorted(topic.name or "" for topic in response.topics)
 
 
 def _id(text: str) -> uuid.UUID:
@@ -211,8 +210,7 @@ async def _page_from_metadata(
     session: CommandSession, names: Sequence[str]
 ) -> DescribeTopicPartitionsResponse:
     """Describes the topics without eligible leader replicas, which a broker in ZooKeeper mode does not have."""
-    requested = tuple(MetadataRequestTopic(name=name) for name in names)
-    response = await session.read(MetadataRequest(topics=requested, allow_auto_topic_creation=False))
+    response = await session.read(topics_request(names))
     topics = []
     for topic in response.topics:
         partitions = tuple(
@@ -236,11 +234,7 @@ async def _configs_of(
     """Returns each topic's overridden configs and its min.insync.replicas, by topic name."""
     if not names:
         return {}
-    request = DescribeConfigsRequest(
-        resources=tuple(
-            DescribeConfigsResource(resource_type=ResourceType.TOPIC, resource_name=name) for name in names
-        )
-    )
+    request = describe_request(ResourceType.TOPIC, names)
     configs = {}
     response = await session.read(request)
     settings = settings_in(response)

@@ -15,7 +15,8 @@ from quorate.admin.backups.backup import Backup
 from quorate.admin.cli.command import command_session
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.output import Printer
-from quorate.admin.client.quorum_view import IDENTITY_REQUEST, call_nodes
+from quorate.admin.client.quorum_view import IDENTITY_REQUEST
+from quorate.admin.client.session import call_nodes
 from quorate.admin.errors import Fault, Refused
 from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.metadata_logs.live_image import committed_image
