@@ -10,7 +10,6 @@ from quorate.metadata.errors import ErrorCode
 @attrs.frozen(kw_only=True)
 class DescribeAclsRequest:
     api_key: ClassVar[int] = 29
-    response_type: ClassVar["type[DescribeAclsResponse]"]
 
     resource_type_filter: int
     resource_name_filter: str | None = None
@@ -19,6 +18,9 @@ class DescribeAclsRequest:
     host_filter: str | None = None
     operation: int
     permission_type: int
+
+    def response_type(self) -> "type[DescribeAclsResponse]":
+        return DescribeAclsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -61,9 +63,11 @@ class AclCreation:
 @attrs.frozen(kw_only=True)
 class CreateAclsRequest:
     api_key: ClassVar[int] = 30
-    response_type: ClassVar["type[CreateAclsResponse]"]
 
     creations: tuple[AclCreation, ...] = ()
+
+    def response_type(self) -> "type[CreateAclsResponse]":
+        return CreateAclsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -94,9 +98,11 @@ class DeleteAclsFilter:
 @attrs.frozen(kw_only=True)
 class DeleteAclsRequest:
     api_key: ClassVar[int] = 31
-    response_type: ClassVar["type[DeleteAclsResponse]"]
 
     filters: tuple[DeleteAclsFilter, ...] = ()
+
+    def response_type(self) -> "type[DeleteAclsResponse]":
+        return DeleteAclsResponse
 
 
 @attrs.frozen(kw_only=True)

@@ -32,7 +32,6 @@ class Feature:
 @attrs.frozen(kw_only=True)
 class BrokerRegistrationRequest:
     api_key: ClassVar[int] = 62
-    response_type: ClassVar["type[BrokerRegistrationResponse]"]
 
     broker_id: int
     cluster_id: str
@@ -43,6 +42,9 @@ class BrokerRegistrationRequest:
     is_migrating_zk_broker: bool = False
     log_dirs: tuple[uuid.UUID, ...] = ()
     previous_broker_epoch: int = -1
+
+    def response_type(self) -> "type[BrokerRegistrationResponse]":
+        return BrokerRegistrationResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -57,7 +59,6 @@ class BrokerRegistrationResponse:
 @attrs.frozen(kw_only=True)
 class BrokerHeartbeatRequest:
     api_key: ClassVar[int] = 63
-    response_type: ClassVar["type[BrokerHeartbeatResponse]"]
 
     broker_id: int
     broker_epoch: int = -1
@@ -66,6 +67,9 @@ class BrokerHeartbeatRequest:
     want_shut_down: bool = False
     offline_log_dirs: tuple[uuid.UUID, ...] = ()
     cordoned_log_dirs: tuple[uuid.UUID, ...] | None = None
+
+    def response_type(self) -> "type[BrokerHeartbeatResponse]":
+        return BrokerHeartbeatResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -82,9 +86,11 @@ class BrokerHeartbeatResponse:
 @attrs.frozen(kw_only=True)
 class UnregisterBrokerRequest:
     api_key: ClassVar[int] = 64
-    response_type: ClassVar["type[UnregisterBrokerResponse]"]
 
     broker_id: int
+
+    def response_type(self) -> "type[UnregisterBrokerResponse]":
+        return UnregisterBrokerResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -99,13 +105,15 @@ class UnregisterBrokerResponse:
 @attrs.frozen(kw_only=True)
 class ControllerRegistrationRequest:
     api_key: ClassVar[int] = 70
-    response_type: ClassVar["type[ControllerRegistrationResponse]"]
 
     controller_id: int
     incarnation_id: uuid.UUID
     zk_migration_ready: bool = False
     listeners: tuple[Listener, ...] = ()
     features: tuple[Feature, ...] = ()
+
+    def response_type(self) -> "type[ControllerRegistrationResponse]":
+        return ControllerRegistrationResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -120,9 +128,11 @@ class ControllerRegistrationResponse:
 @attrs.frozen(kw_only=True)
 class UnregisterControllerRequest:
     api_key: ClassVar[int] = 94
-    response_type: ClassVar["type[UnregisterControllerResponse]"]
 
     controller_id: int
+
+    def response_type(self) -> "type[UnregisterControllerResponse]":
+        return UnregisterControllerResponse
 
 
 @attrs.frozen(kw_only=True)

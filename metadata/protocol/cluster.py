@@ -21,7 +21,6 @@ AUTHORIZED_OPERATIONS_OMITTED: Final = -(2**31)
 @attrs.frozen(kw_only=True)
 class ApiVersionsRequest:
     api_key: ClassVar[int] = 18
-    response_type: ClassVar["type[ApiVersionsResponse]"]
 
     client_software_name: str = ""
     client_software_version: str = ""
@@ -33,6 +32,9 @@ class ApiVersionsRequest:
     def is_from_quorate(self) -> bool:
         """Whether a Quorate node or command sent the request. Only they get Quorate's own tagged fields."""
         return self.client_software_name == SOFTWARE_NAME
+
+    def response_type(self) -> "type[ApiVersionsResponse]":
+        return ApiVersionsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -98,12 +100,14 @@ class MetadataRequestTopic:
 @attrs.frozen(kw_only=True)
 class MetadataRequest:
     api_key: ClassVar[int] = 3
-    response_type: ClassVar["type[MetadataResponse]"]
 
     topics: tuple[MetadataRequestTopic, ...] | None = None
     allow_auto_topic_creation: bool = True
     include_cluster_authorized_operations: bool = False
     include_topic_authorized_operations: bool = False
+
+    def response_type(self) -> "type[MetadataResponse]":
+        return MetadataResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -151,11 +155,13 @@ class MetadataResponse:
 @attrs.frozen(kw_only=True)
 class DescribeClusterRequest:
     api_key: ClassVar[int] = 60
-    response_type: ClassVar["type[DescribeClusterResponse]"]
 
     include_cluster_authorized_operations: bool = False
     endpoint_type: int = 1
     include_fenced_brokers: bool = False
+
+    def response_type(self) -> "type[DescribeClusterResponse]":
+        return DescribeClusterResponse
 
 
 @attrs.frozen(kw_only=True)

@@ -29,10 +29,12 @@ class IncrementalAlterConfigsResource:
 @value_class(kw_only=True)
 class IncrementalAlterConfigsRequest:
     api_key: ClassVar[int] = 44
-    response_type: ClassVar["type[IncrementalAlterConfigsResponse]"]
 
     resources: tuple[IncrementalAlterConfigsResource, ...] = ()
     validate_only: bool = False
+
+    def response_type(self) -> "type[IncrementalAlterConfigsResponse]":
+        return IncrementalAlterConfigsResponse
 
 
 @value_class
@@ -90,11 +92,13 @@ class DescribeConfigsResource:
 @attrs.frozen(kw_only=True)
 class DescribeConfigsRequest:
     api_key: ClassVar[int] = 32
-    response_type: ClassVar["type[DescribeConfigsResponse]"]
 
     resources: tuple[DescribeConfigsResource, ...] = ()
     include_synonyms: bool = False
     include_documentation: bool = False
+
+    def response_type(self) -> "type[DescribeConfigsResponse]":
+        return DescribeConfigsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -138,10 +142,12 @@ class ListConfigResourcesRequest:
     """Lists the resources that can have configs (KIP-714, KIP-1142)."""
 
     api_key: ClassVar[int] = 74
-    response_type: ClassVar["type[ListConfigResourcesResponse]"]
 
     resource_types: tuple[int, ...] = (16,)
     """The types to list, or empty for all. Version 0 lacks this field, and lists client metrics."""
+
+    def response_type(self) -> "type[ListConfigResourcesResponse]":
+        return ListConfigResourcesResponse
 
 
 @attrs.frozen(kw_only=True)

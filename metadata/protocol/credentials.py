@@ -15,10 +15,12 @@ class UserName:
 @attrs.frozen(kw_only=True)
 class DescribeUserScramCredentialsRequest:
     api_key: ClassVar[int] = 50
-    response_type: ClassVar["type[DescribeUserScramCredentialsResponse]"]
 
     users: tuple[UserName, ...] | None = None
     """The users to describe. None or an empty list means all users."""
+
+    def response_type(self) -> "type[DescribeUserScramCredentialsResponse]":
+        return DescribeUserScramCredentialsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -63,10 +65,12 @@ class ScramCredentialUpsertion:
 @attrs.frozen(kw_only=True)
 class AlterUserScramCredentialsRequest:
     api_key: ClassVar[int] = 51
-    response_type: ClassVar["type[AlterUserScramCredentialsResponse]"]
 
     deletions: tuple[ScramCredentialDeletion, ...] = ()
     upsertions: tuple[ScramCredentialUpsertion, ...] = ()
+
+    def response_type(self) -> "type[AlterUserScramCredentialsResponse]":
+        return AlterUserScramCredentialsResponse
 
 
 @attrs.frozen(kw_only=True)

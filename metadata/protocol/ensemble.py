@@ -38,10 +38,12 @@ class DescribeMemberRequest:
     """Queries the identity and configuration of an ensemble member, which responds even before it has a log."""
 
     api_key: ClassVar[int] = 20_002
-    response_type: ClassVar["type[DescribeMemberResponse]"]
 
     member_id: int = -1
     """The sender's member id."""
+
+    def response_type(self) -> "type[DescribeMemberResponse]":
+        return DescribeMemberResponse
 
 
 @attrs.frozen(kw_only=True)

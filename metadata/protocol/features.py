@@ -24,13 +24,15 @@ class FeatureUpdateKey:
 @attrs.frozen(kw_only=True)
 class UpdateFeaturesRequest:
     api_key: ClassVar[int] = 57
-    response_type: ClassVar["type[UpdateFeaturesResponse]"]
 
     timeout_ms: int = 60000
     feature_updates: tuple[FeatureUpdateKey, ...] = ()
     validate_only: bool = False
     brokers_min_isr: bytes = own_tag(10_000, "bytes", default=b"")
     """Each broker's static min.insync.replicas, because a controller cannot see broker configuration files."""
+
+    def response_type(self) -> "type[UpdateFeaturesResponse]":
+        return UpdateFeaturesResponse
 
 
 def pack_min_isr(by_broker: Mapping[int, int]) -> bytes:

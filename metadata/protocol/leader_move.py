@@ -18,7 +18,6 @@ class MoveLeaderRequest:
     """A request to a Quorate leader, or to the target if the leader is a Kafka controller."""
 
     api_key: ClassVar[int] = 20_004
-    response_type: ClassVar["type[MoveLeaderResponse]"]
 
     cluster_id: str | None = None
     leader_epoch: int = -1
@@ -30,6 +29,9 @@ class MoveLeaderRequest:
 
     The epoch alone would let a controller that was paused begin an election long after the operator has given up.
     """
+
+    def response_type(self) -> "type[MoveLeaderResponse]":
+        return MoveLeaderResponse
 
 
 @attrs.frozen(kw_only=True)

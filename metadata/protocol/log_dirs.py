@@ -16,10 +16,12 @@ class DescribableLogDirTopic:
 @attrs.frozen(kw_only=True)
 class DescribeLogDirsRequest:
     api_key: ClassVar[int] = 35
-    response_type: ClassVar["type[DescribeLogDirsResponse]"]
 
     topics: tuple[DescribableLogDirTopic, ...] | None = None
     """The topics to describe, or None for all."""
+
+    def response_type(self) -> "type[DescribeLogDirsResponse]":
+        return DescribeLogDirsResponse
 
 
 @attrs.frozen(kw_only=True)

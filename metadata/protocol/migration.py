@@ -26,7 +26,6 @@ STEPS: Final = (STATUS, RUN, FINALIZE, ROLL_BACK, WITHDRAW, REPLACE)
 @attrs.frozen(kw_only=True)
 class SteerMigrationRequest:
     api_key: ClassVar[int] = 20_000
-    response_type: ClassVar["type[SteerMigrationResponse]"]
 
     step: str = STATUS
     """One of STEPS."""
@@ -38,6 +37,9 @@ class SteerMigrationRequest:
     """Reports the blockers and changes nothing."""
     accepted: str = ""
     """For a run: the keys, separated by commas, in which the controllers differ from the brokers on purpose."""
+
+    def response_type(self) -> "type[SteerMigrationResponse]":
+        return SteerMigrationResponse
 
 
 @attrs.frozen(kw_only=True)

@@ -37,11 +37,13 @@ class ListOffsetsTopic:
 @attrs.frozen(kw_only=True)
 class ListOffsetsRequest:
     api_key: ClassVar[int] = 2
-    response_type: ClassVar["type[ListOffsetsResponse]"]
 
     replica_id: int
     isolation_level: int = 0
     topics: tuple[ListOffsetsTopic, ...] = ()
+
+    def response_type(self) -> "type[ListOffsetsResponse]":
+        return ListOffsetsResponse
 
 
 @attrs.frozen(kw_only=True)

@@ -17,10 +17,12 @@ class ComponentData:
 @attrs.frozen(kw_only=True)
 class DescribeClientQuotasRequest:
     api_key: ClassVar[int] = 48
-    response_type: ClassVar["type[DescribeClientQuotasResponse]"]
 
     components: tuple[ComponentData, ...] = ()
     strict: bool = False
+
+    def response_type(self) -> "type[DescribeClientQuotasResponse]":
+        return DescribeClientQuotasResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -67,10 +69,12 @@ class AlteredEntry:
 @attrs.frozen(kw_only=True)
 class AlterClientQuotasRequest:
     api_key: ClassVar[int] = 49
-    response_type: ClassVar["type[AlterClientQuotasResponse]"]
 
     entries: tuple[AlteredEntry, ...] = ()
     validate_only: bool = False
+
+    def response_type(self) -> "type[AlterClientQuotasResponse]":
+        return AlterClientQuotasResponse
 
 
 @attrs.frozen(kw_only=True)

@@ -235,7 +235,6 @@ class ForgottenTopic:
 @value_class(kw_only=True)
 class FetchRequest:
     api_key: ClassVar[int] = 1
-    response_type: ClassVar["type[FetchResponse]"]
 
     cluster_id: str | None = None
     replica_state: FetchReplicaState = FetchReplicaState()
@@ -256,6 +255,9 @@ class FetchRequest:
     read_round: int = own_tag(10_006, "int64", default=0)
     """Echoes the read round of the last response, which confirms the leadership (`raft.core.read_index`)."""
     is_static_voter: bool = own_tag(10_007, "bool", default=False)
+
+    def response_type(self) -> "type[FetchResponse]":
+        return FetchResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -386,9 +388,11 @@ class DescribeQuorumRequestTopicData:
 @attrs.frozen(kw_only=True)
 class DescribeQuorumRequest:
     api_key: ClassVar[int] = 55
-    response_type: ClassVar["type[DescribeQuorumResponse]"]
 
     topics: tuple[DescribeQuorumRequestTopicData, ...] = ()
+
+    def response_type(self) -> "type[DescribeQuorumResponse]":
+        return DescribeQuorumResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -441,7 +445,6 @@ class DescribeQuorumResponse:
 @attrs.frozen(kw_only=True)
 class AddRaftVoterRequest:
     api_key: ClassVar[int] = 80
-    response_type: ClassVar["type[AddRaftVoterResponse]"]
 
     cluster_id: str | None = None
     timeout_ms: int
@@ -449,6 +452,9 @@ class AddRaftVoterRequest:
     voter_directory_id: uuid.UUID
     listeners: tuple[Listener, ...] = ()
     ack_when_committed: bool = True
+
+    def response_type(self) -> "type[AddRaftVoterResponse]":
+        return AddRaftVoterResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -463,11 +469,13 @@ class AddRaftVoterResponse:
 @attrs.frozen(kw_only=True)
 class RemoveRaftVoterRequest:
     api_key: ClassVar[int] = 81
-    response_type: ClassVar["type[RemoveRaftVoterResponse]"]
 
     cluster_id: str | None = None
     voter_id: int
     voter_directory_id: uuid.UUID
+
+    def response_type(self) -> "type[RemoveRaftVoterResponse]":
+        return RemoveRaftVoterResponse
 
 
 @attrs.frozen(kw_only=True)

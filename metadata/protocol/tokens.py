@@ -19,7 +19,6 @@ class TokenPrincipal:
 @attrs.frozen(kw_only=True)
 class CreateDelegationTokenRequest:
     api_key: ClassVar[int] = 38
-    response_type: ClassVar["type[CreateDelegationTokenResponse]"]
 
     owner_principal_type: str | None = None
     owner_principal_name: str | None = None
@@ -27,6 +26,9 @@ class CreateDelegationTokenRequest:
     renewers: tuple[TokenPrincipal, ...] = ()
     max_lifetime_ms: int = -1
     """The token's maximum lifetime. Zero or less means as long as the controller allows."""
+
+    def response_type(self) -> "type[CreateDelegationTokenResponse]":
+        return CreateDelegationTokenResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -49,11 +51,13 @@ class CreateDelegationTokenResponse:
 @attrs.frozen(kw_only=True)
 class RenewDelegationTokenRequest:
     api_key: ClassVar[int] = 39
-    response_type: ClassVar["type[RenewDelegationTokenResponse]"]
 
     hmac: bytes = attrs.field(repr=False)
     renew_period_ms: int = -1
     """The renewal period. Zero or less means as long as the controller allows."""
+
+    def response_type(self) -> "type[RenewDelegationTokenResponse]":
+        return RenewDelegationTokenResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -68,11 +72,13 @@ class RenewDelegationTokenResponse:
 @attrs.frozen(kw_only=True)
 class ExpireDelegationTokenRequest:
     api_key: ClassVar[int] = 40
-    response_type: ClassVar["type[ExpireDelegationTokenResponse]"]
 
     hmac: bytes = attrs.field(repr=False)
     expiry_time_period_ms: int = -1
     """The time until the token expires. A negative value removes it immediately."""
+
+    def response_type(self) -> "type[ExpireDelegationTokenResponse]":
+        return ExpireDelegationTokenResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -87,10 +93,12 @@ class ExpireDelegationTokenResponse:
 @attrs.frozen(kw_only=True)
 class DescribeDelegationTokenRequest:
     api_key: ClassVar[int] = 41
-    response_type: ClassVar["type[DescribeDelegationTokenResponse]"]
 
     owners: tuple[TokenPrincipal, ...] | None = None
     """The owners whose tokens to describe, or None for all owners."""
+
+    def response_type(self) -> "type[DescribeDelegationTokenResponse]":
+        return DescribeDelegationTokenResponse
 
 
 @attrs.frozen(kw_only=True)

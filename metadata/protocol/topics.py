@@ -40,11 +40,13 @@ class CreatableTopic:
 @attrs.frozen(kw_only=True)
 class CreateTopicsRequest:
     api_key: ClassVar[int] = 19
-    response_type: ClassVar["type[CreateTopicsResponse]"]
 
     topics: tuple[CreatableTopic, ...] = ()
     timeout_ms: int = 60000
     validate_only: bool = False
+
+    def response_type(self) -> "type[CreateTopicsResponse]":
+        return CreateTopicsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -85,10 +87,12 @@ class DeleteTopicState:
 @attrs.frozen(kw_only=True)
 class DeleteTopicsRequest:
     api_key: ClassVar[int] = 20
-    response_type: ClassVar["type[DeleteTopicsResponse]"]
 
     topics: tuple[DeleteTopicState, ...] = ()
     timeout_ms: int
+
+    def response_type(self) -> "type[DeleteTopicsResponse]":
+        return DeleteTopicsResponse
 
 
 @value_class(kw_only=True)
@@ -122,11 +126,13 @@ class CreatePartitionsTopic:
 @attrs.frozen(kw_only=True)
 class CreatePartitionsRequest:
     api_key: ClassVar[int] = 37
-    response_type: ClassVar["type[CreatePartitionsResponse]"]
 
     topics: tuple[CreatePartitionsTopic, ...] = ()
     timeout_ms: int
     validate_only: bool = False
+
+    def response_type(self) -> "type[CreatePartitionsResponse]":
+        return CreatePartitionsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -153,11 +159,13 @@ class TopicPartitions:
 @attrs.frozen(kw_only=True)
 class ElectLeadersRequest:
     api_key: ClassVar[int] = 43
-    response_type: ClassVar["type[ElectLeadersResponse]"]
 
     election_type: int = 0
     topic_partitions: tuple[TopicPartitions, ...] | None = None
     timeout_ms: int = 60000
+
+    def response_type(self) -> "type[ElectLeadersResponse]":
+        return ElectLeadersResponse
 
 
 @value_class(kw_only=True)
@@ -197,11 +205,13 @@ class ReassignableTopic:
 @attrs.frozen(kw_only=True)
 class AlterPartitionReassignmentsRequest:
     api_key: ClassVar[int] = 45
-    response_type: ClassVar["type[AlterPartitionReassignmentsResponse]"]
 
     timeout_ms: int = 60000
     allow_replication_factor_change: bool = True
     topics: tuple[ReassignableTopic, ...] = ()
+
+    def response_type(self) -> "type[AlterPartitionReassignmentsResponse]":
+        return AlterPartitionReassignmentsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -242,11 +252,13 @@ class Cursor:
 @attrs.frozen(kw_only=True)
 class DescribeTopicPartitionsRequest:
     api_key: ClassVar[int] = 75
-    response_type: ClassVar["type[DescribeTopicPartitionsResponse]"]
 
     topics: tuple[TopicRequest, ...] = ()
     response_partition_limit: int = 2000
     cursor: Cursor | None = None
+
+    def response_type(self) -> "type[DescribeTopicPartitionsResponse]":
+        return DescribeTopicPartitionsResponse
 
 
 @attrs.frozen(kw_only=True)
@@ -290,10 +302,12 @@ class ListPartitionReassignmentsTopics:
 @attrs.frozen(kw_only=True)
 class ListPartitionReassignmentsRequest:
     api_key: ClassVar[int] = 46
-    response_type: ClassVar["type[ListPartitionReassignmentsResponse]"]
 
     timeout_ms: int = 60000
     topics: tuple[ListPartitionReassignmentsTopics, ...] | None = None
+
+    def response_type(self) -> "type[ListPartitionReassignmentsResponse]":
+        return ListPartitionReassignmentsResponse
 
 
 @attrs.frozen(kw_only=True)

@@ -2,11 +2,10 @@
 
 import uuid
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
-from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
     MetadataRequest,
@@ -14,6 +13,9 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponsePartition,
     MetadataResponseTopic,
 )
+
+if TYPE_CHECKING:  # most commands need no file parsers
+    from quorate.admin.text.partition_files import TopicPartition
 
 ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
 NO_TOPICS: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
@@ -32,7 +34,7 @@ def topics_request(topics: Iterable[str | uuid.UUID], *, with_operations: bool =
 
 async def read_partitions(
     session: Session, topics: Iterable[str] | None = None
-) -> dict[TopicPartition, MetadataResponsePartition]:
+) -> dict["TopicPartition", MetadataResponsePartition]:
     """Returns the partitions of these topics, or of all. A topic that does not exist is left out."""
     return partitions_of(await read_topics(session, topics))
 
@@ -50,7 +52,7 @@ async def read_topics(
 
 def partitions_of(
     topics: Mapping[str, MetadataResponseTopic],
-) -> dict[TopicPartition, MetadataResponsePartition]:
+) -> dict["TopicPartition", MetadataResponsePartition]:
     return {
         (name, partition.partition_index): partition
         for name, topic in topics.items()
@@ -74,7 +76,7 @@ async def require_topics(session: Session, topics: Iterable[str]) -> None:
         check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
 
 
-def by_topic(topic_partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
+def by_topic(topic_partitions: Iterable["TopicPartition"]) -> dict[str, list[int]]:
     """Groups partitions as requests list them."""
     indexes_by_topic: dict[str, list[int]] = {}
     for topic, partition in topic_partitions:

@@ -43,9 +43,8 @@ Response = TypeVar("Response", covariant=True)
 
 
 class Request(Protocol[Response]):
-    """A request that declares the class of its response. Only type checkers read the declaration."""
+    """A request that declares the class of its response, for type checkers."""
 
-    @property
     def response_type(self) -> type[Response]: ...
 
 

@@ -9,9 +9,9 @@ from tests import ROOT
 
 
 def test_a_request_declares_the_response_of_its_own_api():
-    declared = {api.name: api.request.__annotations__.get("response_type") for api in APIS.values()}
-    assert declared["Metadata"]
-    assert [name for name, hint in declared.items() if hint and f"[{name}Response]" not in str(hint)] == []
+    typed = [api for api in APIS.values() if hasattr(api.request, "response_type")]
+    assert typed
+    assert [api.request.response_type(None) for api in typed] == [api.response for api in typed]
 
 
 @pytest.mark.parametrize(("api", "owner"), [("DescribeConfigs", "configs.py"), ("Metadata", "partitions.py")])
