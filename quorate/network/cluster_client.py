@@ -63,6 +63,10 @@ _OLD_QUORUM: Final = (
     "below metadata.version 3.7-IV0, a follower names the leader only with CLUSTER_ACTION, and the leader requires "
     "DESCRIBE on the cluster; name all controllers"
 )
+_DESCRIBE_LOG_DIRS: Final = 35
+_LIST_REASSIGNMENTS: Final = 46
+_VOTE: Final = 52
+_DESCRIBE_QUORUM: Final = 55
 _TRANSFER_APIS: Final = frozenset({1, 59})
 """Fetch and FetchSnapshot, by their keys: most commands need not import their definitions."""
 _BROKER_APIS: Final = frozenset({
@@ -389,13 +393,29 @@ class ClusterClient:
     ) -> Node | None:
         for address in self._candidates():
             view = await self._describe_at(address, attempts)
-            if view is not None and view.controller is not None and view.controller.address not in excluded:
-                self._controller, self._reporter = view.controller, address
-                return view.controller
+            controller = None if view is None else view.controller
+            if controller is not None and self._forwards_quorum_request(address, attempts.request):
+                controller = attrs.evolve(controller, address=address)
+            if controller is not None and controller.address not in excluded:
+                self._controller, self._reporter = controller, address
+                return controller
             if view is not None:
                 attempts.note(address, "currently knows no active controller")
             attempts.check_deadline()
         return None
+
+    def _forwards_quorum_request(self, address: Address, request: Any) -> bool:
+        """Tells whether this is a DescribeQuorum or ListPartitionReassignments request, and the node a KRaft broker.
+
+        A Kafka broker names a random broker as the controller. If that one hangs, the quorum would seem leaderless.
+        """
+        if request.api_key not in (_DESCRIBE_QUORUM, _LIST_REASSIGNMENTS):
+            return False
+        version_of = self._connections[address].version_of
+        return version_of(_VOTE) is None and None not in (
+            version_of(_DESCRIBE_QUORUM),
+            version_of(_DESCRIBE_LOG_DIRS),
+        )
 
     async def _describe_at(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
         view = await self._view_at(address, attempts)

@@ -35,8 +35,8 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
         (("--version",), 0, set(), 5),
         (("--help",), 0, _PARSER, 21),
         (("storage", "random-uuid"), 0, _PARSER, 28),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 90),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 94),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 92),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 99),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

@@ -18,7 +18,7 @@ DESTROYS = named("""
     topics alter|delete; brokers drain|unregister; partitions elect-leaders; configs alter; acls remove; quotas alter;
     users alter|delete; tokens expire; features upgrade|downgrade|disable; snapshot rotate; storage recover|restore;
     quorum remove-controller|replace-controller|unregister-controller; migrate run|finalize|rollback;
-    migrate offline convert|prepare|repair|revert; partitions reassign execute; partitions rebalance|recover;
+    migrate offline convert|prepare|repair|revert; partitions reassign execute|cancel; partitions rebalance|recover;
     guardrails set|remove; profiles delete
 """)
 DESTROYS_NOTHING = {
@@ -42,7 +42,7 @@ DESTROYS_NOTHING = {
         storage join|set-aside|downgrade|forget-successor|take-over|hand-back
     """,
     "it only moves leadership among in-sync replicas": "brokers demote|wait; quorum move-leader",
-    "it removes only a move's new replicas or its throttle": "partitions reassign cancel|verify",
+    "it removes only a move's throttle": "partitions reassign verify",
 }
 
 

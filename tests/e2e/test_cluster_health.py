@@ -85,11 +85,10 @@ async def check_damage(cluster, addresses, under_replicated):
         )
         assert (code, document["brokers"]["fenced"], document["moves"]) == (10, [102], 1)
         check_documented("cluster health", document)
-        screen = (await run("cluster health", at)).noted_in(cluster.directory).out
-        screen = screen.partition("The quorum has")[0]  # its warnings depend on the kind of controller
-        commands = [line.removeprefix("  quorate ") for line in screen.splitlines() if line.startswith("  ")]
-        for command, subject in zip(commands, ["moving", "102", "102", "102", "102"], strict=True):
-            assert subject in (await run(command)).checked().out
+        (problem,) = (problem for problem in document["problems"] if problem["kind"] != "quorum")
+        assert (problem["text"], problem["details"][-1]) == ("Broker 102 is down.", "1 move is stuck.")
+        assert "102" in (await run(problem["command"].removeprefix("quorate "))).checked().out
+        assert "broker 102 (" in (await run("partitions reassign list", at)).checked().out
     topics = json.loads((await run("topics list --json", addresses[0])).out)["topics"]
     assert [(topic["partitions"], topic["replication_factor"], topic["health"]) for topic in topics] == [
         (1, 1, "leaderless"), (3, 2, "below min ISR"), (2, 2, "under-replicated"), (1, 1, "healthy"),

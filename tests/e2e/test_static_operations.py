@@ -159,7 +159,7 @@ def test_one_lost_disk_catches_up_and_two_need_a_recovery(cluster):
         trio.run(voter.start)
     status = cluster.status_with("1 of 3 voters can vote")
     assert "voter 3 has no vote: it has lost its log" in status
-    assert "start the voters that do not respond" in status
+    assert "what to do: start controller" in status
     trio.run(second.start)
     cluster.run("quorum", "watch", "--until-healthy").checked()
     cluster.check_writes()

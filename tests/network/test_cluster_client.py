@@ -22,6 +22,7 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponse,
     MetadataResponseBroker,
 )
+from quorate.metadata.protocol.log_dirs import DescribeLogDirsRequest
 from quorate.metadata.protocol.raft import (
     DescribeQuorumRequest,
     DescribeQuorumResponse,
@@ -511,3 +512,15 @@ async def test_a_read_that_takes_every_node_long_succeeds_within_the_timeout(
         response = await getattr(client, method)(MetadataRequest(topics=None), 30_000)
 
     assert response.cluster_id == "c"
+
+
+async def test_a_broker_forwards_describe_quorum_although_it_names_a_hung_one(
+    cluster: Cluster, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Node, "serves", cluster.nodes[1].serves | {DescribeLogDirsRequest.api_key})
+    cluster.controller_id, cluster.nodes[2].is_silent = 2, True
+
+    async with client_of(1) as client:
+        response = await client.call_controller(DescribeQuorumRequest(), 30_000)
+
+    assert (response.error_message, cluster.nodes[2].asked) == ("said by 1", [])

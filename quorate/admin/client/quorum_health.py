@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.text.wording import node_names
 from quorate.metadata.ids import ZERO_UUID, uuid_to_text
 from quorate.network.addresses import Address
 from quorate.raft.disk.disk_speed import (
@@ -57,6 +58,12 @@ _NO_VOTERS_REMEDY: Final = (
     "if the cluster has voters, start them, and check controller.quorum.bootstrap.servers. If their disks are lost, "
     "recover the quorum (docs/recovery.md). Only if the cluster has never run: set quorate.bootstrap.voters and "
     "quorate.bootstrap.cluster.id={cluster_id} on each controller, and restart them (docs/bootstrap.md)"
+)
+_ASK_CONTROLLER: Final = (
+    "repeat this command with a controller's address in --bootstrap, because these nodes do not know the voters, or "
+    "cannot reach them. The addresses are in a broker's controller.quorum.bootstrap.servers or "
+    "controller.quorum.voters. Start the controllers that are stopped. Only if a majority of their disks is lost, "
+    "recover the quorum (docs/recovery.md)"
 )
 
 
@@ -163,6 +170,8 @@ class QuorumView:
     """Problems that the leader or a given server reports."""
     warnings: tuple[str, ...] = ()
     """Reported conditions that do not make the quorum unhealthy."""
+    broker_notes: tuple[str, ...] = ()
+    """The unfenced brokers that do not respond. They do not make the quorum unhealthy."""
     is_ensemble: bool = False
     """Whether the nodes are members of a ZooKeeper ensemble."""
     is_unused: bool = False
@@ -207,7 +216,18 @@ class QuorumView:
         return problems
 
     def notes(self) -> list[str]:
-        """Returns what a mixed quorum lacks while a Kafka voter leads. That is neither a problem nor a warning."""
+        """Returns the facts that are neither problems nor warnings."""
+        return [*self._mixed_quorum_notes(), *self.voter_notes(), *self.broker_notes]
+
+    def voter_notes(self) -> list[str]:
+        """Names the voters that only the cluster reaches. That is no problem, since clients need only brokers."""
+        return [
+            f"Voter {voter.id} is unreachable from this host at {voter.address}, so its status is the leader's report."
+            for voter in self.voters
+            if voter.not_asked
+        ]
+
+    def _mixed_quorum_notes(self) -> list[str]:
         kafka_leads = any(voter.id == self.leader_id and voter.kind is Kind.KAFKA for voter in self.voters)
         candidates = [voter for voter in self.voters if voter.kind is Kind.QUORATE]
         if not kafka_leads or not candidates:
@@ -250,7 +270,7 @@ class QuorumView:
                 is_mixed = any(replica.kind is Kind.KAFKA for replica in self.replicas)
                 condition = "to make the new controller a voter" if is_mixed else "if its former disk is lost"
                 return f"{condition}, run `quorate quorum replace-controller {replaced[0]}`"
-            return None
+            return self._start_remedy()
         if self.has_no_voters:
             return _NO_VOTERS_REMEDY.format(cluster_id=self.cluster_id)
         if self._has_lost_majority and self.is_unused:
@@ -261,11 +281,21 @@ class QuorumView:
         if self._has_lost_majority:
             then = "then start it, and run `quorate storage join` for the others"
             return _RECOVER.format(nodes="controllers", then=then)
-        if not self.voters or sum(voter.can_vote for voter in self.voters) >= self._majority:
+        if not self.voters:
+            is_controller = any(replica.kind or replica.id is not None for replica in self.replicas)
+            return self._start_remedy() if is_controller or self.is_ensemble else _ASK_CONTROLLER
+        if sum(voter.can_vote for voter in self.voters) >= self._majority:
             return None
         if any(voter.no_vote and not voter.needs_leader for voter in self.voters):
             return "start each voter on its own directory, at its own address"
-        return "start the voters that do not respond, or repair the network to them"
+        return self._start_remedy()
+
+    def _start_remedy(self) -> str | None:
+        down = {replica.id for replica in self.replicas if replica.error and replica.id is not None}
+        if not down:
+            return None
+        names = node_names("member" if self.is_ensemble else "controller", down)
+        return f"start {names}. If a process is running, repair the network to it, or restart it"
 
     def document(self) -> dict[str, Any]:
         problems = self.problems()

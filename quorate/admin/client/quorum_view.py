@@ -3,7 +3,7 @@ its reachability, identity and disk flush times.
 
 Only the leader knows the lag of the others. But it may not have noticed yet that a voter is down, and there may be no
 leader. So every voter is asked too, and every one is listed, with the reason if it does not respond. A voter that
-rejects this client is running: its status is the leader's report. Every given server is also asked for its quorum,
+runs (`node_state`) but cannot be asked gets the leader's report. Every given server is also asked for its quorum,
 since they may belong to several (`reported_quorums`).
 
 Voter membership belongs to a directory. So a process at a voter's address counts only with the voter's directory id.
@@ -18,13 +18,13 @@ import attrs
 
 from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.configs import node_configs_request
+from quorate.admin.client.node_state import NodeState, node_state, seen_by_leader
 from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
 from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.errors import Refused, TimedOut
 from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.library.cluster.node_client import (
-    ACCEPTED_CONNECTION,
     API_VERSIONS,
     call_node,
     failure_text,
@@ -109,7 +109,13 @@ async def quorum_view(session: Session) -> QuorumView:
     responses = await call_nodes(
         {**requests, **_probe_requests([*voter_addresses, *session.servers])}, session.request_options
     )
-    unreachable = {id: unreachable_reason(responses[id], has_leader=True) for id in requests}
+    seen = await seen_by_leader(session, {id: responses[id] for id in requests}, only_voters=True) or set()
+    # A voter that refused the connection and fetches now may have been starting.
+    again = {id: requests[id] for id in seen if responses[id].kind is FailureKind.REFUSED}
+    responses |= await call_nodes(
+        {**again, **_probe_requests(addresses[id] for id in again)}, session.request_options
+    )
+    unreachable = {id: unreachable_reason(responses[id], is_seen=id in seen) for id in requests}
     replicas = [
         _with_vote(with_flushes(replica, responses[replica.id]), addresses[replica.id], responses)
         if replica.role == "voter" and replica.id in requests
@@ -299,14 +305,9 @@ def _distinct_lines(texts: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(line for text in texts for line in text.splitlines()))
 
 
-def unreachable_reason(response: Any, *, has_leader: bool) -> str | None:
-    """Returns why a node counts as unreachable, or None if it runs, even if it rejects this client.
-
-    With `has_leader`, the leader's report on the node's fetches outweighs a failed connection from this client.
-    """
-    if not isinstance(response, Failure) or response.kind in ACCEPTED_CONNECTION:
-        return None
-    return None if has_leader and response.kind is FailureKind.UNREACHABLE else response.text
+def unreachable_reason(response: object, *, is_seen: bool) -> str | None:
+    """Returns the failure of a node that is down, or None if it runs."""
+    return failure_text(response) if node_state(response, is_seen=is_seen) is NodeState.DOWN else None
 
 
 async def recovery_id(
@@ -409,7 +410,7 @@ async def _leaderless_view(session: Session) -> QuorumView:
             *(
                 attrs.evolve(
                     _with_vote(voter, voter_address, responses),
-                    error=unreachable_reason(responses[voter_address], has_leader=False),
+                    error=unreachable_reason(responses[voter_address], is_seen=False),
                 )
                 for voter, voter_address in voters
             ),

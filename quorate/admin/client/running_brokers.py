@@ -12,13 +12,16 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.configs import node_configs_request
+from quorate.admin.client.node_state import listed_registrations, probe_brokers
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.kafka_disks.hold import HOLD, HOLD_MS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.keys import GUARDRAIL_PREFIX, key_for
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.protocol.configs import (
     DescribeConfigsResourceResult,
 )
@@ -47,17 +50,37 @@ class BrokerFindings:
     holds: tuple[str, ...]
 
 
-async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView:
-    """Returns the quorum status with the brokers' config problems added.
-
-    Only brokers that fetch from this quorum are asked, because a copied cluster has the original's registrations.
-    """
+def observer_ids(view: QuorumView) -> set[int]:
+    """Returns the brokers to ask: those that fetch from this quorum. A copied cluster also lists the original's."""
     observers = {
         replica.id for replica in view.replicas if replica.role == "observer" and replica.id is not None
     }
     # An observer with a voter's id is that controller's former or next directory.
-    observers -= {voter.id for voter in view.voters}
-    if view.is_ensemble or not observers:
+    return set() if view.is_ensemble else observers.difference(voter.id for voter in view.voters)
+
+
+async def with_broker_notes(session: Session, view: QuorumView) -> QuorumView:
+    """Returns the quorum status with a note for each unfenced broker that this host cannot connect to."""
+    if not (observers := observer_ids(view)):
+        return view
+    try:
+        brokers = await read_brokers(session)
+        probes = await probe_brokers(
+            session, listed_registrations(brokers), observers & brokers.running.keys()
+        )
+    except ExplainedError:  # the quorum's status needs no list of brokers
+        return view
+    notes = (
+        f"Broker {id} at {brokers.running[id]} is {probe.state}."
+        for id, probe in probes.items()
+        if probe.cannot_connect
+    )
+    return attrs.evolve(view, broker_notes=tuple(notes))
+
+
+async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView:
+    """Returns the quorum status with the brokers' config problems added."""
+    if not (observers := observer_ids(view)):
         return view
     findings = await check_brokers(session, observers)
     return attrs.evolve(

@@ -7,7 +7,8 @@ moves and configs are read only if a partition is degraded, which means that it 
 import contextlib
 import enum
 import uuid
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, NamedTuple
 
 import attrs
@@ -46,8 +47,18 @@ class Degraded(NamedTuple):
     has_leader: bool
     replicas: Sequence[int]
     isr: Sequence[int]
-    adding: int
+    adding: Collection[int]
     min_isr: int | None
+    leader: int = -1
+    offline: Collection[int] = ()
+
+
+class Gap(NamedTuple):
+    """The brokers that a partition lacks, from which its cause follows. Without a leader, it lacks all its replicas."""
+
+    leader: int | None
+    missing: frozenset[int]
+    offline: frozenset[int]
 
 
 @attrs.define(kw_only=True)
@@ -63,8 +74,7 @@ class TopicHealth:
     counts: dict[Condition, int] = attrs.Factory(dict)
     lacks_min_isr: bool = False
     """Whether a degraded partition's min.insync.replicas is unknown."""
-    out_of_sync: set[int] = attrs.Factory(set)
-    """The brokers with a replica that is out of sync or has no leader."""
+    gaps: Counter[tuple[Gap, Condition]] = attrs.Factory(Counter)
 
     def add(self, partition: Degraded) -> None:
         in_sync, replicas = len(partition.isr), len(partition.replicas)
@@ -75,11 +85,17 @@ class TopicHealth:
             self.lacks_min_isr |= in_sync < replicas
         elif is_under_min_isr(in_sync=in_sync, replicas=replicas, min_isr=partition.min_isr):
             conditions.append(Condition.UNDER_MIN_ISR)
-        if is_under_replicated(in_sync=in_sync, replicas=replicas, adding=partition.adding):
+        if is_under_replicated(in_sync=in_sync, replicas=replicas, adding=len(partition.adding)):
             conditions.append(Condition.UNDER_REPLICATED)
+        missing = frozenset(partition.replicas).difference(partition.isr if partition.has_leader else ())
+        gap = Gap(
+            partition.leader if partition.has_leader else None,
+            missing.difference(partition.adding) or missing,
+            frozenset(partition.offline),
+        )
         for condition in conditions:
             self.counts[condition] = self.counts.get(condition, 0) + 1
-        self.out_of_sync |= set(partition.replicas).difference(partition.isr if partition.has_leader else ())
+            self.gaps[gap, condition] += 1
 
 
 @attrs.define
@@ -137,11 +153,21 @@ class TopicScan:
         settings = await min_isr.read_topic_settings(self._session, {name for name, _ in led})
         for name, part in degraded:
             key = name, part.partition_index
-            adding = sum(broker in part.replica_nodes for broker in self._adding.get(key, ()))
+            adding = {*self._adding.get(key, ())} & {*part.replica_nodes}
             required = self._defaults.effective(settings.get(name), part.leader_id)
-            health[name].add(Degraded(key in led, part.replica_nodes, part.isr_nodes, adding, required))
+            health[name].add(
+                Degraded(
+                    key in led,
+                    part.replica_nodes,
+                    part.isr_nodes,
+                    adding,
+                    required,
+                    part.leader_id,
+                    part.offline_replicas,
+                )
+            )
             if part.partition_index == 0:
-                health[name].replication_factor -= adding
+                health[name].replication_factor -= len(adding)
 
     async def _with_unlisted_leader(
         self, degraded: Sequence[tuple[str, Any]], brokers: BrokerList

@@ -11,9 +11,12 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
+import attrs
+
 from quorate.admin.console.query import Document, Query
 from quorate.admin.console.state import Health, State, members, min_isr, pattern_health
 from quorate.admin.console.subjects import partition_fields
+from quorate.admin.replicas.waits import logged_wait
 from quorate.metadata.image.patterns import Pattern, Trait
 from quorate.metadata.image.table import NO_ROW, PAGE_ROWS, Page, Table
 from quorate.metadata.image.topics import Topic
@@ -153,9 +156,11 @@ def _document(state: State, row: int) -> Document:
     topics = state.image.topics
     page, slot = topics.table.pages[row // PAGE_ROWS], row % PAGE_ROWS
     name = topics.by_key[page.topic_ids[slot]].name
+    partition = page.partition(slot)
     return {
         "topic": name,
         "partition": page.indexes[slot],
         "health": pattern_health(page.patterns[slot], min_isr(state.image, name)),
-        **partition_fields(page.partition(slot)),
+        **partition_fields(partition),
+        **({"wait": attrs.asdict(logged_wait(state.image, partition))} if partition.is_reassigning else {}),
     }

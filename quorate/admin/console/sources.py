@@ -4,6 +4,7 @@ For a running cluster, it also samples the quorum's status. Replay runs in a thr
 """
 
 import abc
+import itertools
 import pathlib
 from collections import deque
 from collections.abc import Iterable, Iterator
@@ -13,6 +14,13 @@ import attrs
 import trio
 
 from quorate.admin.client.guardrails import ask_voters
+from quorate.admin.client.node_state import (
+    BrokerProbe,
+    Registration,
+    logged_registrations,
+    probe_brokers,
+    serving_addresses,
+)
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import Session
 from quorate.admin.console.history import History
@@ -21,6 +29,7 @@ from quorate.admin.console.stored_log import StoredLog
 from quorate.admin.error_translation import as_explained
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.offline_log import names_of, node_directories
+from quorate.admin.replicas.wait_reading import logged_moves, read_waits
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.reporting import Warn, ignore
@@ -34,6 +43,8 @@ from quorate.metadata.records.codec import MalformedRecord
 _FETCH_INTERVAL_S: Final = 0.1
 _SAMPLE_INTERVAL_S: Final = 2.0
 _SAMPLE_TIMEOUT_MS: Final = 4_000
+_BROKER_INTERVAL_S: Final = 5.0
+_MAX_MEASURED_MOVES: Final = 200
 _MAX_SAMPLES: Final = 150
 _MAX_NODES: Final = 16
 _BYTES_PER_REPLAY: Final = 256 * 1024
@@ -168,10 +179,14 @@ class LiveSource(Source):
         self._session = session
         self._log = LiveLog(session, oldest=True)
         self._quorum: Document = {}
+        self._probed: Document = {}
+        self._probes: dict[int, BrokerProbe] = {}
+        self._registrations: dict[int, Registration] = {}
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._sample_quorum)
+            nursery.start_soon(self._sample_brokers)
             await super().run()
 
     def _details(self) -> Document:
@@ -182,6 +197,7 @@ class LiveSource(Source):
             "cluster_id": self._quorum.get("cluster_id"),
             "progress": (self.history.end_offset - start) / max(1, end - start) if end else 0,
             "quorum": self._quorum or None,
+            "probed": self._probed,
         }
 
     async def _read(self) -> None:
@@ -237,3 +253,47 @@ class LiveSource(Source):
             self.samples.append({"time": wall_ms(), "voters": voters})
             self._notify_change()
             await trio.sleep(_SAMPLE_INTERVAL_S)
+
+    async def _sample_brokers(self) -> None:
+        """Samples apart from the quorum, whose status a hung broker must not delay."""
+        session = attrs.evolve(self._session, timeout_ms=min(self._session.timeout_ms, _SAMPLE_TIMEOUT_MS))
+        while True:
+            await trio.sleep(_BROKER_INTERVAL_S)
+            try:
+                self._probed = {} if self.loading or self._error else await self._probe(session)
+            except ExplainedError:  # the page then shows only what the log tells
+                self._probed = {}
+
+    async def _probe(self, session: Session) -> Document:
+        image = self.history.ends().steps[-1].state.image
+        registrations = logged_registrations(image)
+        # Each attempt with unsuitable security settings is logged by the broker, so none is repeated.
+        known = {
+            id: probe
+            for id, probe in self._probes.items()
+            if registrations.get(id) == self._registrations[id]
+        }
+        rejecting = {id: probe for id, probe in known.items() if probe.failure and not probe.cannot_connect}
+        reached = {id: Registration(False, [address]) for id, address in serving_addresses(known).items()}
+        # A copied cluster also lists the original's brokers, which do not fetch from it.
+        fetching = {node["id"] for node in self._quorum.get("nodes", ())}
+        ids = {id for id, broker in registrations.items() if id in fetching and not broker.is_fenced}
+        self._probes = rejecting | await probe_brokers(
+            session, registrations | reached, ids - rejecting.keys()
+        )
+        self._registrations = registrations
+        moves = await trio.to_thread.run_sync(
+            lambda: dict(itertools.islice(logged_moves(image), _MAX_MEASURED_MOVES))
+        )
+        measurable = {
+            key: move for key, move in moves.items() if ids.issuperset([move.leader, *move.awaited])
+        }
+        waits = await read_waits(session, measurable, self._probes)
+        return {
+            "brokers": {
+                id: {"state": probe.state, "why": probe.failure.text}
+                for id, probe in self._probes.items()
+                if probe.failure
+            },
+            "waits": {f"{topic}-{index}": attrs.asdict(wait) for (topic, index), wait in waits.items()},
+        }

@@ -7,6 +7,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.partitions import by_topic
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.throttle import configs_request
@@ -15,6 +16,7 @@ from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.log_dirs import (
+    DescribableLogDirTopic,
     DescribeLogDirsRequest,
     DescribeLogDirsResponse,
     DescribeLogDirsResult,
@@ -36,6 +38,8 @@ class Disks:
     """The replicas in each working directory."""
     is_cordoned: bool | None = None
     """Whether all working log directories are cordoned, or None if the broker did not report it."""
+    failed: Collection[str] = ()
+    """The directories that are offline."""
     why_incomplete: str | None = None
     """Why `sizes` may lack replicas."""
 
@@ -45,6 +49,23 @@ async def read_disks(
 ) -> dict[int, Disks]:
     request = DescribeLogDirsRequest(topics=None if with_replicas else ())
     responses = await session.call_each(addresses, lambda _: request)
+    return {broker: _disks(response) for broker, response in responses.items()}
+
+
+async def read_replica_sizes(
+    session: Session, addresses: Mapping[int, Address], partitions: Mapping[int, Collection[TopicPartition]]
+) -> dict[int, Disks]:
+    """Reads the log directories of these brokers, with only the given partitions of each."""
+
+    def request(broker: int) -> DescribeLogDirsRequest:
+        topics = by_topic(partitions[broker]).items()
+        return DescribeLogDirsRequest(
+            topics=tuple(
+                DescribableLogDirTopic(topic=name, partitions=(*indexes,)) for name, indexes in topics
+            )
+        )
+
+    responses = await session.call_each(addresses, request)
     return {broker: _disks(response) for broker, response in responses.items()}
 
 
@@ -95,6 +116,11 @@ def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
             for directory in working
         },
         is_cordoned=bool(working) and all(directory.is_cordoned for directory in working),
+        failed=tuple(
+            log_dir.log_dir
+            for log_dir in response.results
+            if log_dir.error_code is ErrorCode.kafka_storage_error
+        ),
         why_incomplete=_why_incomplete(response.results),
     )
 

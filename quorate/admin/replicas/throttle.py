@@ -37,6 +37,7 @@ from quorate.metadata.configs.codes import AlterOperation, ConfigSource, Resourc
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.configs import (
     DescribeConfigsResourceResult,
+    DescribeConfigsResult,
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResource,
@@ -205,7 +206,7 @@ class Throttle:
         except Refused:
             return True
         return any(
-            lists.get((topic, key), set()) & {_ALL_REPLICAS, f"{partition}:{broker}"}
+            covers(lists.get((topic, key), set()), partition, broker)
             for topic, partition in foreign
             for key in (LEADER_REPLICAS, FOLLOWER_REPLICAS)
         )
@@ -326,7 +327,7 @@ class Throttle:
         check_response(
             f"Could not read the throttle of broker {broker}.", result.error_code, result.error_message
         )
-        return {config.name: config for config in result.configs if config.config_source in _DYNAMIC}
+        return dynamic_rates(result)
 
     async def _set_rates(self, broker: int, values: Mapping[str, str | None]) -> None:
         response = await self._session.client.call_at(
@@ -394,8 +395,7 @@ class Throttle:
                 lists.update({(result.resource_name, key): set() for key in keys})
             for config in result.configs:
                 if config.config_source == ConfigSource.TOPIC:
-                    entries = {entry.strip() for entry in (config.value or "").split(",")}
-                    lists[result.resource_name, config.name] = entries - {""}
+                    lists[result.resource_name, config.name] = list_entries(config)
         return lists
 
     async def _alter_topics(
@@ -429,6 +429,19 @@ class Throttle:
                     f"The change of {what} was accepted, but is not visible yet. Repeat the command."
                 )
             await trio.sleep(_POLL_INTERVAL_S)
+
+
+def dynamic_rates(result: DescribeConfigsResult) -> dict[str, DescribeConfigsResourceResult]:
+    return {config.name: config for config in result.configs if config.config_source in _DYNAMIC}
+
+
+def list_entries(config: DescribeConfigsResourceResult) -> set[str]:
+    return {entry.strip() for entry in (config.value or "").split(",")} - {""}
+
+
+def covers(entries: Collection[str], partition: int, broker: int) -> bool:
+    """Tells whether a list of throttled replicas includes this one."""
+    return _ALL_REPLICAS in entries or f"{partition}:{broker}" in entries
 
 
 def _required_lists(moves: Iterable[Move]) -> _Lists:

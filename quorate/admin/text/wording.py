@@ -3,7 +3,7 @@
 import html
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 
 def plural(count: int, singular: str, many: str | None = None) -> str:
@@ -15,6 +15,12 @@ def first_names(names: Sequence[str], limit: int = 10) -> str:
     """Lists the first names and counts the rest, as in `a, b and 3 more`."""
     omitted = len(names) - limit
     return ", ".join(names[:limit]) + (f" and {omitted:,} more" if omitted > 0 else "")
+
+
+def node_names(noun: str, ids: Iterable[int], limit: int = 7) -> str:
+    """Names the first nodes, as in `broker 1` or `brokers 1, 2`."""
+    names = [str(id) for id in sorted(ids)]
+    return f"{noun}{'' if len(names) == 1 else 's'} {first_names(names, limit)}"
 
 
 def without_html(documentation: str) -> str:

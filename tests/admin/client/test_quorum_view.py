@@ -112,7 +112,7 @@ def test_voters_that_do_not_respond_suggest_no_recovery():
     partition = _partition(_state(1, 10, _NOW), _state(2, 10, _NOW), _state(3, 10, _NOW))
     view = _view(replicas_of(partition, {}, {1: "timed out", 2: "timed out"}), leader=None)
 
-    assert view.remedy == "start the voters that do not respond, or repair the network to them"
+    assert view.remedy.startswith("start controllers 1, 2. ")
 
 
 def test_a_quorum_whose_voters_are_in_sync_is_healthy():
@@ -195,20 +195,19 @@ def test_without_a_leader_a_node_is_only_reachable_or_unreachable():
         (FailureKind.DISCONNECTED, True),
         (FailureKind.NOT_KAFKA, True),
         (FailureKind.RESET, True),
-        (FailureKind.UNREACHABLE, True),
+        (FailureKind.UNREACHABLE, False),
     ],
 )
 def test_a_voter_that_rejects_this_client_gets_the_state_that_the_leader_reports(kind, healthy):
     response = Failure(kind=kind, written=False, text="why")
     partition = _partition(_state(2, 100, _NOW), _state(3, 100, _NOW))
 
-    leader, third = replicas_of(partition, {}, {3: unreachable_reason(response, has_leader=True)})
+    leader, third = replicas_of(partition, {}, {3: unreachable_reason(response, is_seen=False)})
     replica = with_flushes(third, response)
 
     assert (_view([leader, replica]).problems() == []) == healthy
-    assert (unreachable_reason(response, has_leader=False) is None) == (
-        healthy and kind is not FailureKind.UNREACHABLE
-    )
+    assert unreachable_reason(response, is_seen=True) is None
+    assert len(_view([leader, replica]).notes()) == healthy
     assert (replica.state, replica.not_asked, replica.error) == (
         ("in step", "why", None) if healthy else ("unreachable", None, "why")
     )
@@ -241,7 +240,7 @@ def test_without_a_leader_status_names_the_voters_and_the_needed_majority():
         "voter 2 does not respond: refused",
         "voter 3 does not respond: refused",
     ]
-    assert "start the voters" in lost.remedy
+    assert "start controllers 2, 3" in lost.remedy
     assert "2 of 3 voters are reachable, 2 are needed: a leader should be elected soon" in voting.problems()
     assert voting.remedy is None
 
@@ -281,7 +280,11 @@ def _with_processes(*kinds):
             "0 of 3 voters can vote, 2 are needed: no leader can",
             "storage recover",
         ),
-        (("same", "emptied", "down"), "1 of 3 voters can vote, 2 are needed: there is no", "do not respond"),
+        (
+            ("same", "emptied", "down"),
+            "1 of 3 voters can vote, 2 are needed: there is no",
+            "start controller",
+        ),
         (
             ("same", "emptied", "other node"),
             "1 of 3 voters can vote, 2 are needed: there is no",
@@ -442,3 +445,8 @@ def test_a_silent_voter_whose_address_has_a_fetching_controller_of_kafka_is_repl
 
     assert (voter.is_replaced, voter.can_vote) == (is_replaced, not is_replaced)
     assert (voter.kind, observer.kind) == ((None, Kind.KAFKA) if is_replaced else (Kind.KAFKA, None))
+
+
+def test_a_broker_that_knows_no_voters_leads_to_a_controller():
+    broker = Replica(id=None, role="asked", address="h:1", leaderless=True)
+    assert "with a controller's address" in _view([broker], leader=None).remedy

@@ -7,12 +7,14 @@ import attrs
 import pytest
 
 from quorate.admin.client.min_isr import BrokerDefaults, Setting
+from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth, TopicScan
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.commands.cluster import report
-from quorate.admin.commands.cluster.survey import PartitionTotals, Survey
+from quorate.admin.commands.cluster.causes import Diagnosis
+from quorate.admin.commands.cluster.survey import Survey
 from quorate.admin.text.wrapping import wrapped
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource
@@ -24,6 +26,7 @@ from quorate.metadata.protocol.cluster import (
 )
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
 from quorate.network.cluster_client import ClusterView
+from quorate.network.failures import Failure, FailureKind
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import dev_cluster
 
@@ -134,34 +137,70 @@ def test_topics_span_pages_and_a_failed_page_loses_none(ask, run, bootstrap, mon
     assert run("topics", "describe", "--bootstrap", bootstrap).out == table
 
 
+def _probe(state, kind=None, *, fenced=False):
+    return BrokerProbe(fenced, state, failure=kind and Failure(kind=kind, written=False, text="why"))
+
+
+_UP = _probe(NodeState.RESPONDS)
+_DEAD = _probe(NodeState.DOWN, FailureKind.REFUSED, fenced=True)
+_HIDDEN = _probe(NodeState.UNREACHABLE, FailureKind.REFUSED)
+
+
+@pytest.mark.parametrize(
+    ("probes", "failed_disks", "has_leader", "expected"),
+    [
+        ({1: _UP, 2: _DEAD}, {}, True, "Broker 2 is down"),
+        ({1: _UP, 2: _DEAD}, {}, False, "Broker 2 is down"),
+        ({1: _UP, 2: _probe(NodeState.DOWN, FailureKind.TIMED_OUT)}, {}, True, "Broker 2 is not responding"),
+        ({1: _UP, 2: _probe(NodeState.RESPONDS, fenced=True)}, {}, True, "Broker 2 is fenced"),
+        ({1: _UP}, {}, True, "Broker 2 is assigned replicas, but not listed"),
+        ({1: _UP, 2: _UP}, {2: ["/data"]}, True, "A log directory has failed on broker 2"),
+        ({1: _HIDDEN, 2: _UP}, {}, True, "Broker 1 is running, but unreachable"),
+        ({1: _HIDDEN, 2: _HIDDEN}, {}, True, "Broker 2 is running, but not in sync"),
+        ({1: _UP, 2: _UP}, {}, False, "No replica on brokers 1, 2 is eligible"),
+    ],
+)
+def test_a_degraded_partition_is_a_consequence_of_one_cause(probes, failed_disks, has_leader, expected):
+    diagnosis, topic = Diagnosis(probes, failed_disks), TopicHealth(name="t", id=uuid.UUID(int=1))
+    topic.add(Degraded(has_leader, (1, 2), (1,), (), 2, leader=1))
+    diagnosis.add_topic(topic)
+
+    (problem,) = report.problems_of(Survey(diagnosis=diagnosis))
+
+    assert problem.text.startswith(expected)
+    assert "1 partition is below min ISR, in topic t." in problem.details
+
+
 @pytest.mark.parametrize(
     ("survey", "expected"),
     [
-        (Survey(is_fenced={1: False}), []),
-        (Survey(is_fenced={}), ["No broker is registered"]),
-        (Survey(is_fenced={1: False, 2: True}), ["Broker 2 is fenced"]),
-        (
-            Survey(is_fenced={1: False}, totals=PartitionTotals(out_of_sync={1, 2})),
-            ["Broker 2 is assigned replicas, but not listed"],
-        ),
+        (Survey(diagnosis=Diagnosis({1: _UP}, {})), []),
+        (Survey(diagnosis=Diagnosis({}, {})), ["No broker is registered."]),
+        (Survey(diagnosis=Diagnosis({1: _UP, 2: _DEAD}, {})), ["Broker 2 is down."]),
         (
             Survey(zookeeper_mode=ClusterView(cluster_id="c", controller_id=-1, nodes=())),
-            ["No broker is the controller"],
+            ["No broker is the controller."],
         ),
     ],
 )
 def test_a_missing_broker_is_a_problem(survey, expected):
-    assert [problem.text.split(".")[0] for problem in report.problems_of(survey)] == expected
+    assert [problem.text for problem in report.problems_of(survey)] == expected
+
+
+def test_an_unreachable_broker_makes_the_check_incomplete():
+    survey = Survey(diagnosis=Diagnosis({1: _UP, 2: _HIDDEN}, {}))
+    document = report.document(survey, report.problems_of(survey))
+    assert (document["healthy"], document["problems"], len(document["not_checked"])) == (False, [], 1)
 
 
 @pytest.mark.parametrize(
     ("partition", "expected"),
     [
-        (Degraded(False, (1,), (1,), 0, None), "leaderless under_min_isr"),
-        (Degraded(True, (1, 2, 3), (1,), 0, 2), "under_min_isr under_replicated"),
-        (Degraded(True, (1, 2, 3), (1, 2), 0, 2), "under_replicated"),
-        (Degraded(True, (1, 2, 3), (1, 2), 1, 2), ""),
-        (Degraded(True, (1, 2, 3), (1, 2), 1, None), "unknown"),
+        (Degraded(False, (1,), (1,), (), None), "leaderless under_min_isr"),
+        (Degraded(True, (1, 2, 3), (1,), (), 2), "under_min_isr under_replicated"),
+        (Degraded(True, (1, 2, 3), (1, 2), (), 2), "under_replicated"),
+        (Degraded(True, (1, 2, 3), (1, 2), (3,), 2), ""),
+        (Degraded(True, (1, 2, 3), (1, 2), (3,), None), "unknown"),
     ],
 )
 def test_the_conditions_of_a_partition(partition, expected):
@@ -185,31 +224,31 @@ def test_a_controllers_own_default_never_counts(source, leader, expected):
     assert BrokerDefaults({101: 3}, at_controller=True).effective(Setting(2, source), leader) == expected
 
 
-def test_any_damage_fits_one_screen():
-    totals = PartitionTotals()
+def test_the_report_of_large_damage_is_short():
+    diagnosis = Diagnosis(dict.fromkeys(range(1_001), _DEAD), {})
     for number in range(1_000):
         topic = TopicHealth(name=f"{number:0249}", id=uuid.UUID(int=number), partitions=1)
-        topic.add(Degraded(has_leader=False, replicas=(number, number + 1), isr=(), adding=0, min_isr=None))
-        totals.add(topic)
+        topic.add(Degraded(has_leader=False, replicas=(number, number + 1), isr=(), adding=(), min_isr=None))
+        diagnosis.add_topic(topic)
     remarks = ("a voter does not respond",) * 100
     quorum = QuorumView(
         cluster_id="c", leader_id=1, leader_epoch=1, high_watermark=1, replicas=(), remarks=remarks
     )
-    survey = Survey(
-        "c", quorum, None, dict.fromkeys(range(500), True), totals, 1_000, {"partitions": "why " * 100}
-    )
+    survey = Survey("c", quorum, diagnosis=diagnosis, moves=1_000)
 
     screen = wrapped("\n".join(report.lines(survey, report.problems_of(survey))), 80).splitlines()
 
-    assert len(screen) <= 22
+    assert len(screen) <= 32
     assert max(map(len, screen)) <= 80
-    assert all(f"1,000 partitions are {condition}, in 1,000 topics." in screen for condition in Condition)
+    assert all(f"  - 1,000 partitions are {condition}, in 1,000 topics." in screen for condition in Condition)
 
 
 @pytest.mark.parametrize("quorum_problems", [[], ["voter 3 does not respond"]])
 def test_a_broker_problem_does_not_hide_the_warnings_that_may_explain_it(monkeypatch, quorum_problems):
     monkeypatch.setattr(report, "_summaries", lambda survey: {})
-    quorum = SimpleNamespace(warnings=["This quorum is new"], problems=lambda: quorum_problems)
-    survey = Survey(quorum=quorum, is_fenced={})
+    quorum = SimpleNamespace(
+        warnings=["This quorum is new"], problems=lambda: quorum_problems, remedy=None, voter_notes=list
+    )
+    survey = Survey(quorum=quorum, diagnosis=Diagnosis({}, {}))
 
-    assert [*report.lines(survey, report.problems_of(survey))].count("  quorate quorum status") == 1
+    assert "".join(report.lines(survey, report.problems_of(survey))).count("quorate quorum status") == 1

@@ -147,7 +147,24 @@ def test_plans_during_a_stuck_move_have_the_real_replication_factor(run, tmp_pat
         os.kill(next(one["pid"] for one in cluster["brokers"] if one["id"] == 102), signal.SIGTERM)
         wait_until(lambda: ask("brokers list")["brokers"][1]["fenced"], "broker 102 is not fenced")
         execute(102)
-        assert ask("partitions reassign list")["partitions"]
+        ask("topics create --topic idle --replica-assignment 101")
+        assert ask("partitions reassign cancel --topic idle") == {"partitions": []}
+        for selection in ("--topic t", "--all"):
+            would = ask(f"partitions reassign cancel {selection} --dry-run")["would"]
+            assert would == ["cancel the move of t-0, and delete its new copy on broker 102"]
+            (move,) = ask("partitions reassign list")["partitions"]
+            assert (move["stuck"], move["waits_for"].partition(" (")[0]) == (True, "broker 102")
+            ask(f"partitions reassign cancel {selection}")
+            assert ask("partitions reassign list") == {"partitions": []}
+            execute(102)
         generated = ask(f"partitions reassign generate --topics-to-move-json-file {topics} --broker-list 101")
         for assignment in (generated["current"], generated["proposed"], execute(101)["previous"]):
             assert assignment["partitions"][0]["replicas"] == [101]
+
+
+@pytest.mark.parametrize("selection", [(), ("--all", "--topic", "t")])
+def test_cancel_needs_exactly_one_selection(run, selection):
+    assert (
+        "exactly one of"
+        in run("partitions", "reassign", "cancel", *selection, "--bootstrap", "127.0.0.1:1").checked(2).err
+    )

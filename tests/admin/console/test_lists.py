@@ -67,7 +67,7 @@ def test_the_pages_of_partitions_make_one_sorted_list(window, monkeypatch, colum
 def test_a_tile_and_its_list_have_the_partitions_that_cluster_health_counts(window, health, condition):
     expected = []
     for name, partition in all_partitions(window).items():
-        topic, adding = TopicHealth(name="", id=None), len(partition.adding_replicas)
+        topic, adding = TopicHealth(name="", id=None), partition.adding_replicas
         topic.add(Degraded(partition.leader >= 0, partition.replicas, partition.isr, adding, 2))
         expected += [name] * topic.counts.get(condition, 0)
 
@@ -174,3 +174,14 @@ def test_every_dynamic_key_has_a_description(release):
     keys = [key for key in release.topic_keys.values() if not key.hidden]
     keys += [key for key in release.broker_keys.values() if key.scope is not Scope.READ_ONLY]
     assert [key.name for key in keys if not key.sensitive and not config_views.description(key.name)] == []
+
+
+def test_a_moving_partition_names_the_broker_that_it_waits_for():
+    log = Log()
+    log.create("t", 1)
+    log.write(log.change("t", 0, replicas=(101, 9), isr=(101,), leader=101, adding_replicas=(9,)))
+
+    (row,) = partition_list.partitions(Query(log.history().window(), {}))["rows"]
+
+    assert row["wait"]["is_stuck"]
+    assert "broker 9 (not registered)" in row["wait"]["text"]

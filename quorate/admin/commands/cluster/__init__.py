@@ -1,4 +1,4 @@
-"""`quorate cluster`. For its command `health`, `survey` queries the cluster, and `report` words the result."""
+"""`quorate cluster`. For `health`, `survey` queries the cluster, `causes` diagnoses it, and `report` words it."""
 
 from quorate.admin.commands.cluster.group import app
 

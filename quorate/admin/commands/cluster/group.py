@@ -27,9 +27,8 @@ async def cluster_id(session: CommandSession) -> None:
 async def health(session: CommandSession) -> None:
     """Shows whether anything is wrong with the cluster.
 
-    Checks the voters, fenced brokers, and partitions that are leaderless, below min.insync.replicas or
-    under-replicated. Also counts running moves, which are not a problem. Each problem comes with the command that shows
-    its details.
+    Checks the voters, the brokers and their disks, the partitions and the running moves. Each problem is a cause, with
+    its consequences and a remedy. A running broker that this host cannot reach makes the check incomplete.
 
     Exit code 10 if there is a problem, 1 if none was found but a check was incomplete, and 3 if no node responds.
     """
@@ -40,5 +39,5 @@ async def health(session: CommandSession) -> None:
     session.printer.show(report.document(survey, problems), *report.lines(survey, problems))
     if problems:
         raise Unhealthy("The cluster is not healthy.")
-    if survey.unchecked:
+    if not survey.is_complete:
         raise Refused("The cluster's health is unknown, because a check was incomplete.")

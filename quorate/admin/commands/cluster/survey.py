@@ -6,35 +6,44 @@ does not list fenced brokers. In these cases it reads the metadata log from the 
 
 import contextlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
 from quorate.admin.client import min_isr
-from quorate.admin.client.adding_replicas import AddingReplicas, adding_replicas
+from quorate.admin.client.adding_replicas import AddingReplicas
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.impact import denied_topic_warnings, hidden_topic_warnings
+from quorate.admin.client.node_state import (
+    Registration,
+    listed_registrations,
+    logged_registrations,
+    probe_brokers,
+    serving_addresses,
+)
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import InZooKeeperMode, quorum_view
-from quorate.admin.client.results import check_response
 from quorate.admin.client.running_brokers import with_broker_findings
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth, TopicScan
+from quorate.admin.commands.cluster.causes import Diagnosis
 from quorate.admin.errors import Refused
+from quorate.admin.replicas.disks import read_disks
+from quorate.admin.replicas.requests import read_reassignments
+from quorate.admin.replicas.wait_reading import logged_moves, read_moves, read_waits
+from quorate.admin.replicas.waits import Moving, Wait, on_offline_disks
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.isr_conditions import parse_min_isr
-from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
-from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterView, NeedsBroker
 
 if TYPE_CHECKING:
     from quorate.metadata.image.image import MetadataImage
 
-MAX_EXAMPLES: Final = 10
-_MAX_LISTENERS: Final = 5
+_SHOWN_MOVES: Final = 3
 _METADATA_CHECKS: Final = ("brokers", "partitions", "moves")
 _AT_CONTROLLERS: Final = ", which this controller requires; name a broker with --bootstrap"
 _OMITS_FENCED: Final = (
@@ -50,22 +59,13 @@ class PartitionTotals:
     topics: int = 0
     partitions: int = 0
     counts: Counter[Condition] = attrs.Factory(Counter)
-    affected_topics: Counter[Condition] = attrs.Factory(Counter)
-    examples: dict[Condition, list[str]] = attrs.Factory(dict)
-    """The first affected topics."""
-    out_of_sync: set[int] = attrs.Factory(set)
     lacks_min_isr: bool = False
 
     def add(self, topic: TopicHealth) -> None:
         self.topics += 1
         self.partitions += topic.partitions
-        self.out_of_sync |= topic.out_of_sync
         self.lacks_min_isr |= topic.lacks_min_isr
-        for condition, count in topic.counts.items():
-            self.counts[condition] += count
-            self.affected_topics[condition] += 1
-            if self.affected_topics[condition] <= MAX_EXAMPLES:
-                self.examples.setdefault(condition, []).append(topic.name)
+        self.counts.update(topic.counts)
 
 
 @attrs.define
@@ -76,15 +76,20 @@ class Survey:
     quorum: QuorumView | None = None
     zookeeper_mode: ClusterView | None = None
     """A broker's description of the cluster, if it has no quorum."""
-    is_fenced: dict[int, bool] | None = None
-    """The state of each listed broker."""
+    diagnosis: Diagnosis | None = None
     totals: PartitionTotals | None = None
     moves: int | None = None
     unchecked: dict[str, str] = attrs.Factory(dict)
     """The checks that are missing or incomplete, with the reasons."""
+    waits: dict[TopicPartition, Wait] = attrs.Factory(dict)
+    """What the first moves wait for."""
     is_from_log: bool = False
     has_topic_apis: bool = True
     """Whether `quorate topics` works with the same addresses."""
+
+    @property
+    def is_complete(self) -> bool:
+        return not self.unchecked and not (self.diagnosis and self.diagnosis.unreachable)
 
     @property
     def lacks_controller(self) -> bool:
@@ -139,40 +144,72 @@ async def _read_metadata(session: Session, survey: Survey) -> None:
     except NeedsBroker:
         survey.has_topic_apis = False
         with survey.checking(*_METADATA_CHECKS, needs=f"CLUSTER_ACTION{_AT_CONTROLLERS}"):
-            await _read_log(session, survey)
+            await _read_log(session, survey, {})
         return
     if not brokers.has_fenced and not survey.zookeeper_mode:  # ZooKeeper mode has no fencing
         if survey.quorum and any(voter.leads and voter.kind for voter in survey.quorum.voters):
             with contextlib.suppress(ExplainedError):  # the leader is reachable, but may deny the fetch
-                await _read_log(session, survey)
+                await _read_log(session, survey, listed_registrations(brokers))
                 return
         survey.unchecked["brokers"] = _OMITS_FENCED
     await _read_as_client(session, survey, brokers)
 
 
+async def _diagnose_brokers(
+    session: Session, survey: Survey, brokers: Mapping[int, Registration]
+) -> Diagnosis:
+    probes = await probe_brokers(session, brokers, brokers)
+    may_describe = "voters" not in survey.unchecked  # DescribeLogDirs needs the same permission
+    disks = await read_disks(session, serving_addresses(probes) if may_describe else {}, with_replicas=False)
+    failed = {id: log_dirs.failed for id, log_dirs in disks.items() if log_dirs.contents or log_dirs.failed}
+    survey.diagnosis = Diagnosis(probes, failed)
+    return survey.diagnosis
+
+
+async def _explain_moves(
+    session: Session, diagnosis: Diagnosis, moves: Iterable[tuple[TopicPartition, Moving]]
+) -> dict[TopicPartition, Wait]:
+    shown: dict[TopicPartition, Moving] = {}
+    for key, move in moves:
+        diagnosis.add_move(key[0], move)
+        if len(shown) < _SHOWN_MOVES:
+            shown[key] = move
+    return await read_waits(session, shown, diagnosis.probes)
+
+
 async def _read_as_client(session: Session, survey: Survey, brokers: BrokerList) -> None:
-    survey.is_fenced = {id: broker.is_fenced for id, broker in brokers.by_id.items()}
+    diagnosis = await _diagnose_brokers(session, survey, listed_registrations(brokers))
+    totals = PartitionTotals()
     adding: AddingReplicas = {}
+
+    def add(topic: TopicHealth) -> None:
+        totals.add(topic)
+        diagnosis.add_topic(topic)
+
     with survey.checking("moves", needs="DESCRIBE on the cluster"):
-        response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
-        check_response("Could not list the moves.", response.error_code, response.error_message)
-        adding = adding_replicas(response)
-        survey.moves = len(adding)
+        ongoing = await read_reassignments(session)
+        adding = {key: move.adding_replicas for key, move in ongoing.items()}
+        survey.moves = len(ongoing)
+        survey.waits = await _explain_moves(session, diagnosis, (await read_moves(session, ongoing)).items())
     with survey.checking("partitions", needs="DESCRIBE on the topics"):
-        totals = PartitionTotals()
-        await TopicScan(session, brokers, adding).run(totals.add)
+        await TopicScan(session, brokers, adding).run(add)
         survey.totals = totals
         for warning in await hidden_topic_warnings(session) or await denied_topic_warnings(session):
             survey.unchecked["partitions"] = warning
 
 
-async def _read_log(session: Session, survey: Survey) -> None:
+async def _read_log(session: Session, survey: Survey, listed: Mapping[int, Registration]) -> None:
+    """Reads the metadata log. The `listed` brokers are probed at the client's listener, and the others at any."""
     # These imports are slow, and most clusters do not need them.
     from quorate.admin.metadata_logs.live_image import committed_image
     from quorate.metadata.image.patterns import Trait
 
     image = await committed_image(session)
     totals = PartitionTotals()
+    brokers = logged_registrations(image)
+    for id in brokers.keys() & listed.keys():
+        brokers[id] = attrs.evolve(brokers[id], addresses=listed[id].addresses)
+    diagnosis = await _diagnose_brokers(session, survey, brokers)
     defaults = None
     for topic in image.topics:
         health = TopicHealth(name=topic.name, id=topic.id, partitions=topic.partition_count)
@@ -182,31 +219,27 @@ async def _read_log(session: Session, survey: Survey) -> None:
             if len(pattern.isr) < pattern.size
         }.union(topic.indexes_with(Trait.LEADERLESS))
         for part in filter(None, map(topic.partition, degraded)):
-            defaults = defaults or await _defaults_of_registered(session, image)
+            defaults = defaults or min_isr.BrokerDefaults(
+                await min_isr.ask_brokers(session, serving_addresses(diagnosis.probes)), at_controller=True
+            )
             required = defaults.effective(_logged_setting(image, topic.name), part.leader)
             health.add(
-                Degraded(part.leader >= 0, part.replicas, part.isr, len(part.adding_replicas), required)
+                Degraded(
+                    part.leader >= 0,
+                    part.replicas,
+                    part.isr,
+                    part.adding_replicas,
+                    required,
+                    part.leader,
+                    on_offline_disks(image, part),
+                )
             )
         totals.add(health)
+        diagnosis.add_topic(health)
     survey.is_from_log = True
-    survey.is_fenced = {broker.id: broker.fenced for broker in image.cluster.brokers.values()}
+    survey.waits = await _explain_moves(session, diagnosis, logged_moves(image))
     survey.moves = image.topics.table.count(Trait.REASSIGNING)
     survey.totals = totals
-
-
-async def _defaults_of_registered(session: Session, image: "MetadataImage") -> min_isr.BrokerDefaults:
-    """Asks the unfenced brokers. It tries each of their listeners, since the client's settings may fit only one."""
-    running = [broker for broker in image.cluster.brokers.values() if not broker.fenced]
-    by_listener: dict[str, dict[int, Address]] = {}
-    for broker in running:
-        for endpoint in broker.listeners:
-            by_listener.setdefault(endpoint.name, {})[broker.id] = Address(endpoint.host, endpoint.port)
-    values: dict[int, int] = {}
-    for addresses in list(by_listener.values())[:_MAX_LISTENERS]:
-        values |= await min_isr.ask_brokers(
-            session, {id: addresses[id] for id in addresses.keys() - values.keys()}
-        )
-    return min_isr.BrokerDefaults(values, at_controller=True)
 
 
 def _logged_setting(image: "MetadataImage", topic: str) -> min_isr.Setting:

@@ -5,6 +5,7 @@ Options and files are those of kafka-reassign-partitions and kafka-leader-electi
 active controller, since a node that lags would report one as complete that has only begun.
 """
 
+import contextlib
 import enum
 import json
 import pathlib
@@ -17,18 +18,20 @@ from typing import Annotated, Any, Final
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.cli.command_line import corrected
+from quorate.admin.cli.command_line import related
 from quorate.admin.cli.impact import DryRunOption, show_dry_run, show_impact
 from quorate.admin.cli.options import command_group
 from quorate.admin.client import elections, impact
 from quorate.admin.client.guardrails import require_replication_floor
 from quorate.admin.client.partitions import require_topics
 from quorate.admin.client.results import ItemError, check_items, error_document
+from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.commands.partitions.rebalance import rebalance
 from quorate.admin.commands.partitions.recover import recover
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.replicas import requests
+from quorate.admin.replicas.cancellation import cancellation_impact
 from quorate.admin.replicas.checks import grouped_reasons, lag_warnings, partition_names
 from quorate.admin.replicas.leftover_throttles import (
     LeftoverThrottle,
@@ -51,6 +54,8 @@ from quorate.admin.replicas.reading import (
 from quorate.admin.replicas.rejections import predict_rejections
 from quorate.admin.replicas.unlisted import BrokerStatus
 from quorate.admin.replicas.view import Move
+from quorate.admin.replicas.wait_reading import explain_reassignments
+from quorate.admin.replicas.waits import Wait
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import (
     Assignments,
@@ -64,8 +69,9 @@ from quorate.admin.text.partition_files import (
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
-from quorate.network.cluster_client import NoResponse
+from quorate.network.cluster_client import NeedsBroker, NoResponse
 
 app = command_group("Reassign partitions and elect leaders.")
 reassign = command_group("Reassigns partitions to other brokers.")
@@ -365,7 +371,9 @@ async def verify(
     )
     if ongoing.keys().isdisjoint(requested):
         session.printer.warn(
-            _throttle_warnings([throttle for throttle in throttles if throttle not in removed])
+            _throttle_warnings(
+                [throttle for throttle in throttles if throttle not in removed], reassignment_json_file
+            )
         )
     incomplete = sum(document["state"] != "complete" for document in documents)
     if incomplete:
@@ -392,58 +400,99 @@ def _throttle_document(throttle: LeftoverThrottle, removed: Collection[LeftoverT
     }
 
 
-def _throttle_warnings(remaining: Sequence[LeftoverThrottle]) -> list[str]:
+def _throttle_warnings(remaining: Sequence[LeftoverThrottle], plan: pathlib.Path | None) -> list[str]:
     owners = [*dict.fromkeys(throttle.owner for throttle in remaining if throttle.name)]
     warnings = [
         f"all brokers keep a default rate: `quorate configs alter --broker-defaults --delete-config {throttle.key}`"
         for throttle in remaining
         if not throttle.name
     ]
-    if owners:
+    if owners and plan:
+        command = related(
+            "partitions", "reassign", "verify", "--reassignment-json-file", plan, "--remove-throttles"
+        )
         warnings.append(
-            f"a throttle remains on {_shortened(owners)}. Once no partition is moving, "
-            f"`{corrected('--remove-throttles', without=['--remove-throttles'])}` removes it"
+            f"a throttle remains on {_shortened(owners)}. Once no partition is moving, `{command}` removes it"
+        )
+    elif owners:
+        warnings.append(
+            f"a throttle remains on {_shortened(owners)}. To remove it, repeat the command that started the move "
+            "with --cancel, or delete its configs (docs/moving-replicas.md#the-throttle)"
         )
     return warnings
 
 
 @reassign.command("cancel")
 @cluster_command
-async def cancel(session: CommandSession, reassignment_json_file: ReassignmentFile) -> None:
+async def cancel(
+    session: CommandSession,
+    reassignment_json_file: Annotated[
+        pathlib.Path | None,
+        typer.Option("--reassignment-json-file", metavar="FILE", help="JSON file with the partitions."),
+    ] = None,
+    topic: Annotated[
+        list[str] | None,
+        typer.Option("--topic", metavar="NAME", help="Cancel the reassignments of these topics."),
+    ] = None,
+    all_moves: Annotated[bool, typer.Option("--all", help="Cancel all reassignments.")] = False,
+    dry_run: DryRunOption = False,
+) -> None:
     """Cancels reassignments and restores the original replicas."""
-    requested = read_plan(reassignment_json_file).assignments
+    topics = {*parsing.names(topic or [])}
+    if [reassignment_json_file is not None, bool(topics), all_moves].count(True) != 1:
+        raise WrongUsage(
+            "Name the reassignments to cancel.",
+            remedy="give exactly one of --topic, --all and --reassignment-json-file",
+        )
+    planned = read_plan(reassignment_json_file).assignments if reassignment_json_file else {}
     ongoing = await requests.read_reassignments(session)
-    moving = {partition: None for partition in requested if partition in ongoing}
-    errors = await _alter(session, moving) if moving else {}
-    stopped = plural(len(moving) - len(_failed(errors)), "reassignment")
-    session.printer.show({"partitions": _documents(errors)}, f"Cancelled {stopped}.")
-    session.printer.warn(_throttle_warnings(await _throttles(session, {topic for topic, _ in requested})))
-    check_items("cancelled", _failed(errors), len(moving))
+    moving = {key: move for key, move in ongoing.items() if all_moves or key in planned or key[0] in topics}
+    if idle := topics - {name for name, _ in moving}:
+        with contextlib.suppress(NeedsBroker):
+            await require_topics(session, idle)
+    await show_impact(session, partial(cancellation_impact, session, moving), dry_run=dry_run)
+    if dry_run:
+        return
+    outcomes: dict[TopicPartition, tuple[ErrorCode, str | None]] = {}
+    for keys in in_parts(sorted(moving)):
+        outcomes |= await _alter(session, dict.fromkeys(keys))
+    stopped = plural(len(moving) - len(_failed(outcomes)), "reassignment")
+    session.printer.show({"partitions": _documents(outcomes)}, f"Cancelled {stopped}.")
+    throttles = await _throttles(session, topics.union(name for name, _ in (*planned, *moving)))
+    session.printer.warn(_throttle_warnings(throttles, reassignment_json_file))
+    check_items("cancelled", _failed(outcomes), len(moving))
 
 
 @reassign.command("list")
 @cluster_command
 async def list_reassignments(session: CommandSession) -> None:
-    """Lists reassignments in progress."""
-    ongoing = sorted((await requests.read_reassignments(session)).items())
-    documents = [
-        {
-            "topic": topic,
-            "partition": partition,
-            "replicas": list(move.replicas),
-            "adding": list(move.adding_replicas),
-            "removing": list(move.removing_replicas),
+    """Lists reassignments in progress, and what each waits for."""
+    ongoing = await requests.read_reassignments(session)
+    try:
+        waits = await explain_reassignments(session, ongoing) if ongoing else {}
+    except ExplainedError as error:
+        session.printer.warn([f"could not read what the moves wait for: {' '.join(str(error).split())}"])
+        waits = {}
+    documents, rows = [], []
+    for (topic, partition), move in sorted(ongoing.items()):
+        wait = waits.get((topic, partition), Wait(text="unknown"))
+        brokers = {
+            "replicas": [*move.replicas],
+            "adding": [*move.adding_replicas],
+            "removing": [*move.removing_replicas],
         }
-        for (topic, partition), move in ongoing
-    ]
-    rows = [
-        (f"{t}-{p}", _ids(move.replicas), _ids(move.adding_replicas), _ids(move.removing_replicas))
-        for (t, p), move in ongoing
-    ]
+        documents.append({
+            "topic": topic, "partition": partition, **brokers,
+            "waits_for": wait.text, "stuck": wait.is_stuck, "bytes_left": wait.bytes_left, "throttle": wait.throttle,
+        })  # fmt: skip
+        rows.append((f"{topic}-{partition}", *map(_ids, brokers.values()), wait.text))
+    summary = plural(len(rows), "partition") if rows else "No reassignments in progress."
+    if stuck := sum(wait.is_stuck for wait in waits.values()):
+        summary += f", {stuck:,} stuck. For the remedy, run `{related('cluster', 'health')}`."
     session.printer.show(
         {"partitions": documents},
-        Table(("PARTITION", "REPLICAS", "ADDING", "REMOVING"), rows),
-        plural(len(rows), "partition") if rows else "No reassignments in progress.",
+        Table(("PARTITION", "REPLICAS", "ADDING", "REMOVING", "WAITS FOR"), rows),
+        summary,
     )
 
 

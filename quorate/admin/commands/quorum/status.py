@@ -12,7 +12,7 @@ from quorate.admin.cli.command_line import with_target
 from quorate.admin.cli.explain import translate
 from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, Replica
 from quorate.admin.client.quorum_view import check_reachable, quorum_view
-from quorate.admin.client.running_brokers import has_guardrails, with_broker_findings
+from quorate.admin.client.running_brokers import has_guardrails, with_broker_findings, with_broker_notes
 from quorate.admin.errors import TimedOut, Unhealthy
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -26,17 +26,12 @@ from quorate.network import cluster_client
 async def status(session: CommandSession) -> None:
     """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
     view = await with_broker_findings(session, await quorum_view(session))
+    view = await with_broker_notes(session, view)
     if view.leader_id is not None and not view.is_ensemble and await has_guardrails(session):
         from quorate.admin.client.guardrails import with_guardrail_warnings
 
         view = await with_guardrail_warnings(session, view)
     lines: list[str | Table] = [headline(view), _table(view), *map(with_target, view.notes())]
-    not_asked = [str(replica.id) for replica in view.replicas if replica.not_asked]
-    if not_asked:
-        lines.append(
-            f"This client could not query these nodes, so their status is the leader's report: "
-            f"{', '.join(not_asked)}."
-        )
     if view.is_reachable or not session.printer.is_text:
         session.printer.show(view.document(), *lines)
     session.printer.warn(view.warnings)

@@ -20,7 +20,12 @@ const STATE_TONES = { unfenced: "good", active: "good", "shutting down": "warn",
 const WORST_FIRST = { initial: "-health" };
 const CELLS = {
   broker: (broker) => brokerLink(broker),
-  state: (state) => pill(state, STATE_TONES[state] ?? "bad"),
+  state: (state, { probe }) => {
+    const logged = pill(state, STATE_TONES[state] ?? "bad");
+    if (!probe || state === "fenced") return logged;
+    return el("span", { class: "pills", title: probe.why }, logged, pill(probe.state, probe.state === "down" ? "bad" : "warn"));
+  },
+  probe: () => null,
   marks: (marks) => el("span", { class: "pills" }, marks.split(", ").map((mark) => pill(mark, "warn"))),
   permission: (permission) => pill(permission, permission === "DENY" ? "bad" : "good"),
   "set on": (name) => {
@@ -43,6 +48,9 @@ const CELLS = {
 };
 
 const cell = (title, row) => row[title] && CELLS[title] ? CELLS[title](row[title], row) : row[title];
+
+/** Adds why a broker does not respond, which the metadata log cannot tell. */
+const withProbe = (row, { probed }) => ({ ...row, probe: probed?.brokers?.[row.broker] });
 
 function textTable(rows, options) {
   const cells = (row) => Object.fromEntries(Object.keys(row).map((title) => [title, cell(title, row)]));
@@ -85,7 +93,8 @@ export async function overviewView(query, status) {
         isUnderReplicated(data) && minIsrHint()),
       card("Brokers", link({ view: "brokers" }, "All brokers"),
         textTable(data.brokers.map(({ broker, state, leaders, replicas, "out of sync": behind }) =>
-          ({ broker, state, leaders, replicas, "out of sync": behind })), { name: "brokers", whole: true, limit: 8 }))),
+          withProbe({ broker, state, leaders, replicas, "out of sync": behind }, status)),
+        { name: "brokers", whole: true, limit: 8 }))),
     card("Latest changes", link({ view: "history" }, "Whole history"), stepList(data.steps)),
   ];
 }
@@ -114,7 +123,9 @@ export async function tableView(query, status) {
   return card(plural(page.total, ROW_NOUNS[query.view]),
     [query.view === "brokers" && chips("state", [["", "all"], ["fenced", "fenced"]]),
       isConfigs && status.canChange && actionButton("brokerConfig")],
-    rows.length ? textTable(rows) : empty(query.q ? "Nothing matches the search." : "There are none at this offset."),
+    rows.length
+      ? textTable(rows.map((row) => withProbe(row, status)))
+      : empty(query.q ? "Nothing matches the search." : "There are none at this offset."),
     pager(page),
     isConfigs && hint("A topic's value overrides a broker's, which overrides that of all brokers. ", STATIC_CONFIGS));
 }
@@ -135,7 +146,7 @@ export async function guardrailsView(query, status) {
   ];
 }
 
-export async function topicView(query, { canChange }) {
+export async function topicView(query, { canChange, probed }) {
   const data = await get("topic", query);
   const topic = data.name;
   const changes = card("Latest changes",
@@ -151,7 +162,7 @@ export async function topicView(query, { canChange }) {
       canChange && ["alter", "config", "delete"].map((name) => actionButton(name, { topic }))),
     data.onsets.map(onsetCard),
     card("Partitions", null,
-      table(data.rows.map((row) => ({ ...partitionRow(row, canChange), topic: null })), WORST_FIRST), pager(data.page),
+      table(data.rows.map((row) => ({ ...partitionRow(row, canChange, probed), topic: null })), WORST_FIRST), pager(data.page),
       isUnderReplicated(data) && minIsrHint()),
     configsCard(data.configs, query.defaults, canChange && ((config) => actionButton("config", { topic, ...config }, "Edit")),
       ["A ", link({ view: "configs", q: "broker" }, "single broker"), " may have other defaults. "]),
@@ -161,13 +172,13 @@ export async function topicView(query, { canChange }) {
   ];
 }
 
-export async function partitionsView(query, { canChange }) {
+export async function partitionsView(query, { canChange, probed }) {
   const { rows, page } = await get("partitions", query);
   const roles = [["", "any role"], ["leader", "leader"], ["follower", "follower"], ["out_of_sync", "out of sync"]];
   return card(plural(page.total, "partition"),
     [query.broker && chips("role", roles),
       chips("health", [["", "any health"], ...CONDITIONS.map(([label, , health]) => [health, label])])],
-    rows.length ? table(rows.map((row) => partitionRow(row, canChange)), WORST_FIRST) : empty("No partition matches."),
+    rows.length ? table(rows.map((row) => partitionRow(row, canChange, probed)), WORST_FIRST) : empty("No partition matches."),
     pager(page),
     (query.health === "below_min_isr" || rows.some(isUnderReplicated)) && minIsrHint());
 }
@@ -186,7 +197,7 @@ export async function brokerView(query, status) {
     el("div", { class: "two" },
       el("section", { class: "card", id: "facts" }, el("dl", {},
         ["state", "rack", "listeners", "epoch", "online directories", "cordoned directories"]
-          .map((title) => fact(title, cell(title, facts))),
+          .map((title) => fact(title, cell(title, withProbe(facts, status)))),
         fact("marks", marks.length
           ? marks.map(({ name, effect }) =>
             el("div", {}, link({ view: "guardrails", q: name }, pill(name, "warn")), " ", effect))
@@ -213,7 +224,7 @@ function onsetCard({ tone, step }) {
     step && stepItem(step));
 }
 
-function partitionRow(row, canChange) {
+function partitionRow({ wait: logged, ...row }, canChange, probed) {
   const { topic, partition, leader, replicas } = row;
   const inSync = row.ISR.split(", ");
   const replica = (broker) => el("a", {
@@ -221,12 +232,14 @@ function partitionRow(row, canChange) {
     title: inSync.includes(broker) ? "in sync" : "out of sync",
     href: address({ view: "broker", broker }),
   }, broker);
+  const wait = logged && !logged.is_stuck && probed?.waits?.[`${topic}-${partition}`] || logged;
   const actions = ["elect", row.adding || row.removing ? "cancel" : "reassign"];
   return {
     ...row,
     topic: topicLink(topic),
     leader: leader === "none" ? leader : brokerLink(leader),
-    health: healthPills(row.health, false),
+    health: [healthPills(row.health, false),
+      wait && el("div", { class: "hint about" }, wait.is_stuck && [pill("stuck", "bad"), " "], `waits for ${wait.text}`)],
     replicas: replicas.split(", ").map(replica),
     actions: canChange && actions.map((name) => actionButton(name, { topic, partition, replicas })),
   };

@@ -73,7 +73,8 @@ function painter(id, draw) {
 const drawContent = painter("content", async (query) => {
   if (status.loading && query.view !== "quorum") return status.error ? null : progressCard();
   if (status.end.offset < 0 && query.view !== "quorum") return empty("No record was read from this log.");
-  return currentView().draw(query, { ...status, canChange: status.allow_changes && !query.at });
+  const probed = query.at ? null : status.probed;
+  return currentView().draw(query, { ...status, probed, canChange: status.allow_changes && !query.at });
 });
 
 const drawTimeline = painter("timeline", async ({ source, at, topic }) => {
@@ -219,7 +220,8 @@ async function follow() {
       continue;
     }
     drawStatus();
-    const hasNews = !route().at && (drawn?.last_change !== status.last_change || currentView().showsQuorum);
+    const hasChanged = ["last_change", "probed"].some((key) => JSON.stringify(drawn?.[key]) !== JSON.stringify(status[key]));
+    const hasNews = !route().at && (hasChanged || currentView().showsQuorum);
     const isCopying = !getSelection().isCollapsed && byId("content").contains(getSelection().anchorNode);
     if (isCopying) update("mode", pill("paused while text is selected", "warn"));
     if (!drawn || drawn.loading || (hasNews && !isCopying)) {

@@ -42,6 +42,7 @@ function liveNodes({ leader_id, leader_epoch, high_watermark, nodes }, words) {
       "caught up": durationCell(node.last_caught_up_ms_ago, " ago"),
       "median flush": durationCell(node.flush_median_ms),
       address: node.address && code(node.address),
+      note: node.not_asked && el("span", { class: "hint", title: node.not_asked }, "unreachable from this host"),
     })), { whole: true }));
 }
 

@@ -1,0 +1,166 @@
+"""Decides whether a node responds, runs but is unreachable from this host, or is down.
+
+A failed connection alone does not tell, because a firewall or an advertised address may be the cause. Nor does the
+leader's report, which shows a killed node as in sync for seconds. So a node that does not respond is down, unless the
+quorum's leader hears from it after the failure. Voters and brokers both fetch from the leader.
+"""
+
+import contextlib
+import enum
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+import attrs
+import trio
+
+from quorate.admin.client.brokers import BrokerList
+from quorate.admin.client.partitions import NO_TOPICS
+from quorate.admin.client.quorum_health import LAGGING_MS
+from quorate.admin.client.session import Session, call_nodes
+from quorate.library.cluster.leader_search import ask_leader
+from quorate.library.cluster.node_client import ACCEPTED_CONNECTION
+from quorate.metadata.explained import ExplainedError
+from quorate.network.addresses import Address
+from quorate.network.failures import Failure, FailureKind
+
+if TYPE_CHECKING:
+    from quorate.metadata.image.image import MetadataImage
+
+_POLL_S: Final = 0.2
+_WATCH_MS: Final = 3_000
+_FETCHES: Final = 2
+"""One new fetch time proves nothing: a leader may complete a parked fetch after its sender has died."""
+_MAX_LISTENERS: Final = 5
+
+
+class NodeState(enum.StrEnum):
+    """What this host knows of a node's process."""
+
+    RESPONDS = "responds"
+    UNREACHABLE = "unreachable from this host"
+    DOWN = "down"
+
+
+def node_state(response: object, *, is_seen: bool) -> NodeState:
+    """Judges a node by the result of a direct request. `is_seen` tells whether the cluster has heard from it since."""
+    if not isinstance(response, Failure):
+        return NodeState.RESPONDS
+    return NodeState.UNREACHABLE if is_seen or response.kind in ACCEPTED_CONNECTION else NodeState.DOWN
+
+
+async def seen_by_leader(
+    session: Session, responses: Mapping[int, object], *, only_voters: bool = False
+) -> set[int] | None:
+    """Returns the nodes that seem down by these responses, but still lead or fetch. None means that no leader tells."""
+    pending = {
+        id for id, response in responses.items() if node_state(response, is_seen=False) is NodeState.DOWN
+    }
+    seen: set[int] = set()
+    fetches: defaultdict[int, set[int]] = defaultdict(set)
+    starts_ms: dict[int, int] = {}  # by epoch, because each leader has its own clock
+    limit_ms = min(_WATCH_MS, session.timeout_ms)
+    deadline = trio.current_time() + limit_ms / 1000
+    with contextlib.suppress(ExplainedError):
+        while pending and trio.current_time() < deadline:
+            await trio.sleep(_POLL_S if starts_ms else 0)
+            _, report = await ask_leader(session, limit_ms)
+            replicas = [*report.current_voters, *(() if only_voters else report.observers)]
+            now_ms = max((replica.last_caught_up_timestamp for replica in replicas), default=0)
+            start_ms = starts_ms.setdefault(report.leader_epoch, now_ms)
+            for replica in replicas:
+                if replica.last_fetch_timestamp > start_ms:
+                    fetches[replica.replica_id].add(replica.last_fetch_timestamp)
+            seen |= {id for id in pending if id == report.leader_id or len(fetches[id]) >= _FETCHES}
+            recent = {
+                replica.replica_id
+                for replica in replicas
+                if now_ms - replica.last_fetch_timestamp <= LAGGING_MS
+            }
+            pending &= recent - seen
+    return seen if starts_ms else None
+
+
+@attrs.frozen
+class Registration:
+    """Whether a broker is fenced, and its addresses. The client's settings may fit only one of them."""
+
+    is_fenced: bool
+    addresses: Sequence[Address]
+
+
+def listed_registrations(brokers: BrokerList) -> dict[int, Registration]:
+    return {
+        id: Registration(broker.is_fenced, [Address(broker.host, broker.port)])
+        for id, broker in brokers.by_id.items()
+    }
+
+
+def logged_registrations(image: "MetadataImage") -> dict[int, Registration]:
+    return {
+        broker.id: Registration(
+            broker.fenced, [Address(listener.host, listener.port) for listener in broker.listeners]
+        )
+        for broker in image.cluster.brokers.values()
+    }
+
+
+@attrs.frozen
+class BrokerProbe:
+    """The state of a registered broker, with the address at which it responds, or else the failure."""
+
+    is_fenced: bool
+    state: NodeState
+    address: Address | None = None
+    failure: Failure | None = None
+
+    @property
+    def cannot_connect(self) -> bool:
+        """Whether it failed for another reason than the client's security settings."""
+        return self.failure is not None and self.failure.kind not in ACCEPTED_CONNECTION
+
+
+def serving_addresses(probes: Mapping[int, BrokerProbe]) -> dict[int, Address]:
+    """Returns the unfenced brokers that respond. Requests to others would only wait for a timeout."""
+    return {id: probe.address for id, probe in probes.items() if probe.address and not probe.is_fenced}
+
+
+async def probe_brokers(
+    session: Session, brokers: Mapping[int, Registration], ids: Collection[int]
+) -> dict[int, BrokerProbe]:
+    """Returns the state of each of these brokers that is registered. Without a leader's report, fencing decides."""
+    taken = {address for broker in brokers.values() if not broker.is_fenced for address in broker.addresses}
+    brokers = {id: brokers[id] for id in sorted(brokers.keys() & ids)}
+    cluster_id = await session.cluster_id() if brokers else None
+    reached: dict[int, Address] = {}
+    failures: dict[int, Failure] = {}
+    for index in range(_MAX_LISTENERS):
+        requests = {
+            id: (broker.addresses[index], NO_TOPICS)
+            for id, broker in brokers.items()
+            if id not in reached and index < len(broker.addresses)
+        }
+        for id, response in (await call_nodes(requests, session.request_options)).items():
+            address = brokers[id].addresses[index]
+            if isinstance(response, Failure):
+                failures.setdefault(id, response)
+            elif cluster_id not in (None, response.cluster_id) or (
+                brokers[id].is_fenced and address in taken
+            ):
+                text = f"another node responds at {address}"
+                failures[id] = Failure(kind=FailureKind.WRONG_REPLICA, written=True, text=text)
+            else:
+                reached[id] = address
+                failures.pop(id, None)
+    seen = await seen_by_leader(session, failures)
+    if seen is None:
+        seen = {id for id, broker in brokers.items() if not broker.is_fenced}
+    return {
+        id: BrokerProbe(
+            broker.is_fenced,
+            node_state(failures.get(id), is_seen=id in seen),
+            reached.get(id),
+            failures.get(id),
+        )
+        for id, broker in brokers.items()
+    }
