@@ -91,8 +91,10 @@ class ZooKeeperBrokerConfig(BrokerConfig):
             values = SecurityValues(
                 texts,
                 lambda key, why: reader.problem(key, why, hide="jaas" in key),
+                warn=reader.warn,
                 jaas_file=jaas_file.read_entry,
             )
+            values.follows_kafka = reader.follows_kafka
             fields["between_brokers"] = broker_client_settings(values, *protocol)
         hosts = reader.values.get(zookeeper.CONNECT, "")
         texts = {key: text.value.strip() for key, text in reader.raw.texts.items()}

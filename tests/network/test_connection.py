@@ -15,6 +15,7 @@ from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, Unregiste
 from quorate.metadata.protocol.cluster import ApiVersion, ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.features import UpdateFeaturesRequest
 from quorate.metadata.protocol.raft import RemoveRaftVoterRequest
+from quorate.metadata.protocol.sasl import SaslAuthenticateRequest
 from quorate.metadata.protocol.table import (
     API_VERSIONS,
     decode_request,
@@ -30,6 +31,7 @@ from quorate.network.connection import (
     Connection,
     Failure,
     FailureKind,
+    SecuredStream,
     connect,
     negotiate,
 )
@@ -548,3 +550,44 @@ async def test_partly_written_request_is_completed(autojump_clock: trio.testing.
         assert sent[0]
         assert bodies[0] == long_request(30_000)
         assert bodies[-1] == unregister(1)
+
+
+class Authenticated:
+    """A SASL session that is due for reauthentication at once."""
+
+    async def handshake(self, stream: Any, _buffer: Any, _address: Address) -> SecuredStream:
+        return SecuredStream(stream, renew_after_ms=1, is_authenticated=True)
+
+    async def renew(self, call: Any, _address: Address) -> int:
+        await call(SaslAuthenticateRequest(auth_bytes=b""))
+        return 0
+
+
+async def respond_without_body(peer: Peer) -> None:
+    request = await peer.request()
+    await peer.stream.send_all((4).to_bytes(4) + request.correlation_id.to_bytes(4))
+
+
+async def test_malformed_api_versions_after_sasl_is_an_authentication_failure() -> None:
+    peer = Peer()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(respond_without_body, peer)
+        with pytest.raises(ConnectFailed, match="authentication to"):
+            await negotiate(peer.ours, ADDRESS, security=Authenticated())
+
+
+async def test_malformed_response_in_reauthentication_is_an_authentication_failure() -> None:
+    peer = Peer()
+
+    async def serve() -> None:
+        request = await peer.request()
+        offer = ApiVersionsResponse(api_keys=offered({UNREGISTER, SaslAuthenticateRequest.api_key}))
+        await peer.respond(API_VERSIONS, request.api_version, request.correlation_id, offer)
+        await respond_without_body(peer)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(serve)
+        connection = await negotiate(peer.ours, ADDRESS, security=Authenticated())
+        await connection.run()
+    with pytest.raises(CallFailed, match="authentication to"):
+        await connection.call(unregister(1), 1000)

@@ -22,7 +22,9 @@ def plain_entry(user):
 
 
 def keystore(kind, keys):
-    """Returns a JKS or PKCS12 store with these certificates and their keys, by alias."""
+    """Returns a JKS, PKCS12 or PEM store with these certificates and their keys, by alias."""
+    if kind == "PEM":
+        return "".join(issued.keystore() for issued in keys.values()).encode()
     if kind == "JKS":
         return jks({alias: issued.keystore() for alias, issued in keys.items()})
     return store(

@@ -42,13 +42,13 @@ class Issued:
 
 
 def issue(
-    name, issuer=None, *, days=(-2, 100), ca=False, host="127.0.0.1", purposes=None, signs=True
+    name, issuer=None, *, days=(-2, 100), ca=False, host="127.0.0.1", purposes=None, signs=True, key=None
 ) -> Issued:
     """`name`: a common name, or a subject. `issuer` None: self-signed. `days`: the validity, from now.
 
     `host`: an address, or a list of alternative names.
     """
-    key = ec.generate_private_key(ec.SECP256R1())
+    key = key or ec.generate_private_key(ec.SECP256R1())
     subject = name if isinstance(name, x509.Name) else x509.Name.from_rfc4514_string(f"CN={name}")
     hosts = [x509.IPAddress(ipaddress.ip_address(host))] if isinstance(host, str) else host
     signer = key if issuer is None else issuer.private_key

@@ -114,8 +114,6 @@ def create(name: str, raw: RawSettings, warn: Warn, *, replace: bool) -> Profile
     )
     _reject_misplaced_secrets(raw)
     settings = client_settings_from(raw, warn)
-    if saved.problems:
-        raise InvalidSettings(saved.problems)
     if settings.servers is None:
         raise WrongUsage("A profile needs an address.", remedy="add --bootstrap HOST:PORT")
     settings.client_security(warn)  # reads the certificates
@@ -140,9 +138,5 @@ def _reject_misplaced_secrets(raw: RawSettings) -> None:
 
 def _examine(raw: RawSettings) -> Examined:
     reader, security = examine(raw, [])
-    for key, entry in reader.login_entries.items():
-        if entry.module == jaas.KERBEROS and not (entry.is_on("useTicketCache") or entry.uses_keytab):
-            why = "Kafka has no credentials with this entry. Add useTicketCache=true, or a keytab and its principal."
-            reader.problem(key, why, hide=True)
     servers = next(filter(None, map(reader.values.get, ADDRESS_KEYS)), ())
     return Examined(reader, servers, security.sasl, {"": security.tls})

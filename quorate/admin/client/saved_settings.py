@@ -17,6 +17,7 @@ from quorate.network.security import jaas
 from quorate.network.security.login_entries import IMPLEMENTED, JAAS_KEY
 from quorate.network.security.oauth_settings import TOKEN_URL
 from quorate.network.security.settings import KERBEROS_SERVICE, KEY_ALIAS, SaslClientSettings, TlsSettings
+from quorate.network.security.values import OtherIdentity
 from quorate.server.config import jaas_file, providers
 from quorate.server.config.settings import RawSettings, Reader, SettingProblem, Text
 
@@ -57,7 +58,7 @@ def for_saving(source: RawSettings, examine: Callable[[RawSettings], Examined], 
     """Makes paths absolute, records the environment's JAAS file and Kafka's choices, and leaves out unused keys."""
 
     def absolute(key: str, path: str) -> str:
-        resolved = providers.available_value(source, key, path, os.environ) or ""
+        resolved = providers.available_value(source, key, path, os.environ) or path
         return (
             path if _NOT_RELATIVE.match(resolved) or resolved[0] == "$" else os.path.join(os.getcwd(), path)
         )
@@ -86,6 +87,8 @@ def for_saving(source: RawSettings, examine: Callable[[RawSettings], Examined], 
         for key in ignored
         if key not in dropped
     ]
+    warnings += [str(note) for note in reader.warnings if isinstance(note.why, OtherIdentity)]
+    warnings += dict.fromkeys(_variable_warnings(reader))
     added = dict(
         [*_kafka_keys(examined, warnings), *_kafka_realm(examined), *_entries(reader, absolute, warnings)]
     )
@@ -151,6 +154,20 @@ def _entries(
             warnings.append(
                 f"the JAAS entry for {key} is not copied, and has a relative path or a ${{NAME}} from KAFKA_OPTS. "
                 "Write those values out in full, or another shell may use other credentials"
+            )
+
+
+def _variable_warnings(reader: Reader) -> Iterator[str]:
+    """Names the Kerberos variables that select an identity here. A cache is not saved: it may end with this session."""
+    for entry in reader.login_entries.values():
+        if entry.module != jaas.KERBEROS:
+            continue
+        if (path := os.environ.get("KRB5_CONFIG")) not in (None, "/etc/krb5.conf"):
+            yield f"KRB5_CONFIG={path} is not saved. Set it wherever these settings are used"
+        if "KRB5CCNAME" in os.environ and not (entry.principal or "ticketCache" in entry.options):
+            yield (
+                "KRB5CCNAME is not saved, so another shell may act as another user. "
+                "Add principal or ticketCache to the JAAS entry"
             )
 
 

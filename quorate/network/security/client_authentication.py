@@ -69,6 +69,8 @@ class Account:
     advice: AuthenticationAdvice
     on_rejected: Callable[[], None] | None = None
     """Called when a server has rejected the credentials. It must not block."""
+    fall_back: Callable[[ClientMechanism], bool] = lambda _rejected: False
+    """Gets a rejected exchange, and returns whether the next one will differ, so that the caller connects again."""
     quotable: Callable[[str], str] = str
     """Returns the part of a server's error message that may be shown."""
 
@@ -193,7 +195,8 @@ async def _authenticate(account: Account, send_request: _SendRequest, address: A
             if account.on_rejected is not None:
                 account.on_rejected()
             why = account.quotable(response.error_message or "") or response.error_code.name.upper()
-            raise AuthenticationFailed(
+            is_retried = account.fall_back(mechanism)
+            raise (Disconnected if is_retried else AuthenticationFailed)(
                 f"{address} rejected the user {account.user}", why=why, remedy=account.advice.rejected
             )
         lifetime_ms = response.session_lifetime_ms

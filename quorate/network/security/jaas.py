@@ -179,7 +179,7 @@ def kafka_entry(text: str, names: Sequence[str], module: str, properties: Proper
     chosen = _file_entry(name, module, own[0][2:], properties)
     for tokens in entries if module in MODULES else ():
         with contextlib.suppress(ValueError):
-            other = LoginEntry(tokens[0][0], _options(tokens[2:]))
+            other = _file_entry(name, tokens[0][0], tokens[2:], properties)
             if other.module in MODULES and other.username not in (None, chosen.username):
                 return attrs.evolve(
                     chosen, other_user="a delegation token" if other.by_token else other.username

@@ -26,6 +26,7 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Endpoint
 from quorate.network import addresses
 from quorate.network.addresses import SecurityProtocol
+from quorate.network.security.jaas import KERBEROS, LoginEntry
 from quorate.network.security.settings import USED as SECURITY_KEYS
 from quorate.network.security.settings import (
     ClientSettings,
@@ -283,11 +284,14 @@ def security_settings(reader: Reader) -> tuple[Mapping[str, ListenerSettings], C
             controller_client_settings(values, names[0], protocols[names[0]]) if names else ClientSettings(),
         )
 
-    def names_keytabs(values: SecurityValues) -> bool:
+    def has_keys(values: SecurityValues) -> bool:
         servers = [listener.sasl for listener in read(values)[0].values()]
-        return all(sasl.kerberos.keytab for sasl in servers if sasl and sasl.kerberos)
+        names_keytabs = all(sasl.kerberos.keytab for sasl in servers if sasl and sasl.kerberos)
+        leftovers = [entry for key, entry in values.entries.items() if key not in texts and not entry.section]
+        return names_keytabs and not any(map(_lacks_key, leftovers))
 
-    security_values.follow_kafka_if_invalid(names_keytabs)
+    security_values.follow_kafka_if_invalid(has_keys)
+    reader.follows_kafka = security_values.follows_kafka
     by_listener, client = read(security_values)
     if protocols and "listeners" in reader.values:
         _warn_of_unused_security_keys(reader, {protocols[name] for name in (*listeners, *names)})
@@ -296,6 +300,19 @@ def security_settings(reader: Reader) -> tuple[Mapping[str, ListenerSettings], C
     ):
         reader.warn("sasl.jaas.config", why)
     return by_listener, client
+
+
+def _lacks_key(entry: LoginEntry) -> bool:
+    """Tells whether an entry names a keytab that has no key of its principal. It does not ask the KDC."""
+    if entry.module != KERBEROS or entry.keytab is None:
+        return False
+    from quorate.network.security.kerberos import library, sasl  # Other nodes need no Kerberos.
+
+    try:
+        library.ClientKey(keytab=entry.keytab, principal=entry.principal).check()
+    except sasl.KerberosError:
+        return True
+    return False
 
 
 def _warn_of_unused_security_keys(reader: Reader, in_use: Collection[SecurityProtocol]) -> None:

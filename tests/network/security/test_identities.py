@@ -16,6 +16,7 @@ from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
 from quorate.network.security.settings import KEY_ALIAS
 from quorate.network.security.tls import TlsConfigError, read_stores
 from quorate.server.config.settings import InvalidSettings, RawSettings
+from quorate.zookeeper_mode.node import zookeeper_node
 from tests.rigs.identities import keystore, node_keys, plain_entry
 from tests.rigs.pki import issue
 
@@ -165,10 +166,18 @@ def test_profile_gets_absolute_paths_from_any_notation(tmp_path, monkeypatch):
     assert saved(OAUTH).raw.texts[TOKEN_URL].value == (folder / "token").as_uri().replace("//", "")
 
 
-@pytest.mark.parametrize("options", ["", "ticketCache=a"])
-def test_profile_needs_an_entry_with_which_kafka_has_tickets(options):
+def test_profile_rejects_a_ticket_cache_that_is_not_enabled():
     with pytest.raises(InvalidSettings, match="useTicketCache=true"):
-        saved(GSSAPI | {JAAS: f"{KERBEROS} required {options};"})
+        saved(GSSAPI | {JAAS: f"{KERBEROS} required ticketCache=a;"})
+
+
+@pytest.mark.parametrize("warning", ["Kafka would have no credentials", "KRB5CCNAME", "KRB5_CONFIG"])
+def test_profile_for_the_tickets_of_kinit_is_saved_with_warnings(warning, monkeypatch):
+    monkeypatch.setenv("KRB5CCNAME", "cache")
+    monkeypatch.setenv("KRB5_CONFIG", "krb5.conf")
+    warnings = []
+    saved(GSSAPI | {JAAS: f"{KERBEROS} required;"}, warnings.extend)
+    assert warning in str(warnings)
 
 
 @pytest.mark.parametrize(("keys", "warning"), [(CLIENT, "KAFKA_OPTS"), (OAUTH, "working directory")])
@@ -180,9 +189,57 @@ def test_released_profile_that_depends_on_the_shell_gets_a_warning(keys, warning
     assert warning in str(warnings)
 
 
-@pytest.mark.parametrize("keytab", ["", "keyTab=removed"])
+@pytest.mark.parametrize("keytab", ["", "keyTab=removed", "keyTab=jaas"])
 def test_leftover_key_without_its_keytab_gives_way_to_the_jaas_file(keytab):
     jaas_file(f"{KERBEROS} required useKeyTab=true keyTab=a serviceName=kafka principal=current;")
     leftover = f"{KERBEROS} required useKeyTab=true {keytab} serviceName=kafka principal=retired;"
     config = ControllerConfig.of(node_keys("SASL_PLAINTEXT") | {JAAS: leftover})
     assert config.controller_security.sasl.login.principal == "current"
+
+
+def test_user_from_a_system_property_is_not_taken_for_a_second_user():
+    jaas_file(f'{PLAIN} required username="${{who}}" password=hush;')
+    warnings = []
+    client_settings_from(RawSettings.of(CLIENT), warnings.extend)
+    assert warnings == []
+
+
+def test_written_file_reports_a_difference_that_remains():
+    jaas_file(f"{plain_entry('ann')} {SCRAM} required username=bob;")
+    assert "beside that of bob" in str(converted(NODE).warnings)
+
+
+def test_path_becomes_absolute_although_its_placeholder_has_no_value_here(tmp_path):
+    provider = {"config.providers": "env", "config.providers.env.class": "EnvVarConfigProvider"}
+    converted(node_keys("SSL") | provider | {"ssl.keystore.location": "keys/${env:NOT_SET}"})
+    assert f"{tmp_path}/keys/${{env:NOT_SET}}" in WRITTEN.read_text()
+
+
+def test_mechanism_with_a_listeners_prefix_gets_a_warning_and_is_not_saved():
+    key = "sasl.mechanism.controller.protocol"
+    written = converted(NODE | {key: "GSSAPI", f"listener.name.c.{key}": "PLAIN"})
+    assert "with PLAIN, but Kafka would ignore this key and use GSSAPI" in differences(SOURCE)[0]
+    assert f"listener.name.c.{key}" in written.dropped
+
+
+def test_pem_keystore_with_several_keys_gets_a_warning():
+    pathlib.Path("keys").write_text(issue("admin").keystore() + issue("reader").keystore())
+    converted(node_keys("SSL") | {"ssl.keystore.location": "keys", "ssl.keystore.type": "PEM"})
+    assert "several keys. Quorate presents the first" in differences(SOURCE)[0]
+
+
+def test_broker_in_zookeeper_mode_connects_with_the_entry_of_its_listener():
+    jaas_file(f"{plain_entry('current')} {SCRAM} required username=bob;")
+    keys = {
+        "broker.id": "1",
+        "log.dirs": "log",
+        "zookeeper.connect": "127.0.0.1:1",
+        "listeners": "SASL_PLAINTEXT://127.0.0.1:9092",
+        "inter.broker.listener.name": "SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        JAAS: f"{PLAIN} required username=tool password=hush;",
+    }
+    node, warnings = zookeeper_node(RawSettings.of(keys))
+    assert node.broker.between_brokers.sasl.login.username == "current"
+    assert "Kafka would send either user" in str(warnings)

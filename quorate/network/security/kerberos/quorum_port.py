@@ -19,7 +19,7 @@ from quorate.network.security.client_authentication import Account, Authenticati
 from quorate.network.security.kerberos import sasl, selection
 from quorate.network.security.kerberos.library import ClientKey
 from quorate.network.security.kerberos_names import KafkaNames, NameMapping
-from quorate.network.security.sasl_mechanisms import Identity, SaslAuthenticationError
+from quorate.network.security.sasl_mechanisms import ClientMechanism, Identity, SaslAuthenticationError
 from quorate.network.security.settings import SaslClientSettings
 from quorate.network.workers import run_blocking
 
@@ -80,6 +80,8 @@ class _KerberosClient:
     def __init__(self, key: ClientKey, host: str, patience_s: float) -> None:
         self._gssapi = sasl.GssapiClient(key.new_context(host, patience_s))
         self._ticket = self._gssapi.ticket()
+        self.other_name: str | None = None
+        """The server's name in its other realm, if that has not been tried."""
 
     def first(self) -> bytes:
         return self._ticket
@@ -93,17 +95,39 @@ class _KerberosClient:
             raise SaslAuthenticationError(str(error)) from None
 
 
-def _in_any_realm(
-    key: ClientKey, patience_s: float, warn: Callable[[str], object] | None, host: str
-) -> _KerberosClient:
-    names = selection.in_realms(key.server_principal, host) if warn else [host]
-    if warn and len(names) > 1:
-        with contextlib.suppress(sasl.KerberosError):
-            client = _KerberosClient(key, host, patience_s)
-            for warning in selection.realm_warnings(key.server_principal, host):
-                warn(warning)
-            return client
-    return _KerberosClient(key, names[-1], patience_s)
+class _Realms:
+    """Finds the realm of each server. The default realm is tried first; with `warn`, that of [domain_realm] is next."""
+
+    def __init__(self, key: ClientKey, patience_s: float, warn: Callable[[str], object] | None) -> None:
+        self._key = key
+        self._patience_s = patience_s
+        self._warn = None if warn is None else lru_cache(warn)
+        self._preferred: dict[str, str] = {}
+        """The name to try first, by host. Asking for a missing principal would make each connection need the KDC."""
+
+    def client(self, host: str) -> _KerberosClient:
+        names = selection.in_realms(self._key.server_principal, host) if self._warn else [host]
+        if self._warn is None or len(names) == 1:
+            return _KerberosClient(self._key, host, self._patience_s)
+        name, other = reversed(names) if self._preferred.get(host) == names[1] else names
+        try:
+            client = _KerberosClient(self._key, name, self._patience_s)
+            client.other_name = other
+        except sasl.KerberosError:
+            client = _KerberosClient(self._key, other, self._patience_s)
+            name = self._preferred[host] = other
+        if name == host:
+            for warning in selection.realm_warnings(self._key.server_principal, host):
+                self._warn(warning)
+        return client
+
+    def fall_back(self, rejected: ClientMechanism) -> bool:
+        """Changes to the server's other realm. Returns whether that is Kafka's, which is worth another attempt."""
+        if not isinstance(rejected, _KerberosClient) or rejected.other_name is None:
+            return False
+        host, _, realm = rejected.other_name.partition("@")
+        self._preferred[host] = rejected.other_name
+        return bool(realm)
 
 
 def kerberos_account(
@@ -123,19 +147,19 @@ def kerberos_account(
     """
     limiter = trio.CapacityLimiter(threads)
     full_names: dict[str, str] = {}
-    in_any_realm = partial(_in_any_realm, key, patience_s, warn_of_realm and lru_cache(warn_of_realm))
+    realms = _Realms(key, patience_s, warn_of_realm)
 
     def get_ticket(host: str) -> _KerberosClient:
         tried = full_names.get(host, host)
         try:
-            return in_any_realm(tried)
+            return realms.client(tried)
         except sasl.KerberosError as error:
             if not tries_full_name or (isinstance(error, sasl.KdcUnreachable) and not is_retried):
                 raise
             other = full_name(host) if tried == host else host
             with contextlib.suppress(sasl.KerberosError):
                 if other != tried:
-                    client = in_any_realm(other)
+                    client = realms.client(other)
                     full_names[host] = other
                     return client
             raise
@@ -155,7 +179,12 @@ def kerberos_account(
 
     user = key.principal or "of the ticket cache"
     return Account(
-        mechanism=sasl.MECHANISM, user=user, begin=begin, advice=advice, on_rejected=key.drop_server_tickets
+        mechanism=sasl.MECHANISM,
+        user=user,
+        begin=begin,
+        advice=advice,
+        on_rejected=key.drop_server_tickets,
+        fall_back=realms.fall_back,
     )
 
 

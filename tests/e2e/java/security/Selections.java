@@ -73,11 +73,12 @@ public final class Selections {
             return String.join(" ", users);
         }
         var name = new javax.security.auth.callback.NameCallback("user");
+        var scram = new org.apache.kafka.common.security.scram.ScramExtensionsCallback();
         var handler = new SaslClientCallbackHandler();
         handler.configure(configs, mechanism, context.configurationEntries());
         return Subject.doAs(subject, (PrivilegedExceptionAction<String>) () -> {
-            handler.handle(new javax.security.auth.callback.Callback[] {name});
-            return Objects.requireNonNull(name.getName());
+            handler.handle(new javax.security.auth.callback.Callback[] {name, scram});
+            return Objects.requireNonNull(name.getName()) + (scram.extensions().containsKey("tokenauth") ? "@token" : "");
         });
     }
 

@@ -12,6 +12,7 @@ import subprocess
 
 import attrs
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.text.config_text import properties_text
@@ -41,7 +42,12 @@ USERS = ("ann", "bob", "cyd")
 HOSTS = ("a.test", "a.test", "a.mapped.test")
 AUTHORITIES = {name: authority(name) for name in ("ca", "web", "spare")}
 ALIASES = ("1", "new", "a", "q", "admin", "reader", "node", "old", "b", "r", "localhost", "kafka", "x1", "x2")
-KEYS = {(alias, name): issue(alias, AUTHORITIES[name]) for alias in ALIASES for name in ("ca", "web")}
+RSA_KEYS = {alias: rsa.generate_private_key(65537, 2048) for alias in ("a", "old", "kafka")}
+KEYS = {
+    (alias, name): issue(alias, AUTHORITIES[name], key=RSA_KEYS.get(alias))
+    for alias in ALIASES
+    for name in ("ca", "web")
+}
 
 
 def random_entry(rng, module, realm):
@@ -49,6 +55,8 @@ def random_entry(rng, module, realm):
     options = {"username": user, "password": "hush"}
     if module == PLAIN and rng.random() < 0.9:
         options[f"user_{rng.choice(USERS)}"] = "hush"
+    if module == SCRAM and rng.random() < 0.4:
+        options[rng.choice(("tokenauth", "tokenauth", "tokenAuth"))] = rng.choice(("true", "TRUE", "false"))
     if module == OAUTH_MODULE:
         options = {
             "clientId": user,
@@ -142,7 +150,7 @@ def random_tls(rng, directory):
         "",
         *rng.sample(("listener.name.c.", "listener.name.C.", "listener.name.d."), rng.randrange(2)),
     ):
-        kind, path = rng.choice(("JKS", "PKCS12")), directory / f"{prefix}keys"
+        kind, path = rng.choice(("JKS", "JKS", "PKCS12", "PKCS12", "PEM")), directory / f"{prefix}keys"
         aliases = rng.sample(ALIASES, rng.choice((1, 1, 2, 2, 3, 4, 14)))
         path.write_bytes(
             keystore(kind, {alias: KEYS[alias, rng.choice(("ca", "ca", "web"))] for alias in aliases})
@@ -150,6 +158,7 @@ def random_tls(rng, directory):
         keys |= {
             f"{prefix}ssl.keystore.{name}": value
             for name, value in (("location", str(path)), ("type", kind), ("password", "sesame"))
+            if (name, kind) != ("password", "PEM")
         }
         if not prefix or rng.random() < 0.5:
             path = directory / f"{prefix}trust"
@@ -179,12 +188,14 @@ def selected(role, path, host, realm, warnings):
                 kerberos.keytab or library.default_keytab(), kerberos.principal
             ).principal
         return " ".join(sorted(side.sasl.plain_users))
+    if side.sasl.login.by_token:
+        return f"{side.sasl.login.username}@token"
     if side.sasl.mechanism != "GSSAPI":
         return side.sasl.oauth.client_id if side.sasl.oauth else side.sasl.login.username
     warnings += selection.cache_warnings(side.sasl.login)
     key = selection.client_key(side.sasl)
     try:
-        ticket = quorum_port._in_any_realm(key, 60, warnings.append, host).first()
+        ticket = quorum_port._Realms(key, 60, warnings.append).client(host).first()
     finally:
         key.stop_renewing()
     server = library.ServerKey(str(realm.keytab(f"kafka/{host}")), f"kafka/{host}")
@@ -216,7 +227,12 @@ def verdict(role, path, host, realm, expected):
     said = " ".join(warning for warning in warnings if "Kafka would" in warning)
     if role != "voter" and expected.startswith("CN=") and f"present '{expected.split()[0][3:]}'" not in said:
         return f"WRONG: {actual}: {said}"
-    names = [name.partition("@")[0] for name in set(actual.split()) ^ set(expected.split())]
+    names = [  # A warning does not show the id of a token.
+        "delegation token" if name.endswith("@token") else name.partition("@")[0]
+        for name in set(actual.split()) ^ set(expected.split())
+    ]
+    if "beside that of" in said and "delegation token" in said:
+        return "warned"  # Kafka may send the token's id as a name.
     said = said.replace("cache of kinit", "cyd")
     return "warned" if all(name in said for name in names) else f"WRONG: {actual}: {warnings}"
 
