@@ -205,6 +205,7 @@ def _lose_healthy_broker(faults: _Faults, healthy: Host, sick: list[Host]) -> No
         for real, control in faults.pairs()
         if (control.leader, control.isr) == (healthy.id, [healthy.id])
     ]
+    replaced = [real for real in led if real.leader != healthy.id]
     how = rng.choice(["stays", "stops", "is killed", "restarts", "is cut off"])
     deployment.say(f"  {faults.hung} apply no metadata, and broker {healthy.id} {how}")
     network = connected(deployment, faults.hosts)
@@ -217,9 +218,9 @@ def _lose_healthy_broker(faults: _Faults, healthy: Host, sick: list[Host]) -> No
     if how == "restarts":
         healthy.start()
     deployment.act(healthy)
-    deployment.marks["a replacement is undone"] += sum(real.leader in faults.hung for real in led)
+    deployment.marks["a replacement is undone"] += len(replaced)
     deployment.expire_sessions()
-    for real in led:
+    for real in replaced:
         is_last = without(real.isr, healthy.id) == [] and healthy.id in (*real.isr, *real.last_leader)
         # As with Kafka, an eligible replica or an unclean election may follow a last member that has left.
         has_successor = how != "stays" and len(real.isr) == 1
