@@ -5,8 +5,8 @@ leader's report, which shows a killed node as in sync for seconds. So a node tha
 quorum's leader hears from it after the failure. Voters and brokers both fetch from the leader.
 """
 
-import contextlib
 import enum
+import math
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
@@ -32,6 +32,8 @@ _WATCH_MS: Final = 3_000
 _FETCHES: Final = 2
 """One new fetch time proves nothing: a leader may complete a parked fetch after its sender has died."""
 _MAX_LISTENERS: Final = 5
+_DROPPED: Final = (FailureKind.RESET, FailureKind.DISCONNECTED)
+"""A node with another security protocol fails like this, but so does a proxy or a published port of a dead node."""
 
 
 class NodeState(enum.StrEnum):
@@ -42,43 +44,52 @@ class NodeState(enum.StrEnum):
     DOWN = "down"
 
 
-def node_state(response: object, *, is_seen: bool) -> NodeState:
-    """Judges a node by the result of a direct request. `is_seen` tells whether the cluster has heard from it since."""
+def node_state(response: object, *, is_seen: bool | None) -> NodeState:
+    """Judges a node by a direct request, and by whether the cluster has heard from it since, if that is known."""
     if not isinstance(response, Failure):
         return NodeState.RESPONDS
+    if is_seen is False and response.kind in _DROPPED:
+        return NodeState.DOWN
     return NodeState.UNREACHABLE if is_seen or response.kind in ACCEPTED_CONNECTION else NodeState.DOWN
 
 
 async def seen_by_leader(
     session: Session, responses: Mapping[int, object], *, only_voters: bool = False
-) -> set[int] | None:
-    """Returns the nodes that seem down by these responses, but still lead or fetch. None means that no leader tells."""
+) -> dict[int, bool | None]:
+    """Tells whether the nodes that seem down by these responses still lead or fetch. It is empty without a leader.
+
+    None means that the node has never fetched from this leader: the leader is new, or a broker is in ZooKeeper mode.
+    """
     pending = {
         id for id, response in responses.items() if node_state(response, is_seen=False) is NodeState.DOWN
     }
-    seen: set[int] = set()
+    seen: dict[int, bool | None] = {}
     fetches: defaultdict[int, set[int]] = defaultdict(set)
     starts_ms: dict[int, int] = {}  # by epoch, because each leader has its own clock
-    limit_ms = min(_WATCH_MS, session.timeout_ms)
-    deadline = trio.current_time() + limit_ms / 1000
-    with contextlib.suppress(ExplainedError):
-        while pending and trio.current_time() < deadline:
-            await trio.sleep(_POLL_S if starts_ms else 0)
-            _, report = await ask_leader(session, limit_ms)
-            replicas = [*report.current_voters, *(() if only_voters else report.observers)]
-            now_ms = max((replica.last_caught_up_timestamp for replica in replicas), default=0)
-            start_ms = starts_ms.setdefault(report.leader_epoch, now_ms)
-            for replica in replicas:
-                if replica.last_fetch_timestamp > start_ms:
-                    fetches[replica.replica_id].add(replica.last_fetch_timestamp)
-            seen |= {id for id in pending if id == report.leader_id or len(fetches[id]) >= _FETCHES}
-            recent = {
-                replica.replica_id
-                for replica in replicas
-                if now_ms - replica.last_fetch_timestamp <= LAGGING_MS
-            }
-            pending &= recent - seen
-    return seen if starts_ms else None
+    deadline = math.inf
+    while pending and trio.current_time() < deadline:
+        await trio.sleep(_POLL_S if starts_ms else 0)
+        try:
+            _, report = await ask_leader(session, min(_WATCH_MS, session.timeout_ms))
+        except ExplainedError:
+            return {}
+        # Neither a short timeout nor a slow first report may end the watch before an idle node has fetched.
+        deadline = min(deadline, trio.current_time() + _WATCH_MS / 1000)
+        replicas = [*report.current_voters, *(() if only_voters else report.observers)]
+        now_ms = max((replica.last_caught_up_timestamp for replica in replicas), default=0)
+        start_ms = starts_ms.setdefault(report.leader_epoch, now_ms)
+        for replica in replicas:
+            if replica.last_fetch_timestamp > start_ms:
+                fetches[replica.replica_id].add(replica.last_fetch_timestamp)
+        known = {replica.replica_id for replica in replicas if replica.last_fetch_timestamp >= 0}
+        for id in pending:
+            is_active = id == report.leader_id or len(fetches[id]) >= _FETCHES
+            seen[id] = is_active if is_active or id in known else None
+        recent = {
+            replica.replica_id for replica in replicas if now_ms - replica.last_fetch_timestamp <= LAGGING_MS
+        }
+        pending = {id for id in pending & recent if not seen[id]}
+    return seen
 
 
 @attrs.frozen
@@ -117,6 +128,8 @@ class BrokerProbe:
     @property
     def cannot_connect(self) -> bool:
         """Whether it failed for another reason than the client's security settings."""
+        if self.state is NodeState.DOWN:
+            return True
         return self.failure is not None and self.failure.kind not in ACCEPTED_CONNECTION
 
 
@@ -128,7 +141,7 @@ def serving_addresses(probes: Mapping[int, BrokerProbe]) -> dict[int, Address]:
 async def probe_brokers(
     session: Session, brokers: Mapping[int, Registration], ids: Collection[int]
 ) -> dict[int, BrokerProbe]:
-    """Returns the state of each of these brokers that is registered. Without a leader's report, fencing decides."""
+    """Returns the state of each of these brokers that is registered. Fencing decides if the leader cannot tell."""
     taken = {address for broker in brokers.values() if not broker.is_fenced for address in broker.addresses}
     brokers = {id: brokers[id] for id in sorted(brokers.keys() & ids)}
     cluster_id = await session.cluster_id() if brokers else None
@@ -143,7 +156,8 @@ async def probe_brokers(
         for id, response in (await call_nodes(requests, session.request_options)).items():
             address = brokers[id].addresses[index]
             if isinstance(response, Failure):
-                failures.setdefault(id, response)
+                if id not in failures or response.kind is FailureKind.AUTHENTICATION_FAILED:
+                    failures[id] = response
             elif cluster_id not in (None, response.cluster_id) or (
                 brokers[id].is_fenced and address in taken
             ):
@@ -153,12 +167,11 @@ async def probe_brokers(
                 reached[id] = address
                 failures.pop(id, None)
     seen = await seen_by_leader(session, failures)
-    if seen is None:
-        seen = {id for id, broker in brokers.items() if not broker.is_fenced}
+    seen |= {id: True for id in failures if seen.get(id) is None and not brokers[id].is_fenced}
     return {
         id: BrokerProbe(
             broker.is_fenced,
-            node_state(failures.get(id), is_seen=id in seen),
+            node_state(failures.get(id), is_seen=seen.get(id)),
             reached.get(id),
             failures.get(id),
         )

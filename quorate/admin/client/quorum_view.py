@@ -109,13 +109,13 @@ async def quorum_view(session: Session) -> QuorumView:
     responses = await call_nodes(
         {**requests, **_probe_requests([*voter_addresses, *session.servers])}, session.request_options
     )
-    seen = await seen_by_leader(session, {id: responses[id] for id in requests}, only_voters=True) or set()
+    seen = await seen_by_leader(session, {id: responses[id] for id in requests}, only_voters=True)
     # A voter that refused the connection and fetches now may have been starting.
-    again = {id: requests[id] for id in seen if responses[id].kind is FailureKind.REFUSED}
+    again = {id: requests[id] for id in seen if seen[id] and responses[id].kind is FailureKind.REFUSED}
     responses |= await call_nodes(
         {**again, **_probe_requests(addresses[id] for id in again)}, session.request_options
     )
-    unreachable = {id: unreachable_reason(responses[id], is_seen=id in seen) for id in requests}
+    unreachable = {id: unreachable_reason(responses[id], is_seen=seen.get(id, False)) for id in requests}
     replicas = [
         _with_vote(with_flushes(replica, responses[replica.id]), addresses[replica.id], responses)
         if replica.role == "voter" and replica.id in requests
@@ -305,7 +305,7 @@ def _distinct_lines(texts: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(line for text in texts for line in text.splitlines()))
 
 
-def unreachable_reason(response: object, *, is_seen: bool) -> str | None:
+def unreachable_reason(response: object, *, is_seen: bool | None) -> str | None:
     """Returns the failure of a node that is down, or None if it runs."""
     return failure_text(response) if node_state(response, is_seen=is_seen) is NodeState.DOWN else None
 
@@ -410,7 +410,7 @@ async def _leaderless_view(session: Session) -> QuorumView:
             *(
                 attrs.evolve(
                     _with_vote(voter, voter_address, responses),
-                    error=unreachable_reason(responses[voter_address], is_seen=False),
+                    error=unreachable_reason(responses[voter_address], is_seen=None),
                 )
                 for voter, voter_address in voters
             ),

@@ -39,6 +39,8 @@ from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
+from quorate.network.addresses import Address
+from quorate.network.failures import FailureKind
 
 _FETCH_INTERVAL_S: Final = 0.1
 _SAMPLE_INTERVAL_S: Final = 2.0
@@ -182,6 +184,7 @@ class LiveSource(Source):
         self._probed: Document = {}
         self._probes: dict[int, BrokerProbe] = {}
         self._registrations: dict[int, Registration] = {}
+        self._reached: dict[int, Address] = {}
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -264,6 +267,12 @@ class LiveSource(Source):
             except ExplainedError:  # the page then shows only what the log tells
                 self._probed = {}
 
+    def _is_rejected(self, id: int, probe: BrokerProbe) -> bool:
+        if probe.failure is None or probe.cannot_connect:
+            return False
+        # A broker that has responded before has the right protocol, so a broken connection is worth a retry.
+        return id not in self._reached or probe.failure.kind is FailureKind.AUTHENTICATION_FAILED
+
     async def _probe(self, session: Session) -> Document:
         image = self.history.ends().steps[-1].state.image
         registrations = logged_registrations(image)
@@ -273,8 +282,9 @@ class LiveSource(Source):
             for id, probe in self._probes.items()
             if registrations.get(id) == self._registrations[id]
         }
-        rejecting = {id: probe for id, probe in known.items() if probe.failure and not probe.cannot_connect}
-        reached = {id: Registration(False, [address]) for id, address in serving_addresses(known).items()}
+        self._reached = {id: at for id, at in self._reached.items() if id in known} | serving_addresses(known)
+        rejecting = {id: probe for id, probe in known.items() if self._is_rejected(id, probe)}
+        reached = {id: Registration(False, [address]) for id, address in self._reached.items()}
         # A copied cluster also lists the original's brokers, which do not fetch from it.
         fetching = {node["id"] for node in self._quorum.get("nodes", ())}
         ids = {id for id, broker in registrations.items() if id in fetching and not broker.is_fenced}

@@ -202,7 +202,7 @@ def test_a_voter_that_rejects_this_client_gets_the_state_that_the_leader_reports
     response = Failure(kind=kind, written=False, text="why")
     partition = _partition(_state(2, 100, _NOW), _state(3, 100, _NOW))
 
-    leader, third = replicas_of(partition, {}, {3: unreachable_reason(response, is_seen=False)})
+    leader, third = replicas_of(partition, {}, {3: unreachable_reason(response, is_seen=None)})
     replica = with_flushes(third, response)
 
     assert (_view([leader, replica]).problems() == []) == healthy
