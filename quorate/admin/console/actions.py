@@ -148,8 +148,16 @@ def _reassignment(form: _Form, image: MetadataImage, *, cancel: bool) -> Plan:
         if cancel
         else f"This moves {name} to brokers {list(replicas)}.",
         stdin=json.dumps(assignments_document({(form.topic, form.partition): replicas})),
-        warning="" if cancel else _dropped_replicas(form, replicas, image),
+        warning=_cancellation_warning(form, image) if cancel else _dropped_replicas(form, replicas, image),
     )
+
+
+def _cancellation_warning(form: _Form, image: MetadataImage) -> str:
+    topic = image.topics.by_name(form.topic)
+    partition = None if topic is None else topic.partition(form.partition)
+    if partition is None or not {*partition.isr} <= {*partition.adding_replicas}:
+        return ""
+    return "No original replica is in sync, so this may lose messages. Start the original brokers first."
 
 
 def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage) -> str:

@@ -15,6 +15,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.commands.cluster import report
 from quorate.admin.commands.cluster.causes import Diagnosis
 from quorate.admin.commands.cluster.survey import Survey
+from quorate.admin.replicas.waits import Moving
 from quorate.admin.text.wrapping import wrapped
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource
@@ -185,6 +186,20 @@ def test_a_degraded_partition_is_a_consequence_of_one_cause(probes, failed_disks
 )
 def test_a_missing_broker_is_a_problem(survey, expected):
     assert [problem.text for problem in report.problems_of(survey)] == expected
+
+
+def test_rejected_credentials_are_no_reason_to_restart_a_broker():
+    probe = _probe(NodeState.UNREACHABLE, FailureKind.AUTHENTICATION_FAILED)
+    screen = " ".join(report.lines(Survey(diagnosis=Diagnosis({1: probe}, {})), []))
+    assert "--command-config" in screen
+    assert "restart" not in screen
+
+
+def test_the_remedy_for_a_stuck_move_deletes_nothing():
+    diagnosis = Diagnosis({1: _UP, 2: _DEAD}, {})
+    diagnosis.add_move("t", Moving(leader=1, isr=(1,), replicas=(2, 1), adding=(2,), removing=(1,)))
+    (problem,) = report.problems_of(Survey(diagnosis=diagnosis))
+    assert "reassign cancel --topic t --dry-run`" in problem.remedy
 
 
 def test_an_unreachable_broker_makes_the_check_incomplete():

@@ -65,3 +65,13 @@ def test_a_reassignment_warns_if_it_drops_replicas(replicas, warning):
     form = {"action": "reassign", "topic": "payments", "partition": 0, "replicas": replicas}
 
     assert plan(form, Query(log.history().window(), {}).state.image).warning == warning
+
+
+@pytest.mark.parametrize(("in_sync", "warns"), [(101, False), (102, True)])
+def test_a_cancellation_warns_if_only_new_replicas_are_in_sync(in_sync, warns):
+    log = Log()
+    log.create("t")
+    log.write(log.change("t", 0, replicas=(101, 102), isr=(in_sync,), leader=in_sync, adding_replicas=(102,)))
+    form = {"action": "cancel", "topic": "t", "partition": 0, "replicas": "101"}
+
+    assert ("lose messages" in plan(form, Query(log.history().window(), {}).state.image).warning) == warns

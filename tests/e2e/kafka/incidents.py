@@ -73,7 +73,8 @@ class IncidentCluster(Cluster):
         """Does what the remedy says, to the nodes and directories that the screen names."""
         remedy = re.search("what to do: (.*)", screen)[1]
         if command := re.search("run `quorate (.*?)`", remedy):
-            (await self.run(f"{command[1]} --timeout 120")).checked()
+            for line in (command[1], command[1].removesuffix(" --dry-run")):
+                (await self.run(f"{line} --timeout 120")).checked()
         verb, ids = re.search(r"\b(start|restart) (?:broker|controller)s? (\d+(?:, \d+)*)", remedy).groups()
         for node in (self.nodes[int(id)] for id in ids.split(", ")):
             if verb == "restart":

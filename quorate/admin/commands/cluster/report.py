@@ -21,6 +21,10 @@ _ALL_FENCED: Final = "All brokers are fenced"
 _QUORUM_REMEDY: Final = (
     "check the log, the disk and the network of each node named here (docs/troubleshooting.md)"
 )
+_REJECTED_REMEDY: Final = (
+    "repeat this check with a broker's address in --bootstrap, and the brokers' client settings in --command-config. "
+    "If other brokers accept these settings, compare their listeners and certificates"
+)
 _THROTTLE_ADVICE: Final = "To speed up a move, raise its throttle (docs/moving-replicas.md#the-throttle)."
 _FILTERS: Final = {
     Condition.LEADERLESS: "--unavailable-partitions",
@@ -75,6 +79,8 @@ def _quorum_problem(survey: Survey) -> Iterator[Problem]:
 def _problem(survey: Survey, diagnosis: Diagnosis, cause: Cause, damage: Damage) -> Problem:
     names, verb = node_names("broker", damage.brokers), "is" if len(damage.brokers) == 1 else "are"
     text, remedy = (with_target(part.format(brokers=names, are=verb)) for part in cause.value)
+    if cause is Cause.UNREACHABLE and not any(diagnosis.probes[id].cannot_connect for id in damage.brokers):
+        remedy = _REJECTED_REMEDY
     kind, command = "brokers", _brokers_command(survey)
     details = [*_consequences(damage)]
     if cause in (Cause.NO_CANDIDATE, Cause.LAGGING):
@@ -86,7 +92,8 @@ def _problem(survey: Survey, diagnosis: Diagnosis, cause: Cause, damage: Damage)
         details[:0] = itertools.islice(_evidence(diagnosis, damage), _MAX_BROKER_DETAILS)
     if damage.stuck_moves:
         cancel = related("partitions", "reassign", "cancel", "--topic", ",".join(sorted(damage.stuck_topics)))
-        remedy += f". To cancel the moves instead, run `{cancel}`"
+        # It also cancels the topics' running moves, and may delete the only replica that is in sync.
+        remedy += f". To see what cancelling the moves would delete, run `{cancel} --dry-run`"
     return Problem(kind, _sentence(text), command, remedy, details)
 
 

@@ -416,8 +416,9 @@ def _throttle_warnings(remaining: Sequence[LeftoverThrottle], plan: pathlib.Path
         )
     elif owners:
         warnings.append(
-            f"a throttle remains on {_shortened(owners)}. To remove it, repeat the command that started the move "
-            "with --cancel, or delete its configs (docs/moving-replicas.md#the-throttle)"
+            f"a throttle remains on {_shortened(owners)}. If a drain, a rebalance or `topics alter` set it, "
+            "repeat that command with --cancel. Otherwise delete its configs once no partition is moving "
+            "(docs/moving-replicas.md#the-throttle)"
         )
     return warnings
 
