@@ -60,8 +60,8 @@ _NO_VOTERS_REMEDY: Final = (
     "quorate.bootstrap.cluster.id={cluster_id} on each controller, and restart them (docs/bootstrap.md)"
 )
 _ASK_CONTROLLER: Final = (
-    "repeat this command with a controller's address in --bootstrap, because these nodes do not know the voters, or "
-    "cannot reach them. The addresses are in a broker's controller.quorum.bootstrap.servers or "
+    "repeat this command with a controller's address in --bootstrap, to see which voters are down. "
+    "The addresses are in a broker's controller.quorum.bootstrap.servers or "
     "controller.quorum.voters. Start the controllers that are stopped. Only if a majority of their disks is lost, "
     "recover the quorum (docs/recovery.md)"
 )

@@ -44,7 +44,8 @@ class Cause(enum.Enum):
         "a log directory has failed on {brokers}",
         (
             "repair the disk, or free space on it, and restart {brokers}. The broker's log has the error. "
-            "If the disk is lost, remove it from log.dirs (docs/operations.md#retire-a-disk-of-a-kafka-broker)"
+            "If the disk is lost, remove it from log.dirs "
+            "(docs/operations.md#retire-a-broker-disk-or-a-failed-log-directory)"
         ),
     )
     UNREACHABLE = (

@@ -40,4 +40,6 @@ async def health(session: CommandSession) -> None:
     if problems:
         raise Unhealthy("The cluster is not healthy.")
     if not survey.is_complete:
-        raise Refused("The cluster's health is unknown, because a check was incomplete.")
+        is_unreachable = survey.diagnosis and survey.diagnosis.unreachable
+        why = "a broker is unreachable from this host" if is_unreachable else "a check was incomplete"
+        raise Refused(f"The cluster's health is unknown, because {why}.")

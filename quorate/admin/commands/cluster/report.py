@@ -90,6 +90,8 @@ def _problem(survey: Survey, diagnosis: Diagnosis, cause: Cause, damage: Damage)
             command = related("image", "cat", f"/topics/byName/{damage.examples[worst][0]}")
     else:
         details[:0] = itertools.islice(_evidence(diagnosis, damage), _MAX_BROKER_DETAILS)
+    if cause is Cause.DISK and damage.examples and survey.has_topic_apis:  # `brokers list` shows no disks
+        command = related("topics", "describe", _FILTERS[next(filter(damage.counts.get, Condition))])
     if damage.stuck_moves:
         cancel = related("partitions", "reassign", "cancel", "--topic", ",".join(sorted(damage.stuck_topics)))
         # It also cancels the topics' running moves, and may delete the only replica that is in sync.
