@@ -314,7 +314,7 @@ def package_data_patterns_cover_every_data_file(repository: Repository) -> Itera
 
 @rule
 def the_package_links_to_every_source_folder_at_the_top(repository: Repository) -> Iterator[str]:
-    """setuptools and the checkers see only what is below quorate/."""
+    """An editable installation and the checkers see only what is below quorate/."""
     root = repository.root.resolve()
     folders = {file.parent.name for file in root.glob("*/__init__.py")} - {"benchmarks", "tests"}
     for name in sorted(folders.symmetric_difference(repository.packages)):

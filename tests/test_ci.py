@@ -33,3 +33,9 @@ def test_pyright_includes_each_linked_source_folder():
     included = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pyright"]["include"]
 
     assert sorted((ROOT / path).resolve().name for path in included) == sorted(PACKAGES)
+
+
+def test_coverage_measures_each_source_folder():
+    measured = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["coverage"]["run"]["source"]
+
+    assert sorted(measured) == sorted(PACKAGES)

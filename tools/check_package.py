@@ -15,7 +15,22 @@ from collections.abc import Iterable
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-SDIST_FILES = {"LICENSE", "MANIFEST.in", "NOTICE", "PKG-INFO", "README.md", "pyproject.toml", "setup.cfg"}
+SDIST_FILES = {
+    "LICENSE",
+    "MANIFEST.in",
+    "NOTICE",
+    "PKG-INFO",
+    "README.md",
+    "pyproject.toml",
+    "setup.cfg",
+    "setup.py",
+}
+FOLDERS = {
+    "quorate": "quorate",
+    "docs": "quorate/docs.d",
+    **{name: f"quorate/{name}" for name in ("raft", "metadata", "controller", "broker")},
+}
+"""The installed path of each top-level folder."""
 
 
 def package_files(package: Path) -> list[str]:
@@ -29,8 +44,15 @@ def package_files(package: Path) -> list[str]:
     ]
 
 
-def source_files() -> list[str]:
-    return package_files(ROOT / "quorate")
+def source_files() -> dict[str, str]:
+    """Maps each file's installed path to its path in the repository. It does not depend on the links."""
+    files = {}
+    for folder, target in FOLDERS.items():
+        for path in (ROOT / folder).rglob("*.md" if folder == "docs" else "*"):
+            name = f"{target}/{path.relative_to(ROOT / folder).as_posix()}"
+            if "__pycache__" not in path.parts and path.is_file() and name not in FOLDERS.values():
+                files[name] = path.relative_to(ROOT).as_posix()
+    return files
 
 
 def differences(expected: Iterable[str], actual: Iterable[str]) -> list[str]:
@@ -47,7 +69,7 @@ def check_wheel(path: Path) -> list[str]:
 def check_sdist(path: Path) -> list[str]:
     with tarfile.open(path) as sdist:
         names = [member.name.partition("/")[2] for member in sdist if not member.isdir()]
-    expected = {*source_files(), *SDIST_FILES}
+    expected = {*source_files().values(), *SDIST_FILES}
     return differences(expected, (name for name in names if ".egg-info/" not in name))
 
 
