@@ -1,4 +1,4 @@
-"""The result type of the checks that precede a migration, a rollback or a recovery (pure).
+"""A problem that is found before a migration from ZooKeeper, or before its rollback (pure).
 
 The checks of znodes, log directories and broker configurations all report a `Finding`.
 """
