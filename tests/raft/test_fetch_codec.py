@@ -1,4 +1,4 @@
-"""The short way of Fetch: it writes and understands what the general codec does, to the byte, and is taken."""
+"""The fast path for Fetch encodes and decodes exactly like the general codec, and is used where it applies."""
 
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""A bug put in on purpose in the log on files, where the simulator's disks are none: see `planted_bugs`."""
+"""A planted bug in the file-based log, which the simulator's disks do not use. See `planted_bugs`."""
 
 import random
 from bisect import bisect_right
@@ -14,12 +14,12 @@ from tests.raft.log.faulty_files import FaultyFiles, ProcessEnds
 from tests.sim.planted_bugs import planted
 
 CRASHES: Final = 40
-"""Of one seed, each at another operation of the same life."""
+"""The number of crashes per seed. Each interrupts the same script at a random file operation."""
 STEPS: Final = 30
 
 
 def files_and_crashes(seed: int) -> str | None:
-    """The real log on files that keep what was flushed and little else: the power goes at many operations of a life."""
+    """Runs the real log through simulated power failures, and describes the first incorrect recovery, if any."""
     whole = FaultyFiles()
     Script(seed, whole, Expected()).run(STEPS)
     rng = random.Random(f"cuts {seed}")

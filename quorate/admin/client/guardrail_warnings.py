@@ -1,4 +1,7 @@
-"""Checks guardrails against a cluster for `guardrails set` and `list`: which cannot act, and what they lack to work."""
+"""Checks guardrails against a cluster, for `guardrails set` and `guardrails list`.
+
+It warns of their side effects, and reports which guardrails are inactive and which configs they need.
+"""
 
 import contextlib
 import math

@@ -1,4 +1,4 @@
-"""What 7ec3180 wrote stays usable: its inventory, its manifest with the claim, and its prepared disk."""
+"""The inventory, manifest, ZooKeeper claim and prepared disk that release 0.2.0 wrote are still usable."""
 
 import json
 import pathlib

@@ -1,4 +1,7 @@
-"""What holds for every plan, on seeded clusters. Large clusters lack the exact step, so most tests also go without."""
+"""Properties of every plan, checked on clusters that are generated from seeds.
+
+The planner skips its exact optimization in large clusters, so most tests run both with and without it.
+"""
 
 import random
 from itertools import combinations
