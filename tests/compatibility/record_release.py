@@ -1,0 +1,59 @@
+"""Records a release for the compatibility tests: its interfaces, the files that it writes, and its chart's values.
+
+Add the release to `releases.py` first. Its source comes from the git history, and runs on this Python's dependencies.
+"""
+
+import argparse
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+from typing import Final
+
+from tests import ROOT
+from tests.compatibility.releases import COMMITS, archive, extract, since
+
+HERE: Final = pathlib.Path(__file__).parent
+RECORDERS: Final = {
+    "release": "record_directories.py",
+    "operations": "record_operations.py",
+    "interrupted": "record_interrupted.py",
+    "voters": "record_voters.py",
+    "swaps": "record_swaps.py",
+}
+"""The recorders that run in the release's checkout, by the kind of archive that they write."""
+
+
+def _run(checkout: pathlib.Path, recorder: str, *args: str | pathlib.Path) -> bytes:
+    """Runs a current recorder on the code in the checkout, and returns its output."""
+    sys.stderr.write(f"running {recorder}\n")
+    environment = os.environ | {"PYTHONPATH": str(checkout)}
+    return subprocess.check_output(
+        [sys.executable, "-P", HERE / recorder, *args], cwd=checkout, env=environment
+    )
+
+
+def record(release: str) -> None:
+    """Changes the repository only after all recorders have succeeded."""
+    with tempfile.TemporaryDirectory() as folder:
+        checkout, results = pathlib.Path(folder, "checkout"), pathlib.Path(folder, "results")
+        results.mkdir()
+        extract(COMMITS[release], checkout)
+        for kind, recorder in RECORDERS.items():
+            _run(checkout, recorder, results / archive(kind, release).name)
+        _run(ROOT, "record_ensemble.py", release, results / archive("ensemble", release).name)
+        shutil.copy(checkout / "configs/deploy/chart/values.yaml", results / f"values-{release}.yaml")
+        interfaces = _run(checkout, "record.py")
+
+        (HERE / f"{release}.json").write_bytes(interfaces)
+        shutil.copytree(results, archive("release", release).parent, dirs_exist_ok=True)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(prog="python -m tests.compatibility.record_release", description=__doc__)
+    parser.add_argument(
+        "release", choices=since("0.7.0")
+    )  # earlier ones lack commands that the recorders use
+    record(parser.parse_args().release)
