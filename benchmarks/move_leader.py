@@ -35,7 +35,7 @@ from quorate.admin.clusters.server_process import ServerProcess, start_command
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import LOOPBACK
-from quorate.library.cluster.node_client import RequestOptions, connected_node
+from quorate.cluster.node_client import RequestOptions, connected_node
 from quorate.metadata import records
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import quotas

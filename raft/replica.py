@@ -76,7 +76,7 @@ class Replica(ABC):
     The process must exit after an exception from a turn, because the core may then be ahead of its disk.
 
     A subclass supplies time, threads and the network, and decides only when a turn runs: `node.RaftNode` on trio, and
-    `lab.sim.replica.SimReplica` in the simulator.
+    `quorate.sim.replica.SimReplica` in the simulator.
     """
 
     def __init__(

@@ -37,7 +37,7 @@ SHELL_MODULES: Final = (
     "quorate.raft.node",
 )
 
-CYCLES_ALLOWED: Final = ("quorate.lab.sim",)
+CYCLES_ALLOWED: Final = ("quorate.sim",)
 """The parts of the simulator refer to the `World` that holds them. This list only shrinks."""
 _PLUGIN: Final = "quorate.testing.plugin"
 _PACKAGE_OF_PLUGIN: Final = "quorate.testing"

@@ -46,7 +46,7 @@ from quorate.admin.clusters.server_process import (
 )
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
+from quorate.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.network.addresses import Address

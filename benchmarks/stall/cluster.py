@@ -18,7 +18,7 @@ from quorate.admin.clusters.proxy import Network, Party, Rule
 from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, node_settings
 from quorate.admin.metadata_logs.kafka_broker_files import write_meta
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
+from quorate.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import MAX_SHUTDOWN_DELAY_MS, ON, Kind

@@ -1,6 +1,6 @@
 """The invariants of a member's connections (pure). The simulator checks them after each turn of a member.
 
-They say how the parts of a `Connection` relate. `lab/sim/ensemble/safety_checks.py` has the invariants of a whole
+They say how the parts of a `Connection` relate. `quorate/sim/ensemble/safety_checks.py` has the invariants of a whole
 ensemble, such as "no session expires while its client believes in it". Each one here is a step in the argument for
 one of those.
 """

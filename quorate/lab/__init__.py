@@ -1,3 +1,3 @@
-"""Implements the lab, an interactive course on consensus in the browser, and the deterministic cluster simulator
-that both its lessons and the tests run.
-"""
+"""Implements the lab, an interactive course on consensus in the browser. Its Raft lessons run `quorate.sim`."""
+
+import quorate._aliases  # noqa: F401

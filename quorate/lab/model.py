@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from quorate.lab.scene import Line, Message, MessageKind, Outcome, Scene, Status, Tone
-from quorate.lab.sim.schedule import Schedule
+from quorate.sim.schedule import Schedule
 
 Options = Mapping[str, int]
 

@@ -12,9 +12,9 @@ from quorate.lab.lesson import Lesson, Step
 from quorate.lab.model import Click, LabError, Model
 from quorate.lab.run import MAX_RUN_MS, Run
 from quorate.lab.scene import Outcome, Scene
-from quorate.lab.sim.recording import Pool
 from quorate.lab.state import VERSION, State
 from quorate.metadata.errors import InvariantViolated
+from quorate.sim.recording import Pool
 
 _AHEAD_MS: Final = 8_000
 """How far a run without a script is recorded beyond the moment that the reader sees."""

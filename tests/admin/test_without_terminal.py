@@ -14,8 +14,8 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.metadata_logs.log_source import ClusterSource, DirectorySource
 from quorate.admin.recovery import recover, recovered_controller, sources
 from quorate.admin.recovery.plan import plan_initial_metadata
-from quorate.library.cluster.client_settings import load_client_settings
-from quorate.library.reporting import CollectedWarnings
+from quorate.cluster.client_settings import load_client_settings
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.addresses import parse_servers
 from tests.admin.command import dev_cluster
 from tests.admin.disks import Disk, topic

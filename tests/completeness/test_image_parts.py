@@ -10,8 +10,8 @@ import pytest
 from quorate.admin.commands.migrate.offline import newer_quorum
 from quorate.admin.console.history import History
 from quorate.admin.metadata_logs import image_differences
+from quorate.cluster.log_identity import LogIdentity
 from quorate.controller.migration.rows import model_of_image
-from quorate.library.cluster.log_identity import LogIdentity
 from quorate.library.feed.positions import Position
 from quorate.library.feed.replay import Replay
 from quorate.library.feed.updates import has_changes, update_between

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import trio
 
-from quorate.library.cluster.node_client import RequestOptions, connected_node
+from quorate.cluster.node_client import RequestOptions, connected_node
 from quorate.network.addresses import Address
 from quorate.network.connection import ClientSecurity
 from tests.e2e.conftest import WITHIN_S

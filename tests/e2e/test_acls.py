@@ -13,7 +13,7 @@ import trio
 
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterFiles, lay_out
-from quorate.library.cluster.client_settings import load_client_settings
+from quorate.cluster.client_settings import load_client_settings
 from quorate.metadata.acls.permissions import ANY, Operation, Pattern, Permission, Resource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import acls, brokers, cluster, configs, raft, topics

@@ -13,7 +13,7 @@ from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, lay_out
 from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from quorate.network.addresses import Address

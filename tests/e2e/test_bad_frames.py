@@ -14,7 +14,7 @@ import attrs
 import pytest
 
 from quorate.admin.ports import LOOPBACK
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, MetadataRequest
 from quorate.metadata.protocol.framing import framed

@@ -20,7 +20,7 @@ from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, Node
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.offline_log import LogFiles, Piece
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest

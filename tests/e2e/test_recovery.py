@@ -19,9 +19,9 @@ from quorate.admin.demos.failover_parts import (
 )
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
+from quorate.cluster.client_settings import load_client_settings
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.controller.handlers.recovery import KAFKA_BROKERS_BLOCKED
-from quorate.library.cluster.client_settings import load_client_settings
-from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.protocol import raft

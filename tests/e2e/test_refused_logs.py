@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.library.cluster.client_settings import load_client_settings
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.cluster.client_settings import load_client_settings
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.protocol import raft

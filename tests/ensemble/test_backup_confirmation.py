@@ -7,7 +7,7 @@ from quorate.admin.backups import source as backup_source
 from quorate.admin.entry import main
 from quorate.admin.metadata_logs.backup_file import read_backup_file
 from quorate.admin.metadata_logs.member_log import read_state
-from quorate.library.cluster.log_leader import find_leader
+from quorate.cluster.log_leader import find_leader
 from tests.ensemble.cluster import members
 from tests.rigs.zookeeper_requests import create
 

@@ -6,9 +6,9 @@ import threading
 
 import pytest
 
+from quorate.cluster.client_settings import load_client_settings
+from quorate.cluster.zookeeper_settings import zookeeper_settings
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
-from quorate.library.cluster.client_settings import load_client_settings
-from quorate.library.coordination.zookeeper_settings import zookeeper_settings
 from quorate.network.security.client_authentication import ClientAuthenticator
 from quorate.server.config.files import read
 from quorate.zookeeper.client.session import Handler

@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 from quorate.admin.clusters import cluster as clusters
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Offset

@@ -8,8 +8,8 @@ import pytest
 import structlog.testing
 import trio
 
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.ensemble.main import running_server
-from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse
 from quorate.network.address_cache import MAX_NAMES, REFRESH_WAIT_MS, AddressCache
 from quorate.network.addresses import Address

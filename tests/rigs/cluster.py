@@ -24,7 +24,7 @@ from quorate.admin.clusters.server_process import node_settings
 from quorate.admin.metadata_logs.kafka_broker_files import small_broker_settings, write_meta
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
-from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
+from quorate.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest

@@ -12,7 +12,6 @@ from typing import Final
 
 import attrs
 
-from quorate.lab.sim.disk import SimLog
 from quorate.metadata.ids import (
     ZERO_UUID,
     Endpoint,
@@ -74,6 +73,7 @@ from quorate.raft.core.safeguards import recovery_ids
 from quorate.raft.core.state import QuorumConfig
 from quorate.raft.log.snapshot_format import SnapshotComposer
 from quorate.raft.replica import Superseded
+from quorate.sim.disk import SimLog
 from tests.metadata.records.building import recovery_batches
 from tests.raft.executing import carry_out
 

@@ -1,1 +1,1 @@
-"""Seeds and planted bugs for the simulator in `lab/sim`. `python -m tests.sim --seed N` replays one world."""
+"""Seeds and planted bugs for the simulator in `quorate/sim`. `python -m tests.sim --seed N` replays one world."""

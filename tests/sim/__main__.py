@@ -13,10 +13,10 @@ from collections.abc import Iterable, Sequence
 
 import attrs
 
-from quorate.lab.sim import kinds
-from quorate.lab.sim.options import WITHOUT, WorldOptions, difference, with_value, without
-from quorate.lab.sim.recording import Recording
-from quorate.lab.sim.world import Outcome, World
+from quorate.sim import kinds
+from quorate.sim.options import WITHOUT, WorldOptions, difference, with_value, without
+from quorate.sim.recording import Recording
+from quorate.sim.world import Outcome, World
 from tests.sim.bootstrap.world import BootstrapWorld, draw_bootstrap
 from tests.sim.figures import Figures
 from tests.sim.page import write_page

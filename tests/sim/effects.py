@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterator
 from typing import Any
 from unittest.mock import patch
 
-from quorate.lab.sim.replica import SimReplica
 from quorate.raft import replica as replica_module
 from quorate.raft.core.effects import Effects
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.events import SnapshotInstalled
 from quorate.raft.effects_executor import EffectHandler
+from quorate.sim.replica import SimReplica
 
 
 def executing(carry: Callable[[Effects, EffectHandler], SnapshotInstalled | None]) -> Any:

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 
-from quorate.lab.sim.world import Outcome
+from quorate.sim.world import Outcome
 from tests.sim.bootstrap.world import MARKS as BOOTSTRAP
 
 FAULTS = (

@@ -5,9 +5,9 @@ Nothing of this is a reason to change the leader: the epoch at the end is the ep
 
 import random
 
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
+from quorate.sim.node import SimNode
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from tests.rigs.sizes import size
 
 FAULTS = size(250, full=1000)

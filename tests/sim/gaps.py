@@ -6,10 +6,10 @@ ends with the first write acknowledged by another leader.
 
 from collections.abc import Callable
 
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.raft.core.events import PeerFailure, ShutdownRequested
+from quorate.sim.node import SimNode
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 
 QUIET_NETWORK = WorldOptions(delay_ms=(1, 1), flush_ms=(1, 1), shuffle_ties=True, propose_every_ms=None)
 WRITE_EVERY_MS = 10

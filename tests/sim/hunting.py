@@ -2,8 +2,8 @@
 
 import re
 
-from quorate.lab.sim.world import World
 from quorate.metadata.errors import InvariantViolated
+from quorate.sim.world import World
 from tests.sim.planted_bugs import PlantedBug
 
 _BROKEN_PLANT = re.compile(r"crashed with (TypeError|AttributeError|NameError)")

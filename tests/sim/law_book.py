@@ -16,9 +16,9 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim import images, members, safety_checks
 from quorate.metadata.errors import check
 from quorate.raft.core import invariants
+from quorate.sim import images, members, safety_checks
 
 MODULES: Final = (invariants, safety_checks, members, images)
 GAP: Final = "…"

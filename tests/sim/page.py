@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.recording import Recording
-from quorate.lab.sim.world import Outcome
+from quorate.sim.options import WorldOptions
+from quorate.sim.recording import Recording
+from quorate.sim.world import Outcome
 
 TEMPLATE: Final = pathlib.Path(__file__).parent / "page.html"
 _PLACE: Final = "/*THE RUN*/null"

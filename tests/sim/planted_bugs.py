@@ -18,7 +18,6 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim import options
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.raft.core import elections, fetching, replication
@@ -41,6 +40,7 @@ from quorate.raft.core.transitions import Why
 from quorate.raft.core.voters import VoterHistory, VoterSet
 from quorate.raft.effects_executor import EffectHandler as Machine
 from quorate.raft.log.memory import MemoryLog
+from quorate.sim import options
 from tests.raft.executing import carry_out
 from tests.sim.effects import executing
 

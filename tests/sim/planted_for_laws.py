@@ -12,9 +12,6 @@ import attrs
 
 from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.controller.handlers import partition_change
-from quorate.lab.sim import options
-from quorate.lab.sim.machine import Machine
-from quorate.lab.sim.replica import SimReplica
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
@@ -39,6 +36,9 @@ from quorate.raft.core.roles import (
 from quorate.raft.core.transitions import Why
 from quorate.raft.effects_executor import EffectHandler as Shell
 from quorate.raft.log.memory import MemoryLog
+from quorate.sim import options
+from quorate.sim.machine import Machine
+from quorate.sim.replica import SimReplica
 from tests.raft.executing import carry_out
 from tests.sim.effects import executing
 from tests.sim.planted_bugs import half_is_enough, planted

@@ -5,12 +5,12 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim.options import WorldOptions, cloned_voters, generate_moving
 from quorate.metadata.ids import Endpoint, ReplicaKey
 from quorate.raft.core.core import RaftCore
 from quorate.raft.core.effects import Peer
 from quorate.raft.core.safeguards import addresses, duplicates
 from quorate.raft.core.state import KnownAddresses
+from quorate.sim.options import WorldOptions, cloned_voters, generate_moving
 from tests.sim.planted_bugs import planted
 
 

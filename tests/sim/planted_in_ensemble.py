@@ -13,7 +13,7 @@ from quorate.ensemble.member import Member
 from quorate.ensemble.overlay import Overlay
 from quorate.ensemble.reads import Reads
 from quorate.ensemble.serving import RequestScheduler
-from quorate.lab.sim import options
+from quorate.sim import options
 from quorate.zookeeper import messages
 from quorate.zookeeper.messages import Kind
 from tests.sim.planted_bugs import planted
@@ -244,7 +244,7 @@ def sync_answered_locally():
     without = messages.REPLICATED_KINDS - {Kind.SYNC}
     with (
         patch.object(serving, "REPLICATED_KINDS", without),
-        patch("quorate.lab.sim.ensemble.clients.REPLICATED_KINDS", without),
+        patch("quorate.sim.ensemble.clients.REPLICATED_KINDS", without),
         patch.object(Reads, "answer", answer),
     ):
         yield

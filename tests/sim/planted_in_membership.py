@@ -5,7 +5,6 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim.options import WorldOptions, generate_changing
 from quorate.metadata.ids import Offset, ReplicaKey
 from quorate.raft.core import elections, membership, replication
 from quorate.raft.core.core import RaftCore
@@ -14,6 +13,7 @@ from quorate.raft.core.messages import RemoveVoterRequest
 from quorate.raft.core.role_parts import VoterChange
 from quorate.raft.core.roles import Leader
 from quorate.raft.core.voters import VoterHistory, VoterSet
+from quorate.sim.options import WorldOptions, generate_changing
 from tests.sim.planted_bugs import planted
 from tests.sim.planted_in_stories import first_commit_not_waited_for
 

@@ -4,11 +4,11 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim import options
 from quorate.network.address_cache import AddressCache
 from quorate.raft.core import elections, replication
 from quorate.raft.core.roles import Follower
 from quorate.raft.core.safeguards import handover
+from quorate.sim import options
 from tests.sim.planted_bugs import planted
 
 

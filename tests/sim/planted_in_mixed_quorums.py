@@ -6,15 +6,15 @@ import attrs
 
 from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.state_machine import ControllerMachine
-from quorate.lab.sim import options
-from quorate.lab.sim.mixed import static_quorum as static_faults
-from quorate.lab.sim.mixed.worlds import generate_drift
 from quorate.raft.core import elections
 from quorate.raft.core.events import Fitness, FitnessChanged, PeerFailure
 from quorate.raft.core.messages import LeaderAndEpoch
 from quorate.raft.core.safeguards import handover, static_quorum
 from quorate.raft.core.state import CoreState
 from quorate.server.voter_kinds import Fetchers
+from quorate.sim import options
+from quorate.sim.mixed import static_quorum as static_faults
+from quorate.sim.mixed.worlds import generate_drift
 from tests.sim.planted_bugs import planted
 
 _MIXED = options.WorldOptions(is_mixed=True, propose_every_ms=None, brokers=2, clients=1, think_ms=200)

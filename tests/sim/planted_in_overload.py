@@ -12,7 +12,7 @@ from quorate.ensemble.leases import Leases
 from quorate.ensemble.live_sessions import LiveSessions
 from quorate.ensemble.member import Member
 from quorate.ensemble.scheduling import ClientTimeShare, TurnQueue
-from quorate.lab.sim import options
+from quorate.sim import options
 from tests.sim.planted_bugs import planted
 
 

@@ -8,13 +8,13 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim import options
-from quorate.lab.sim.world import World
 from quorate.raft import applier
 from quorate.raft.applier import Applier
 from quorate.raft.core import replication
 from quorate.raft.log import snapshot_format
 from quorate.raft.replica import Replica
+from quorate.sim import options
+from quorate.sim.world import World
 from tests.sim.planted_bugs import planted
 from tests.sim.planted_in_services import busy_failovers
 

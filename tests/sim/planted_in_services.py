@@ -20,11 +20,6 @@ from quorate.controller.engine.purgatory import Purgatory
 from quorate.controller.engine.requests import OutboundResponse
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.uncommitted import UncommittedState
-from quorate.lab.sim import options
-from quorate.lab.sim.disk import SimLog
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.replica import SimReplica
-from quorate.lab.sim.world import World
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedImage
@@ -42,6 +37,11 @@ from quorate.raft.core.roles import Leader
 from quorate.raft.log.memory import MemoryLog
 from quorate.raft.log.snapshot_format import SnapshotChecker
 from quorate.raft.replica import Replica
+from quorate.sim import options
+from quorate.sim.disk import SimLog
+from quorate.sim.node import SimNode
+from quorate.sim.replica import SimReplica
+from quorate.sim.world import World
 from tests.sim.planted_bugs import planted
 
 

@@ -11,12 +11,12 @@ from unittest.mock import patch
 import attrs
 
 from quorate.controller.mixed.compared_settings import AUTHORIZER, SUPER_USERS
-from quorate.lab.sim import replica
-from quorate.lab.sim.drift import Configurations
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.raft.core.events import ResignRequested
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.sim import replica
+from quorate.sim.drift import Configurations
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 
 DURATION_MS = 600_000
 SAMPLE_MS = 100

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.lab.sim.options import WITHOUT, WorldOptions, without
-from quorate.lab.sim.world import Outcome, World
+from quorate.sim.options import WITHOUT, WorldOptions, without
+from quorate.sim.world import Outcome, World
 
 EVENTS_A_SECOND: Final = 10_000
 """A rough rate per CPU second."""

@@ -10,13 +10,13 @@ from typing import Any
 
 import attrs
 
-from quorate.lab.sim.network import Call
-from quorate.lab.sim.world import World
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.records.kafka_format import decode_batches
 from quorate.raft.core.messages import FetchRequest, FetchResponse
 from quorate.server.kafka_brokers.fetch import KafkaBatches, fetched_to_kafka
+from quorate.sim.network import Call
+from quorate.sim.world import World
 
 
 @attrs.define

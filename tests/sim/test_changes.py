@@ -5,11 +5,11 @@ from collections import Counter
 import attrs
 import pytest
 
-from quorate.lab.sim.kinds import KINDS
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.metadata.errors import InvariantViolated
+from quorate.sim.kinds import KINDS
+from quorate.sim.node import SimNode
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from tests.sim.gaps import keep_writing
 
 EXPECTED = (

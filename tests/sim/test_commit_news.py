@@ -4,11 +4,11 @@ import pytest
 from kazoo.protocol.serialization import Exists
 
 from quorate.ensemble.in_memory import MemoryLink
-from quorate.lab.sim.ensemble.safety_checks import EnsembleInvariants
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.raft.core.flow_control.pacing import PROMPT_FOR_MS
 from quorate.raft.core.messages import FetchRequest
+from quorate.sim.ensemble.safety_checks import EnsembleInvariants
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from quorate.zookeeper.messages import Connect
 from tests.rigs.zookeeper_requests import create, encoded
 

@@ -5,8 +5,8 @@ from collections import Counter
 import pytest
 
 from quorate.controller.engine.early_fencing import detector, evidence, isr_check
-from quorate.lab.sim.failover.worlds import generate_failover
-from quorate.lab.sim.world import World
+from quorate.sim.failover.worlds import generate_failover
+from quorate.sim.world import World
 from tests.controller.model import histories
 from tests.controller.model.planted_bugs import Bug
 from tests.rigs.sizes import size

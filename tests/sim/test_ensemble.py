@@ -4,8 +4,8 @@ from collections import Counter
 
 import pytest
 
-from quorate.lab.sim.options import WorldOptions, generate_ensemble
-from quorate.lab.sim.world import World
+from quorate.sim.options import WorldOptions, generate_ensemble
+from quorate.sim.world import World
 from tests.rigs.sizes import FULL, size
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from quorate.lab.sim.history import Ending, History, Kind, Observed, Operation
+from quorate.sim.history import Ending, History, Kind, Observed, Operation
 
 
 class HistoryBuilder:

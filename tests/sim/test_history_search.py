@@ -15,8 +15,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.lab.sim import history as subject
-from quorate.lab.sim.history import (
+from quorate.sim import history as subject
+from quorate.sim.history import (
     FOR_EVER,
     Effect,
     Ending,

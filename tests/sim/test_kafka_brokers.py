@@ -6,13 +6,13 @@ from collections import Counter
 import attrs
 import pytest
 
-from quorate.lab.sim.options import generate_options
-from quorate.lab.sim.world import World
 from quorate.metadata.ids import NodeId, Offset
 from quorate.raft.core import replication
 from quorate.raft.core.core import RaftCore
 from quorate.raft.core.messages import LeaderAndEpoch
 from quorate.raft.core.roles import Leader
+from quorate.sim.options import generate_options
+from quorate.sim.world import World
 from tests.rigs.sizes import FULL
 from tests.sim.strict_broker import watch
 

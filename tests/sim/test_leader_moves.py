@@ -3,9 +3,9 @@
 import pytest
 
 from quorate.controller import leader_move
-from quorate.lab.sim.kinds import KINDS
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
+from quorate.sim.kinds import KINDS
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from tests.lab.models.mutation import mutated
 
 MIXED = WorldOptions(

@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import AllocateProducerIdsRequest
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from tests.controller.stepped_controller import create
 
 

@@ -4,12 +4,12 @@ from collections import Counter
 
 import pytest
 
-from quorate.lab.sim.kinds import KINDS
-from quorate.lab.sim.mixed.network import MixedNetwork
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.world import World
 from quorate.raft.core.effects import SendRequest
 from quorate.raft.core.messages import VoteRequest
+from quorate.sim.kinds import KINDS
+from quorate.sim.mixed.network import MixedNetwork
+from quorate.sim.node import SimNode
+from quorate.sim.world import World
 from tests.rigs.sizes import size
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.lab.sim.options import WorldOptions, generate_narrow
-from quorate.lab.sim.world import World
+from quorate.sim.options import WorldOptions, generate_narrow
+from quorate.sim.world import World
 from tests.rigs.sizes import size
 
 BYTES_PER_S = 50

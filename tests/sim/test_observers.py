@@ -4,8 +4,8 @@ import itertools
 
 import pytest
 
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from tests.rigs.sizes import size
 from tests.sim.gaps import keep_writing
 

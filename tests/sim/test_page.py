@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from quorate.lab.sim.kinds import KINDS
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.recording import Recording
-from quorate.lab.sim.world import Outcome, World
+from quorate.sim.kinds import KINDS
+from quorate.sim.options import WorldOptions
+from quorate.sim.recording import Recording
+from quorate.sim.world import Outcome, World
 from tests.sim import planted_bugs
 from tests.sim.page import TEMPLATE, page
 

@@ -10,9 +10,9 @@ from unittest.mock import patch
 
 import pytest
 
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.raft.log.memory import MemoryLog
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from tests.rigs.sizes import size
 from tests.sim import planted_bugs, planted_in_membership, planted_in_services
 from tests.sim.all_bugs import BUGS

@@ -8,11 +8,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.metadata.errors import LogReverted
 from quorate.raft.core.events import RetentionReached
+from quorate.sim.node import SimNode
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from tests.rigs.sizes import size
 
 

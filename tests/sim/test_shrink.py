@@ -5,8 +5,10 @@ from unittest.mock import patch
 
 import pytest
 
-from quorate.lab.sim.kinds import KINDS
-from quorate.lab.sim.options import (
+from quorate.metadata.errors import check
+from quorate.raft.log import memory
+from quorate.sim.kinds import KINDS
+from quorate.sim.options import (
     WITHOUT,
     WorldOptions,
     difference,
@@ -14,9 +16,7 @@ from quorate.lab.sim.options import (
     with_value,
     without,
 )
-from quorate.lab.sim.world import Outcome, World
-from quorate.metadata.errors import check
-from quorate.raft.log import memory
+from quorate.sim.world import Outcome, World
 from tests.sim import planted_bugs, planted_in_membership
 from tests.sim.__main__ import options_of, parse, replay_command
 from tests.sim.shrink import law_of, shrink

@@ -11,13 +11,13 @@ from collections.abc import Callable
 import attrs
 import pytest
 
-from quorate.lab.sim.history import Ending, Kind
-from quorate.lab.sim.kinds import KINDS
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions, without
-from quorate.lab.sim.replica import MIN_FREE_DISK_BYTES
-from quorate.lab.sim.world import World
 from quorate.raft.core.transitions import RoleName
+from quorate.sim.history import Ending, Kind
+from quorate.sim.kinds import KINDS
+from quorate.sim.node import SimNode
+from quorate.sim.options import WorldOptions, without
+from quorate.sim.replica import MIN_FREE_DISK_BYTES
+from quorate.sim.world import World
 from tests.rigs.sizes import FULL, size
 from tests.sim.flapping import flap
 from tests.sim.gaps import gap_ms, killed, paused, refused, reset_for_ever, stopped

@@ -3,9 +3,9 @@
 import attrs
 import pytest
 
-from quorate.lab.sim import replica
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
+from quorate.sim import replica
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 
 
 def run_for(world, duration_ms):

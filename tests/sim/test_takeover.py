@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.raft.core.safeguards import handover
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 from tests.rigs.sizes import size
 
 SEEDS = range(12)

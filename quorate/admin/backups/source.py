@@ -23,9 +23,9 @@ from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.member_log import TreeBuilder, salvaged_tree
 from quorate.admin.metadata_logs.offline_log import read_consistently
 from quorate.admin.metadata_logs.salvage import Salvage, cluster_unknown, salvage
-from quorate.library.cluster.live_log import LiveLog
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.library.cluster.log_leader import Leader, find_leader
+from quorate.cluster.live_log import LiveLog
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.log_leader import Leader, find_leader
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
 from quorate.network.cluster_client import NoResponse

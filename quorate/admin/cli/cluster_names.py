@@ -15,10 +15,10 @@ from quorate.admin.cli import connection
 from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.session import Session, open_session
-from quorate.library.reporting import CollectedWarnings, ignore
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.protocol.configs import ListConfigResourcesRequest
+from quorate.metadata.reporting import CollectedWarnings, ignore
 
 TIMEOUT_S: Final = 2.0
 _SAFE_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")

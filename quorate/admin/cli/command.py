@@ -27,7 +27,7 @@ from quorate.admin.cli.target import PROFILE_VARIABLE
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.errors import TimedOut
 from quorate.admin.timeouts import timeout_ms
-from quorate.library.cluster.access import ClientSettings
+from quorate.cluster.access import ClientSettings
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import ClientSecurity
 from quorate.network.failures import CallFailed

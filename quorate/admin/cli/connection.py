@@ -11,8 +11,8 @@ from quorate.admin.cli.output import announce
 from quorate.admin.cli.target import BOOTSTRAP_VARIABLE, PROFILE_VARIABLE, Target, choose_target
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.text.wording import printable
-from quorate.library.cluster.access import ClientSettings
-from quorate.library.reporting import Warn
+from quorate.cluster.access import ClientSettings
+from quorate.metadata.reporting import Warn
 from quorate.network.addresses import Address, parse_server, parse_servers
 
 
@@ -66,7 +66,7 @@ def settings_in(command_config: pathlib.Path | None, warn: Warn) -> ClientSettin
     if command_config is None:
         return ClientSettings()
     # The reader imports all of Kafka's keys, which would slow the start of every command.
-    from quorate.library.cluster.client_settings import load_client_settings
+    from quorate.cluster.client_settings import load_client_settings
 
     return load_client_settings(command_config, warn)
 

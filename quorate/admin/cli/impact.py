@@ -13,7 +13,7 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.client.impact import Impact
 from quorate.admin.client.results import check_items
 from quorate.admin.text.wording import printable
-from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.explained import ExplainedError
 
 DryRunOption = Annotated[

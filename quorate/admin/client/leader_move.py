@@ -15,7 +15,7 @@ from quorate.admin.client.quorum_view import check_reachable, describe_quorum, q
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.errors import Refused, TimedOut, belongs_to_ensemble
-from quorate.library.cluster.node_client import API_VERSIONS, call_node
+from quorate.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.leader_move import MAX_VALID_MS, MoveLeaderRequest
 from quorate.metadata.protocol.raft import VoteRequest

@@ -18,8 +18,8 @@ from quorate.admin.client.brokers import BrokerList
 from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.client.quorum_health import LAGGING_MS
 from quorate.admin.client.session import Session, call_nodes
-from quorate.library.cluster.leader_search import ask_leader
-from quorate.library.cluster.node_client import ACCEPTED_CONNECTION
+from quorate.cluster.leader_search import ask_leader
+from quorate.cluster.node_client import ACCEPTED_CONNECTION
 from quorate.metadata.explained import ExplainedError
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure, FailureKind

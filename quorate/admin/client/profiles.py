@@ -14,9 +14,9 @@ from quorate.admin.client.saved_settings import KEY_FORM, Examined, for_saving, 
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.config_text import properties_text
 from quorate.admin.text.shell import quote
-from quorate.library.cluster.access import ClientSettings
-from quorate.library.cluster.client_settings import client_settings_from, examine, is_public
-from quorate.library.reporting import Warn
+from quorate.cluster.access import ClientSettings
+from quorate.cluster.client_settings import client_settings_from, examine, is_public
+from quorate.metadata.reporting import Warn
 from quorate.network.security import jaas
 from quorate.server.config import files, jaas_file
 from quorate.server.config.settings import InvalidSettings, RawSettings, SettingProblem

@@ -23,13 +23,13 @@ from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
 from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.errors import Refused, TimedOut
-from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
-from quorate.library.cluster.node_client import (
+from quorate.cluster.leader_search import NO_REPLICA, ask_leader
+from quorate.cluster.node_client import (
     API_VERSIONS,
     call_node,
     failure_text,
 )
-from quorate.library.cluster.refusals import NoQuorum
+from quorate.cluster.refusals import NoQuorum
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, uuid_to_text
 from quorate.metadata.protocol.api_names import OWN_NAMES

@@ -14,8 +14,8 @@ import trio
 
 from quorate.admin.errors import belongs_to_ensemble
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
-from quorate.library.cluster.access import Access
-from quorate.library.cluster.node_client import (
+from quorate.cluster.access import Access
+from quorate.cluster.node_client import (
     API_VERSIONS,
     CLIENT_ID,
     PROBE_MS,
@@ -23,9 +23,9 @@ from quorate.library.cluster.node_client import (
     call_node,
     is_zookeeper_server,
 )
-from quorate.library.reporting import Reporter
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, DescribeClusterResponse
+from quorate.metadata.reporting import Reporter
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker, NoResponse, open_client
 from quorate.network.connection import ClientSecurity, Plaintext

@@ -8,8 +8,8 @@ import attrs
 
 from quorate.admin.errors import WrongUsage
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S, timeout_ms
-from quorate.library.coordination.zookeeper_settings import zookeeper_settings
-from quorate.library.reporting import Warn
+from quorate.cluster.zookeeper_settings import zookeeper_settings
+from quorate.metadata.reporting import Warn
 from quorate.server.config.files import read
 from quorate.zookeeper.client.server_addresses import why_invalid_hosts
 from quorate.zookeeper.interface import ConnectSettings

@@ -29,8 +29,8 @@ from quorate.admin.clusters.child_process import AnyFiles, ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
 from quorate.admin.errors import Refused
-from quorate.library.reporting import Announce
 from quorate.metadata.ids import NodeId
+from quorate.metadata.reporting import Announce
 
 QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")
 """The command that runs this installation. With -P, nothing is imported from the current directory."""

@@ -29,8 +29,8 @@ from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.admin.text.wording import plural
 from quorate.broker.config import BrokerConfig
+from quorate.cluster.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
-from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features, format_records

@@ -12,7 +12,7 @@ import subprocess
 from typing import Final
 
 from quorate.admin.errors import Refused, TimedOut
-from quorate.library.reporting import Announce, ignore
+from quorate.metadata.reporting import Announce, ignore
 
 DEFAULT_VERSION: Final = "4.4.0"
 """The newest release that was tested with every feature of the quorum."""

@@ -15,7 +15,7 @@ import trio
 from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.errors import TimedOut
 from quorate.admin.ports import LOOPBACK
-from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
+from quorate.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.cluster import MetadataResponse
 from quorate.network.addresses import Address

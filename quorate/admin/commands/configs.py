@@ -23,7 +23,6 @@ from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import without_html
-from quorate.library.reporting import Warn
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ConfigType, ResourceType
 from quorate.metadata.configs.keys import (
     BROKER_KEYS,
@@ -44,6 +43,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
     ListConfigResourcesRequest,
 )
+from quorate.metadata.reporting import Warn
 from quorate.network.addresses import Address
 from quorate.server.config.files import credential_warnings, read
 

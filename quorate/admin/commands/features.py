@@ -13,7 +13,7 @@ from quorate.admin.client.results import ItemError, check_items, check_response,
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
-from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.features import (
     FeatureUpdateKey,

@@ -23,7 +23,7 @@ from quorate.admin.errors import WrongUsage
 from quorate.admin.metadata_logs.backup_file import check_is_new, read_backup_file
 from quorate.admin.metadata_logs.identity import check_cluster_id
 from quorate.admin.text.wording import plural
-from quorate.library.cluster.live_log import LeaderUnreachable
+from quorate.cluster.live_log import LeaderUnreachable
 from quorate.metadata.clock import wall_ms
 from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 

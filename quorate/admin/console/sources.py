@@ -30,15 +30,15 @@ from quorate.admin.error_translation import as_explained
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.offline_log import names_of, node_directories
 from quorate.admin.replicas.wait_reading import logged_moves, read_waits
-from quorate.library.cluster.live_log import LiveLog
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.library.reporting import Warn, ignore
+from quorate.cluster.live_log import LiveLog
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import CannotReplay
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.reporting import Warn, ignore
 from quorate.network.addresses import Address
 from quorate.network.failures import FailureKind
 

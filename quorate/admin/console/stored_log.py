@@ -11,7 +11,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.backup_file import is_backup
 from quorate.admin.metadata_logs.log_format import UnreadableTail
 from quorate.admin.metadata_logs.offline_log import LogFiles, described, is_snapshot
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.errors import StorageRefused

@@ -17,7 +17,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.errors import Refused
-from quorate.library.reporting import Warn
+from quorate.metadata.reporting import Warn
 from quorate.metadata.system import mount_point, mount_table
 from quorate.raft.log import layout
 from quorate.raft.log.identity import ENSEMBLE_FORMAT

@@ -20,9 +20,9 @@ from quorate.admin.client.session import Session, open_session
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.ports import LOOPBACK
-from quorate.library.cluster.live_log import LiveLog
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.library.cluster.node_client import RequestOptions, call_node, connected_node, failure_text
+from quorate.cluster.live_log import LiveLog
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.node_client import RequestOptions, call_node, connected_node, failure_text
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId

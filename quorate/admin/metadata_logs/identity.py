@@ -6,8 +6,8 @@ from typing import Final
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.controller.advertised_hosts import advertised_endpoints
 from quorate.controller.config import ControllerConfig
-from quorate.library.reporting import Warn
 from quorate.metadata.ids import Endpoint, cluster_id_warning, parse_cluster_id
+from quorate.metadata.reporting import Warn
 from quorate.server.config.node import NodeConfig
 
 _OPTION: Final = re.compile(r"-[A-Za-z]|--[a-z][a-z-]+(=.*)?")

@@ -2,8 +2,8 @@
 
 from quorate.admin.client.session import Session
 from quorate.admin.metadata_logs.image import ImageBuilder
-from quorate.library.cluster.live_log import LiveLog
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.live_log import LiveLog
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.image.image import MetadataImage
 
 

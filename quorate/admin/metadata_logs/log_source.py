@@ -15,8 +15,8 @@ from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.log_format import Piece
 from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.metadata_logs.topic_names import TopicNames, names_in_files, names_in_snapshot
-from quorate.library.cluster.live_log import LiveLog
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.live_log import LiveLog
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.ids import LOG_START, Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch

@@ -13,9 +13,9 @@ import attrs
 
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
-from quorate.library.reporting import Reporter, Warn
 from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.findings import Category
+from quorate.metadata.reporting import Reporter, Warn
 from quorate.server.config import providers as config_providers
 from quorate.server.config.files import read
 from quorate.zookeeper.client.session import connected

@@ -30,6 +30,7 @@ from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import identity_finding, kerberos_findings, settings_with_stores
 from quorate.admin.mixed_quorum.take_over_check import directory_findings, host_findings, voter_list_findings
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image, try_fetch
+from quorate.cluster.access import ClientSettings
 from quorate.controller.config import ControllerConfig
 from quorate.controller.fitness.drift import conflicts
 from quorate.controller.mixed.compared_settings import (
@@ -52,7 +53,6 @@ from quorate.controller.mixed.findings import (
 from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION
 from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
 from quorate.controller.start_check import StartCheck, check_start
-from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError

@@ -11,6 +11,7 @@ from quorate.admin.client.quorum_health import Kind
 from quorate.admin.client.quorum_view import is_from_another_node, kind_of
 from quorate.admin.client.quorum_voters import VoterReport
 from quorate.admin.client.session import Session, call_nodes
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.controller.mixed.compared_settings import (
     AUTO_JOIN,
     OBSERVED_REPORT,
@@ -21,7 +22,6 @@ from quorate.controller.mixed.compared_settings import (
     settings_request,
 )
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
-from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.configs import DescribeConfigsResponse

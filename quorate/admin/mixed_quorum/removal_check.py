@@ -19,9 +19,9 @@ from quorate.admin.client.quorum_voters import Step, VoterReport, registered_con
 from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.live_image import committed_image
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.controller.mixed.compared_settings import AUTO_JOIN, settings_request
 from quorate.controller.wording import listed
-from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import ExplainedError

@@ -15,7 +15,7 @@ from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.kafka_disks.host_blockers import Blocked
 from quorate.admin.metadata_logs.zookeeper_trees import encoder_secrets
-from quorate.library.reporting import Warn
+from quorate.metadata.reporting import Warn
 from quorate.server.config.settings import InvalidSettings
 from quorate.zookeeper.client.session import CannotConnect, connected
 from quorate.zookeeper.interface import ZooKeeper

@@ -22,7 +22,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.effective import Configs
 from quorate.admin.offline_migration.config_checks import RunningConfigs
 from quorate.admin.offline_migration.formats import Acl, Manifest
-from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
+from quorate.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import uuid_to_text

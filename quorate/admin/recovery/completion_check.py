@@ -27,8 +27,8 @@ from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.known_addresses import address_warnings
 from quorate.admin.recovery.member_completion import ensemble_problems
 from quorate.admin.recovery.remarks import SILENT_HOST_DELAY
+from quorate.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.controller.handlers import former_isr, recovery
-from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.image.cluster import BrokerRegistration

@@ -12,8 +12,8 @@ from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import call_nodes
 from quorate.admin.recovery.broker_files import QUORUM_KEYS, configured_addresses, unknown_addresses
+from quorate.cluster.node_client import RequestOptions
 from quorate.controller.wording import listed
-from quorate.library.cluster.node_client import RequestOptions
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.network.addresses import Address

@@ -15,8 +15,8 @@ from quorate.admin.metadata_logs.salvage import (
 )
 from quorate.admin.recovery.recover import Choice
 from quorate.admin.recovery.sources import Source, most_up_to_date
+from quorate.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
 from quorate.ensemble.settings import NO_ENDPOINT
-from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
 from quorate.metadata.ids import NodeId
 from quorate.metadata.records import Voter
 from quorate.network.addresses import Address

@@ -36,12 +36,12 @@ from quorate.admin.metadata_logs.salvage import (
 )
 from quorate.admin.recovery.attempts import source_end, unserved_attempt
 from quorate.ensemble.storage.new_ensemble import source_of_recovery
-from quorate.library.reporting import Warn, ignore
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, OffsetAndEpoch, ReplicaKey, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.reporting import Warn, ignore
 from quorate.raft.core.voters import VoterSet
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.errors import StorageRefused

@@ -24,15 +24,15 @@ from quorate.admin.recovery.new_quorum import Restoration
 from quorate.admin.recovery.old_voters import voters_of
 from quorate.admin.recovery.recover import static_voter_addresses
 from quorate.admin.recovery.sources import Source
+from quorate.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node
 from quorate.controller.config import ControllerConfig
 from quorate.controller.second_quorum_check import is_own_address
 from quorate.ensemble.agreement import Answers, responses, servers_of
 from quorate.ensemble.config.member_config import MemberConfig
-from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node
-from quorate.library.reporting import Reporter
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.records import Voter
+from quorate.metadata.reporting import Reporter
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
 from quorate.network.security.tls import TlsConfigError

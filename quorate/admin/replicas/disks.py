@@ -12,7 +12,7 @@ from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.throttle import configs_request
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.log_dirs import (

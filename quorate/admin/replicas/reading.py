@@ -22,7 +22,7 @@ from quorate.admin.replicas.requests import read_reassignments
 from quorate.admin.replicas.unlisted import BrokerStatus, read_unlisted
 from quorate.admin.replicas.view import Broker, Move, View
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from quorate.network.cluster_client import NoResponse

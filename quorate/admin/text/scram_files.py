@@ -11,7 +11,7 @@ from typing import Final
 
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.scram_text import ScramText, user_credential
-from quorate.library.reporting import Warn
+from quorate.metadata.reporting import Warn
 from quorate.server.config import files
 from quorate.server.config.settings import InvalidSettings, Text
 

@@ -20,7 +20,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK
 from quorate.admin.web.pages import render
 from quorate.admin.web.site import Site, application
-from quorate.library.reporting import Warn, ignore
+from quorate.metadata.reporting import Warn, ignore
 
 
 @attrs.frozen

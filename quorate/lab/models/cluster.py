@@ -22,11 +22,11 @@ from quorate.lab.protocols.process import (
     WriteRequested,
 )
 from quorate.lab.scene import Message, MessageKind, NodeView, Status
-from quorate.lab.sim.network import Network
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.schedule import Schedule
-from quorate.lab.sim.trace import Trace
 from quorate.metadata.ids import NodeId
+from quorate.sim.network import Network
+from quorate.sim.options import WorldOptions
+from quorate.sim.schedule import Schedule
+from quorate.sim.trace import Trace
 
 P = TypeVar("P", bound=Process)
 

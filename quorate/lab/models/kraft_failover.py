@@ -15,17 +15,17 @@ from quorate.lab.models.raft import Raft
 from quorate.lab.models.raft_trace import RaftTrace
 from quorate.lab.models.takeover import Takeover, takeover_table
 from quorate.lab.scene import MessageKind, NodeView, Scene
-from quorate.lab.sim.controllers import SimController, controller_config
-from quorate.lab.sim.images import ImageInvariants
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.payloads import EnvelopePayloads
-from quorate.lab.sim.world import World
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.records import RegisterBrokerRecord, features
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.messages import FetchResponse
+from quorate.sim.controllers import SimController, controller_config
+from quorate.sim.images import ImageInvariants
+from quorate.sim.node import SimNode
+from quorate.sim.options import WorldOptions
+from quorate.sim.payloads import EnvelopePayloads
+from quorate.sim.world import World
 
 _PARTITIONS_PER_TOPIC: Final = 100
 _BROKERS: Final = tuple(

@@ -7,8 +7,8 @@ The nodes run the same code. Only the picture and the narration leave the pre-vo
 import re
 from typing import Final
 
-from quorate.lab.sim.node import SimNode
 from quorate.raft.core.transitions import Why
+from quorate.sim.node import SimNode
 
 EPOCH: Final = "epoch (term)"
 _TIMER: Final = "its timer ran out"

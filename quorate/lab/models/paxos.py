@@ -29,9 +29,9 @@ from quorate.lab.protocols.paxos.proposer import Phase
 from quorate.lab.protocols.paxos.single import AcceptorProcess, LearnerProcess, ProposerProcess, SingleConfig
 from quorate.lab.protocols.process import Effects
 from quorate.lab.scene import Durability, Entry, Look, MessageKind, NodeView, Outcome, Scene, Tone
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.ids import NodeId
+from quorate.sim.options import WorldOptions
+from quorate.sim.schedule import Schedule
 
 Role = ProposerProcess | AcceptorProcess | LearnerProcess
 

@@ -12,13 +12,13 @@ from quorate.lab.model import FAULTS, WRITE, Action, Click, LabError, Model, Opt
 from quorate.lab.models.raft_trace import RaftTrace, value_of
 from quorate.lab.models.raft_views import RaftViews
 from quorate.lab.scene import Outcome, Scene, Table, Tone
-from quorate.lab.sim.machine import Machine, Values
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.world import World
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.sim.machine import Machine, Values
+from quorate.sim.node import SimNode
+from quorate.sim.options import WorldOptions
+from quorate.sim.world import World
 
 _DELAY_MS: Final = (30, 45)
 _ELECTION_JITTER_MS: Final = (50, 600)

@@ -9,16 +9,16 @@ import attrs
 
 from quorate.lab.models import paper_roles
 from quorate.lab.scene import Line, Message, MessageKind
-from quorate.lab.sim import recording
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.schedule import Schedule
-from quorate.lab.sim.trace import Trace
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core import messages as raft
 from quorate.raft.core.transitions import Why
+from quorate.sim import recording
+from quorate.sim.node import SimNode
+from quorate.sim.schedule import Schedule
+from quorate.sim.trace import Trace
 
 
 def value_of(batch: RecordBatch) -> str:

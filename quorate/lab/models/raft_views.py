@@ -9,8 +9,8 @@ from typing import Final
 from quorate.lab.models import paper_roles
 from quorate.lab.models.raft_trace import RaftTrace, value_of
 from quorate.lab.scene import Durability, Entry, Look, NodeView, Tone
-from quorate.lab.sim.node import SimNode
 from quorate.raft.core.roles import Candidate, Follower, Leader, Prospective, Unattached
+from quorate.sim.node import SimNode
 
 _LOOKS: Final[dict[str, Look]] = {
     "leader": "leader",

@@ -11,9 +11,9 @@ from quorate.lab.models.cluster import CALM, Cluster, Host, in_row
 from quorate.lab.protocols.process import Effects
 from quorate.lab.protocols.register import EMPTY, Client, Replica, Response, Result, Versioned, Write
 from quorate.lab.scene import Entry, MessageKind, NodeView, Outcome, Scene, Table, Tone
-from quorate.lab.sim.options import WorldOptions
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
+from quorate.sim.options import WorldOptions
 
 
 class Register(Cluster[Replica | Client]):

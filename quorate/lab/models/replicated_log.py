@@ -10,8 +10,8 @@ from collections.abc import Callable
 from quorate.lab.model import FAULTS, WRITE, Click, Options
 from quorate.lab.models.cluster import CALM, DUPLICATE, REORDER, Cluster, Host, P
 from quorate.lab.scene import Outcome, Scene
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.schedule import Schedule
+from quorate.sim.options import WorldOptions
+from quorate.sim.schedule import Schedule
 
 
 class ReplicatedLog(Cluster[P]):

@@ -14,9 +14,9 @@ from quorate.lab.protocols.process import Effects
 from quorate.lab.protocols.zookeeper_election import QUEUE, Candidate, Put, Store, Worker, number_of, owner_of
 from quorate.lab.protocols.zookeeper_session import PING, SERVER, WATCH_FIRED, Packet, Server
 from quorate.lab.scene import Entry, MessageKind, NodeView, Outcome, Scene, Table, Tone
-from quorate.lab.sim.options import WorldOptions
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
+from quorate.sim.options import WorldOptions
 from quorate.zookeeper.acls import OPEN
 from quorate.zookeeper.transactions import Created, Transaction
 

@@ -18,10 +18,10 @@ from quorate.lab.protocols.process import Effects, Event, Received
 from quorate.lab.protocols.zookeeper_election import Candidate
 from quorate.lab.protocols.zookeeper_session import PING, Packet, request
 from quorate.lab.scene import NodeView, Scene
-from quorate.lab.sim.options import WorldOptions
 from quorate.metadata.errors import check
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION
+from quorate.sim.options import WorldOptions
 from quorate.zookeeper.acls import OPEN
 from quorate.zookeeper.interface import READS_PER_REQUEST, ZooKeeper
 from quorate.zookeeper.jute import Reader, Writer

@@ -319,7 +319,7 @@ def _settings(hosts: object, config: Config | None) -> ConnectSettings:
     if config is None:
         return ConnectSettings(hosts=hosts, connect_timeout_ms=_DEFAULT_TIMEOUT_MS)
     # Kafka's definitions of configs take long to import, and most programs pass no config.
-    from quorate.library.coordination.zookeeper_settings import (
+    from quorate.cluster.zookeeper_settings import (
         reject_foreign_keys,
         require_credentials_for_acls,
         zookeeper_settings,

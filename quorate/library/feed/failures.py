@@ -8,8 +8,8 @@ import re
 import traceback
 from typing import Final
 
-from quorate.library.cluster.live_log import LeaderUnreachable
-from quorate.library.cluster.refusals import LogRefused
+from quorate.cluster.live_log import LeaderUnreachable
+from quorate.cluster.refusals import LogRefused
 from quorate.library.errors import Error, Rejected, public_error
 from quorate.metadata.errors import RemoteProtocolError, RequestRejected
 from quorate.metadata.explained import ExplainedError

@@ -18,7 +18,7 @@ from typing import Final, Literal, NoReturn
 
 import trio
 
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.feed.positions import Position
 from quorate.library.feed.replay import Replay
 from quorate.library.feed.source import LogReplaced, Source

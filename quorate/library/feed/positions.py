@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from quorate.library.cluster.log_identity import LogIdentity
+from quorate.cluster.log_identity import LogIdentity
 from quorate.library.errors import InvalidArgument
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta

@@ -7,12 +7,12 @@ from typing import Final, NoReturn
 
 import trio
 
-from quorate.library.cluster.access import Access
-from quorate.library.cluster.live_log import LiveLog
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.library.cluster.log_identity import LogIdentity
-from quorate.library.cluster.log_leader import Leader, find_leader
-from quorate.library.cluster.refusals import LogDiverges
+from quorate.cluster.access import Access
+from quorate.cluster.live_log import LiveLog
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.log_identity import LogIdentity
+from quorate.cluster.log_leader import Leader, find_leader
+from quorate.cluster.refusals import LogDiverges
 from quorate.library.feed.failures import READ_FAILURES, feed_error
 from quorate.library.feed.positions import Position
 from quorate.library.feed.values import Reason

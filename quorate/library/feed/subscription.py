@@ -13,9 +13,9 @@ from typing import Final
 
 import trio
 
-from quorate.library.cluster.access import Access, ClientSettings
-from quorate.library.cluster.live_log import LeaderUnreachable
-from quorate.library.cluster.log_leader import LeaderMoved, find_leader
+from quorate.cluster.access import Access, ClientSettings
+from quorate.cluster.live_log import LeaderUnreachable
+from quorate.cluster.log_leader import LeaderMoved, find_leader
 from quorate.library.errors import Error, Rejected, public_error
 from quorate.library.feed.failures import (
     READ_FAILURES,
@@ -28,7 +28,6 @@ from quorate.library.feed.follower import BACKLOG_WAIT_S, Follower
 from quorate.library.feed.positions import Position
 from quorate.library.feed.source import Source
 from quorate.library.feed.values import Update
-from quorate.library.reporting import CollectedWarnings
 from quorate.library.settings import Config, log, log_warnings, raw_settings
 from quorate.metadata.errors import CannotReplay
 from quorate.metadata.explained import ExplainedError, Kind
@@ -36,6 +35,7 @@ from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.metadata.system import elapsed_s
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import open_client
@@ -169,7 +169,7 @@ async def open_subscription(
 
 def _read_config(config: Config) -> tuple[ClientSettings, ClientSecurity]:
     # TLS and authentication are slow to import, and not every program needs them.
-    from quorate.library.cluster.client_settings import client_settings_from
+    from quorate.cluster.client_settings import client_settings_from
 
     try:
         settings = client_settings_from(raw_settings(config), log_warnings)

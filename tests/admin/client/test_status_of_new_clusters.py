@@ -10,7 +10,7 @@ import trio
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import open_session
 from quorate.controller.main import run_controller
-from quorate.library.reporting import CollectedWarnings
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse, open_client
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory

@@ -17,7 +17,7 @@ from quorate.admin.commands.cluster.causes import Diagnosis
 from quorate.admin.commands.cluster.survey import Survey
 from quorate.admin.replicas.waits import Moving
 from quorate.admin.text.wrapping import wrapped
-from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.cluster import (

@@ -8,7 +8,7 @@ import trio
 
 from quorate.admin.client import leader_move
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.leader_move import MoveLeaderRequest
 from quorate.network.addresses import parse_server

@@ -10,7 +10,7 @@ from quorate.admin.cli import connection
 from quorate.admin.client import profiles
 from quorate.admin.clusters.migrating_kafka import output_of
 from quorate.admin.errors import WrongUsage
-from quorate.library.reporting import ignore
+from quorate.metadata.reporting import ignore
 from tests.admin.commands.documented_json import check_documented
 from tests.rigs.commands import call_main
 from tools.pages.commands import commands

@@ -9,7 +9,7 @@ import trio
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.commands.features import _min_isr_warnings
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.features import UpdateFeaturesResponse

@@ -18,7 +18,7 @@ from quorate.admin.console.query import Query
 from quorate.admin.console.site import console_site
 from quorate.admin.console.sources import StoredSource
 from quorate.admin.metadata_logs.new_directory import sealed
-from quorate.library.cluster import log_leader
+from quorate.cluster import log_leader
 from quorate.metadata import records as r
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import OffsetAndEpoch

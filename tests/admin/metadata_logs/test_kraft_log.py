@@ -21,7 +21,7 @@ from quorate.admin.metadata_logs.kraft_directory import KraftDirectoryRefused, r
 from quorate.admin.metadata_logs.kraft_import import read_source
 from quorate.admin.metadata_logs.kraft_log import PARTITION
 from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch, read_batches

@@ -10,7 +10,7 @@ import trio.testing
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.library.cluster import live_log, log_leader
+from quorate.cluster import live_log, log_leader
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.protocol import raft as wire
 from quorate.network.cluster_client import NoResponse

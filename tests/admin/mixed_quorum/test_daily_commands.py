@@ -3,9 +3,9 @@
 import pytest
 
 from quorate.admin.client.session import open_session
-from quorate.library.cluster.live_log import LeaderUnreachable
-from quorate.library.reporting import CollectedWarnings
+from quorate.cluster.live_log import LeaderUnreachable
 from quorate.metadata.protocol import cluster, credentials, raft
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.addresses import parse_server
 from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, run_beside

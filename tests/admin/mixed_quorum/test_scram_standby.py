@@ -5,9 +5,9 @@ import functools
 import trio
 
 from quorate.admin.cli.command import credentials_from
+from quorate.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
-from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.network.addresses import Address
 from quorate.network.security import jaas
 from tests.admin.mixed_quorum.described_kafka import json_beside, run_beside

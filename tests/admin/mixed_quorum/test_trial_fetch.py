@@ -2,9 +2,9 @@
 
 from quorate.admin.client.session import open_session
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image
-from quorate.library.reporting import CollectedWarnings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import raft
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.addresses import parse_server
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside
 

@@ -10,8 +10,8 @@ import trio
 
 from quorate.admin.client.quorum_health import Replica
 from quorate.admin.client.quorum_view import with_identity
+from quorate.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.controller.mixed.compared_settings import settings_request
-from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.protocol import raft
 from quorate.metadata.protocol.table import encode_request

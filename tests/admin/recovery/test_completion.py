@@ -18,7 +18,7 @@ from quorate.admin.recovery.completion import (
 )
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.inventories import read_inventories
-from quorate.library.cluster.node_client import RequestOptions
+from quorate.cluster.node_client import RequestOptions
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import quorum_name
 from quorate.metadata.protocol.cluster import ApiVersionsResponse

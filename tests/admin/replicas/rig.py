@@ -13,9 +13,9 @@ from quorate.admin.replicas.planning import Plan, Planner
 from quorate.admin.replicas.run import Mover
 from quorate.admin.replicas.state import open_state
 from quorate.admin.replicas.view import Move
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.table import HANDLERS
-from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage

@@ -4,8 +4,8 @@ import random
 
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import open_session
-from quorate.library.reporting import CollectedWarnings
 from quorate.metadata.ids import random_uuid
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
 from tests.controller.bootstrap.controllers import controllers
 from tests.rigs.waiting import until

@@ -11,8 +11,8 @@ from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.client.session import Session
 from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.ports import LOOPBACK
-from quorate.library.cluster.live_log import LiveLog
-from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.live_log import LiveLog
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.protocol import topics

@@ -21,9 +21,6 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.lab.sim.history import KINDS_WITH_VALUE, Ending, History, Kind, Observed, Operation
-from quorate.lab.sim.images import UNIQUE_KEY
-from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC
@@ -31,6 +28,9 @@ from quorate.metadata.protocol import cluster, configs, raft, topics
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterClient, NoResponse, OutcomeUnknown, open_client
 from quorate.network.connection import ClientSecurity, ConnectFailed, Connection, Failure, connect
+from quorate.sim.history import KINDS_WITH_VALUE, Ending, History, Kind, Observed, Operation
+from quorate.sim.images import UNIQUE_KEY
+from quorate.sim.sessions import ending_of, request_of
 
 SLOTS: Final = 6
 """The number of topic names in use at one time."""

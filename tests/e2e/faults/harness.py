@@ -22,10 +22,10 @@ from quorate.admin.clusters.proxy import Network, Party
 from quorate.admin.demos.failover_parts import replicated_to
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.records.batch import RecordBatch
 from quorate.network.addresses import Address
+from quorate.sim.images import ClientChanges
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks
 from tests.e2e.faults import settings, verdict
 from tests.e2e.faults.archive import Archive, Gap, whole_log

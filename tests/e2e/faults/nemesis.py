@@ -16,7 +16,7 @@ import trio
 from quorate.admin.clusters.cluster import Cluster
 from quorate.admin.clusters.proxy import CLIENTS, Network, Party, Rule
 from quorate.admin.clusters.readiness import poll_readiness
-from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node, failure_text
+from quorate.cluster.node_client import API_VERSIONS, RequestOptions, call_node, failure_text
 from tests.e2e.disks import FaultyFsync, empty
 from tests.e2e.faults.archive import Archive
 from tests.e2e.faults.clients import Record

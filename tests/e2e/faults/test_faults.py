@@ -9,7 +9,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.lab.sim.history import Ending, Kind, Observed, Operation
+from quorate.sim.history import Ending, Kind, Observed, Operation
 from tests.e2e.conftest import full, skip
 from tests.e2e.faults.clients import Pace
 from tests.e2e.faults.harness import AFTERWARDS, Finding, Plan, under_fault

@@ -3,7 +3,7 @@
 - Every node has the batches of the one log (`archive`), and the image that a replay of it from offset 0 gives.
 - So has the broker that fetched in Kafka's form.
 - For each topic, one order of all operations explains every response and every change in the log
-  (`lab/sim/history.py`). No response of an active controller may be stale.
+  (`quorate/sim/history.py`). No response of an active controller may be stale.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,11 +14,11 @@ from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.lab.sim.history import KINDS_WITH_VALUE, Ending
-from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.sim.history import KINDS_WITH_VALUE, Ending
+from quorate.sim.images import ClientChanges
 from tests.e2e.faults.clients import LONG_KEYS, Record, long_value
 
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.library.cluster.node_client import connected_node
+from quorate.cluster.node_client import connected_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import acls
 from quorate.network.connection import CallFailed, ConnectFailed

@@ -5,7 +5,7 @@ from typing import Final
 
 import trio
 
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import topics
 from tests.e2e.kafka.messages import Stream

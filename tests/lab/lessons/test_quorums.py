@@ -10,9 +10,9 @@ from quorate.lab.model import LabError
 from quorate.lab.models.register import Register
 from quorate.lab.protocols.process import Received
 from quorate.lab.protocols.register import Client, Read, Replica, Versioned, Write
-from quorate.lab.sim.options import generate_plain
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId
+from quorate.sim.options import generate_plain
 from tests.lab.models.faults import Faults
 from tests.lab.models.mutation import mutated
 

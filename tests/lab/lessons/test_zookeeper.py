@@ -6,8 +6,8 @@ from quorate.lab.lessons.zookeeper import LESSON
 from quorate.lab.models.zookeeper import ZooKeeperElection
 from quorate.lab.protocols.zookeeper_election import Candidate
 from quorate.lab.run import Run
-from quorate.lab.sim.options import generate_plain
 from quorate.metadata.errors import InvariantViolated
+from quorate.sim.options import generate_plain
 from tests.lab.models.faults import Faults
 from tests.lab.models.mutation import mutated
 

@@ -9,7 +9,7 @@ import sys
 from quorate.lab.models.paxos import LEARNERS, PROPOSERS, MultiPaxos, Paxos
 from quorate.lab.protocols.process import DeadlineReached
 from quorate.lab.run import Run
-from quorate.lab.sim.options import generate_plain
+from quorate.sim.options import generate_plain
 from tests.lab.models.faults import Faults
 
 

@@ -11,7 +11,7 @@ import pytest
 
 import quorate
 from quorate.admin.clusters.security_files import FOLDER, SecurityFiles
-from quorate.library.cluster.log_identity import LogIdentity
+from quorate.cluster.log_identity import LogIdentity
 from quorate.library.feed.positions import Position, parse_position
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.network.security import tls_contexts

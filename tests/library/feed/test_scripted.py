@@ -14,8 +14,8 @@ import trio
 
 import quorate
 from quorate.admin.client.session import open_session
-from quorate.library.cluster import log_leader
-from quorate.library.cluster.live_log import LiveLog
+from quorate.cluster import log_leader
+from quorate.cluster.live_log import LiveLog
 from quorate.library.feed import follower, replay, source, subscription
 from quorate.library.feed.failures import feed_error
 from quorate.metadata.image.replay import ReplayError

@@ -8,8 +8,8 @@ from quorate.admin.client import profiles
 from quorate.admin.mixed_quorum.file_check import load_file
 from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.text.config_text import properties_text
+from quorate.cluster.client_settings import client_settings_from
 from quorate.controller.config import ControllerConfig
-from quorate.library.cluster.client_settings import client_settings_from
 from quorate.network.security.certificates import parse_certificates
 from quorate.network.security.jaas import KERBEROS, PLAIN, SCRAM
 from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL

@@ -6,7 +6,7 @@ import ssl
 import pytest
 import trio
 
-from quorate.library.cluster.client_settings import client_settings_from
+from quorate.cluster.client_settings import client_settings_from
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.protocol.sasl import (
     SaslAuthenticateResponse,

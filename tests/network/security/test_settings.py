@@ -5,8 +5,8 @@ import pathlib
 import pytest
 
 from quorate.admin.cli.command import credentials_from
+from quorate.cluster.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
-from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.network.addresses import SecurityProtocol
 from quorate.network.security.jaas import PLAIN as MODULE

@@ -10,7 +10,7 @@ import structlog.testing
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
-from quorate.library.cluster.client_settings import load_client_settings
+from quorate.cluster.client_settings import load_client_settings
 from quorate.metadata import system
 from quorate.network.handshakes import explain_handshake
 from quorate.network.security.settings import TlsUse

@@ -2,8 +2,8 @@
 
 import pytest
 
+from quorate.cluster.client_settings import client_settings_from
 from quorate.controller.config import ControllerConfig
-from quorate.library.cluster.client_settings import client_settings_from
 from quorate.network.security.jaas import FILE_KEY, KERBEROS, PLAIN
 from quorate.server.config.settings import InvalidSettings, RawSettings
 

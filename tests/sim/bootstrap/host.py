@@ -12,9 +12,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from quorate.lab.sim.disk import Disk, SimLog
-from quorate.lab.sim.network import FIRST_PORT, LISTENER
-from quorate.lab.sim.node import SimNode
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.network.addresses import Address
 from quorate.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format, Query
@@ -24,6 +21,9 @@ from quorate.raft.log import layout
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.segments import LogConfig
+from quorate.sim.disk import Disk, SimLog
+from quorate.sim.network import FIRST_PORT, LISTENER
+from quorate.sim.node import SimNode
 from tests.raft.log.faulty_files import FaultyFiles, ProcessEnds
 
 if TYPE_CHECKING:

@@ -3,13 +3,13 @@
 from collections import Counter
 from collections.abc import Collection, Sequence
 
-from quorate.lab.sim.members import Voters
-from quorate.lab.sim.network import Network
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.safety_checks import RaftInvariants
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
+from quorate.sim.members import Voters
+from quorate.sim.network import Network
+from quorate.sim.node import SimNode
+from quorate.sim.safety_checks import RaftInvariants
 
 
 class QuorumInvariants(RaftInvariants):

@@ -10,21 +10,21 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from quorate.lab.sim.clients import Clients
-from quorate.lab.sim.disk import Disk
-from quorate.lab.sim.machine import Machine, Values
-from quorate.lab.sim.members import majority_of, voters_on
-from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
-from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.schedule import Schedule
-from quorate.lab.sim.trace import Trace
-from quorate.lab.sim.world import CONVERGED_WITHIN_MS, Outcome
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
 from quorate.raft.bootstrap.reports import ListedVoter
 from quorate.raft.core.state import QuorumConfig
 from quorate.raft.log.identity import MetaProperties
+from quorate.sim.clients import Clients
+from quorate.sim.disk import Disk
+from quorate.sim.machine import Machine, Values
+from quorate.sim.members import majority_of, voters_on
+from quorate.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
+from quorate.sim.node import SimNode
+from quorate.sim.options import WorldOptions
+from quorate.sim.schedule import Schedule
+from quorate.sim.trace import Trace
+from quorate.sim.world import CONVERGED_WITHIN_MS, Outcome
 from tests.sim.bootstrap.host import Host
 from tests.sim.bootstrap.invariants import BootstrapInvariants
 

@@ -28,8 +28,8 @@ from quorate.admin.text import parsing
 from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
+from quorate.cluster.node_client import API_VERSIONS, call_node
 from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
-from quorate.library.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest

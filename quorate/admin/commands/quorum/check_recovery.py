@@ -23,7 +23,7 @@ from quorate.admin.errors import TimedOut, Unhealthy
 from quorate.admin.recovery.completion_check import Verdict, evaluate_recovery
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.inventories import read_inventories
-from quorate.library.cluster.node_client import PROBE_MS
+from quorate.cluster.node_client import PROBE_MS
 from quorate.metadata.explained import ExplainedError, Kind
 
 _PAUSE_S: Final = 2

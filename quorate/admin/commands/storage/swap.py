@@ -29,8 +29,8 @@ from quorate.admin.mixed_quorum.hand_back_check import check_is_voter, check_log
 from quorate.admin.mixed_quorum.kafka_files import read_kafka_file
 from quorate.admin.mixed_quorum.take_over_check import directory_findings
 from quorate.admin.text.shell import quote
+from quorate.cluster.access import ClientSettings
 from quorate.controller.mixed.findings import image_findings
-from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.records.features import kafka_levels, parse_metadata_version
 from quorate.network.addresses import Address

@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.text.config_text import properties_text
+from quorate.cluster.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
-from quorate.library.cluster.client_settings import load_client_settings
 from quorate.network.security.certificates import parse_certificates
 from quorate.network.security.jaas import KERBEROS, PLAIN, SCRAM
 from quorate.network.security.kerberos import library, quorum_port, selection

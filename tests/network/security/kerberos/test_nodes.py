@@ -10,10 +10,10 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.mixed_quorum.file_check import load_file
 from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.text.config_text import properties_text
+from quorate.cluster.client_settings import client_settings_from
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.controller.mixed.settings_check import settings_findings
-from quorate.library.cluster.client_settings import client_settings_from
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
 from quorate.network.addresses import Address

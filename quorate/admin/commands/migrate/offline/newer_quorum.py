@@ -23,7 +23,7 @@ from quorate.admin.metadata_logs.live_image import committed_image
 from quorate.admin.metadata_logs.salvage import salvage
 from quorate.admin.offline_migration import controller_config
 from quorate.admin.offline_migration.formats import Controller, Manifest
-from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
+from quorate.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.metadata.explained import error_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.network.addresses import Address

@@ -40,8 +40,8 @@ from quorate.admin.offline_migration.verification import (
 )
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
+from quorate.cluster.node_client import RequestOptions
 from quorate.controller.migration.checks import Outcome
-from quorate.library.cluster.node_client import RequestOptions
 
 _MAX_IN_TEXT: Final = 10
 _MAX_IN_JSON: Final = 1000

@@ -1,0 +1,95 @@
+"""Defines `ClientSettings`, a parsed client configuration that builds TLS and SASL credentials, and `Access`, which
+bundles the bootstrap servers, client, credentials and timeouts that a command or a metadata feed uses to reach a
+cluster.
+"""
+
+import logging
+from typing import TYPE_CHECKING
+
+import attrs
+
+from quorate.cluster.node_client import CLIENT_ID, PROBE_MS, RequestOptions
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.reporting import Reporter, Warn, ignore
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import ClusterClient
+from quorate.network.connection import ClientSecurity, Plaintext
+
+if TYPE_CHECKING:
+    from quorate.network.security.settings import ClientSettings as SecuritySettings
+
+
+@attrs.frozen(kw_only=True)
+class ClientSettings:
+    """The settings of a client, as `client_settings` reads them from a file. None: the file does not set it."""
+
+    servers: tuple[Address, ...] | None = None
+    timeout_ms: int | None = None
+    client_id: str = CLIENT_ID
+    security: "SecuritySettings | None" = None
+
+    def client_security(
+        self, warn: Warn = ignore, *, renewals: logging.Logger | None = None
+    ) -> ClientSecurity:
+        """Returns the credentials for connections. Warns of a client certificate that is not valid now.
+
+        `renewals` is told when certificates are read again. By default structlog is.
+
+        Raises:
+            TlsConfigError: its certificates are unusable.
+        """
+        if self.security is None:
+            return Plaintext()
+        # Imports TLS and SCRAM only where they are used.
+        from quorate.metadata.records.mechanism_names import GSSAPI
+        from quorate.network.security.client_authentication import ClientAuthenticator
+
+        account = None
+        if self.security.sasl is not None and self.security.sasl.mechanism == GSSAPI:
+            from quorate.network.security.kerberos.quorum_port import client_account
+
+            account = client_account(self.security.sasl, lambda warning: warn([warning]))
+        elif self.security.sasl is not None and self.security.sasl.oauth is not None:
+            from quorate.network.security.oauth import oauth_account
+
+            account = oauth_account(self.security.sasl.oauth, self.security.sasl.issuer_tls)
+            if (issuer_tls := self.security.sasl.issuer_tls) and issuer_tls.identity:
+                from quorate.network.security.tls import read_stores
+                from quorate.network.security.tls_checks import key_warnings
+
+                warn(key_warnings(read_stores(issuer_tls), serves=False))
+        credentials = ClientAuthenticator(self.security, logger=renewals, account=account)
+        if (
+            credentials.tls is not None
+            and self.security.tls is not None
+            and self.security.tls.identity is not None
+        ):
+            warn(fault.why for fault in credentials.tls.faults(wall_ms() / 1000))
+        return credentials
+
+
+@attrs.frozen(kw_only=True)
+class Access:
+    """What a command or a feed needs to reach a cluster: its servers, client, credentials, timeout and reporter."""
+
+    servers: tuple[Address, ...]
+    timeout_ms: int
+    client_id: str
+    security: ClientSecurity
+    client: ClusterClient
+    reporter: Reporter
+    probe_ms: int = PROBE_MS
+
+    @property
+    def request_options(self) -> RequestOptions:
+        """The settings of requests to single nodes."""
+        return RequestOptions(
+            timeout_ms=self.timeout_ms,
+            lookup_ms=self.timeout_ms,
+            probe_ms=self.probe_ms,
+            client_id=self.client_id,
+            security=self.security,
+        )
+
+    async def cluster_id(self) -> str | None:
+        return (await self.client.describe(self.timeout_ms)).cluster_id or None
