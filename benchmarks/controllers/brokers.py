@@ -34,6 +34,21 @@ _FEATURES: Final = tuple(
 )
 
 
+def registration(
+    id: int, rack: str | None, cluster_id: str, directory: uuid.UUID
+) -> BrokerRegistrationRequest:
+    """Returns the request of a new process."""
+    return BrokerRegistrationRequest(
+        broker_id=id,
+        cluster_id=cluster_id,
+        incarnation_id=uuid.uuid4(),
+        listeners=(Listener(name="PLAINTEXT", host=LOOPBACK, port=id, security_protocol=0),),
+        features=_FEATURES,
+        rack=rack,
+        log_dirs=(directory,),
+    )
+
+
 class Broker:
     """It reports the offset of the one broker that fetches."""
 
@@ -56,17 +71,9 @@ class Broker:
         if self.epoch >= 0:
             # Kafka rejects a new process until the previous session expires, even after a controlled shutdown.
             await self._channel.call(UnregisterBrokerRequest(broker_id=self.id))
-        listener = Listener(name="PLAINTEXT", host=LOOPBACK, port=self.id, security_protocol=0)
-        request = BrokerRegistrationRequest(
-            broker_id=self.id,
-            cluster_id=self._cluster_id,
-            incarnation_id=uuid.uuid4(),
-            listeners=(listener,),
-            features=_FEATURES,
-            rack=self.rack,
-            log_dirs=(self._directory,),
+        response = await self._channel.call(
+            registration(self.id, self.rack, self._cluster_id, self._directory)
         )
-        response = await self._channel.call(request)
         if response.error_code is not ErrorCode.none:
             raise LoadFailed(f"the registration of broker {self.id} was rejected: {response.error_code.name}")
         self.epoch = response.broker_epoch

@@ -32,6 +32,8 @@ class Sample:
     p99_ms: float
     generator_cpu_us: float
     """Per write, user and system time."""
+    leader_cpu_us: float
+    """The same for the leader's process, without a JVM's compilers."""
 
 
 @attrs.define
@@ -52,9 +54,15 @@ class _Client:
 
 
 def generate(
-    port: int, make_session: Callable[[], Session], values: Iterator[int], *, clients: int, seconds: float
+    port: int,
+    make_session: Callable[[], Session],
+    values: Iterator[int],
+    *,
+    clients: int,
+    seconds: float,
+    leader_cpu_s: Callable[[], float],
 ) -> Sample:
-    """Connecting and the first two writes of each client, whose responses are decoded in full, are not measured.
+    """Connecting, each session's first writes, and the writes that it needs before it can close are not measured.
 
     Raises:
         LoadFailed, OSError: a write failed or had no response.
@@ -66,11 +74,18 @@ def generate(
             connection = stack.enter_context(socket.create_connection((LOOPBACK, port)))
             connected[connection.fileno()] = _open(connection, make_session())
             poller.register(connection, select.EPOLLIN)
-        for _ in range(2):
-            _closed_loop(poller, connected, values, until=0)
+        for sent in range(max(client.session.unmeasured_writes for client in connected.values())):
+            starting = {
+                fd: client for fd, client in connected.items() if client.session.unmeasured_writes > sent
+            }
+            _closed_loop(poller, starting, values, until=0)
+        leader_cpu_before = leader_cpu_s()
         began, cpu_before = time.perf_counter(), time.thread_time()
         latencies = _closed_loop(poller, connected, values, until=began + seconds)
         elapsed, cpu = time.perf_counter() - began, time.thread_time() - cpu_before
+        leader_cpu = leader_cpu_s() - leader_cpu_before
+        while unfinished := {fd: client for fd, client in connected.items() if not client.session.can_close}:
+            _closed_loop(poller, unfinished, values, until=0)
         for client in connected.values():
             client.connection.sendall(client.session.closing)
     latencies.sort()
@@ -80,6 +95,7 @@ def generate(
         p50_ms=statistics.median(latencies) * 1e3,
         p99_ms=latencies[int(len(latencies) * 0.99)] * 1e3,
         generator_cpu_us=cpu / len(latencies) * 1e6,
+        leader_cpu_us=leader_cpu / len(latencies) * 1e6,
     )
 
 

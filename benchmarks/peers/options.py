@@ -22,7 +22,6 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     choice.add_argument(
         "--systems",
         nargs="+",
-        default=list(systems.SYSTEMS),
         metavar="SYSTEM",
         help=f"the systems to compare ({' '.join(systems.SYSTEMS)}); NAME=PATH is another `quorate` command",
     )
@@ -32,6 +31,18 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         help="compare ZooKeeper ensembles, also under loads, in failover and in capacity",
     )
     group = parser.add_argument_group("with --systems")
+    group.add_argument(
+        "--mixed",
+        action="store_true",
+        help="create, configure and delete small topics, ACLs and quotas; only controllers can take this load",
+    )
+    group.add_argument(
+        "--clients",
+        nargs="+",
+        type=count,
+        metavar="N",
+        help=f"the numbers of clients ({' '.join(map(str, rounds.CLIENTS))})",
+    )
     group.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
     group.add_argument("--etcd", default="etcd", metavar="PATH", help="etcd's program")
     group = parser.add_argument_group("with --ensembles")
@@ -59,6 +70,8 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     """Runs the comparison that the options describe, or raises InvalidOptions."""
     method = {"seconds": arguments.seconds, "times": arguments.times, "warm_up_s": arguments.warm_up}
     if arguments.ensembles:
+        if arguments.mixed or arguments.clients:
+            raise InvalidOptions("--mixed and --clients do not apply to --ensembles")
         sides = side_commands(arguments.sides, peer="zookeeper")
         return await ensembles.run(
             directory,
@@ -72,5 +85,10 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
         raise InvalidOptions("--sides needs --ensembles; without it, choose with --systems")
     if arguments.loads is not None:
         raise InvalidOptions("--loads needs --ensembles")
-    programs = systems.Programs(kafka=arguments.kafka, etcd=arguments.etcd)
-    return await rounds.run(directory, systems=systems.chosen(arguments.systems, programs), **method)
+    setup = systems.Setup(kafka=arguments.kafka, etcd=arguments.etcd, is_mixed=arguments.mixed)
+    names = arguments.systems or (systems.CONTROLLERS if arguments.mixed else tuple(systems.SYSTEMS))
+    results = await rounds.run(
+        directory, systems=systems.chosen(names, setup), clients=arguments.clients or rounds.CLIENTS, **method
+    )
+    results["method"]["load"] = "mixed" if arguments.mixed else "one key"
+    return results

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from benchmarks.peers.generator import Sample
 
-_MEDIANS: Final = ("writes_per_s", "p50_ms", "p99_ms", "generator_cpu_us")
-_LINE: Final = "{:>7}  {:15}  {:>8}  {:>16}  {:>14}  {:>7}  {:>7}  {:>18}"
+_MEDIANS: Final = ("writes_per_s", "p50_ms", "p99_ms", "generator_cpu_us", "leader_cpu_us")
+_LINE: Final = "{:>7}  {:15}  {:>8}  {:>16}  {:>14}  {:>7}  {:>7}  {:>18}  {:>15}"
 _HEADINGS: Final = (
     "clients",
     "system",
@@ -17,6 +17,7 @@ _HEADINGS: Final = (
     "p50 ms",
     "p99 ms",
     "generator µs/write",
+    "leader µs/write",
 )
 
 
@@ -56,6 +57,7 @@ def _cells(row: Mapping[str, Any]) -> tuple[str, ...]:
         f"{row['p50_ms']:.2f}",
         f"{row['p99_ms']:.2f}",
         f"{row['generator_cpu_us']:.0f}",
+        f"{row['leader_cpu_us']:.0f}",
     )
 
 

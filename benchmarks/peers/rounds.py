@@ -1,12 +1,13 @@
 """Runs the same load on each system in alternating rounds.
 
-A write sets one small key to a value that it never had. All clients connect to the leader. Only one cluster runs at a
-time: the others are suspended with SIGSTOP. Each round starts with another system.
+A write sets one small key to a value that it never had, or is a request of `mixed_load`. All clients connect to the
+leader. Only one cluster runs at a time: the others are suspended with SIGSTOP. Each round starts with another system.
 
 The run fails if a write fails, a node ends, the leader changes, or the leader has committed fewer changes than it
 acknowledged.
 
 Unmeasured rounds warm a cluster up. The output has the JIT compilers' share of the CPU time in the measured rounds.
+CPU times advance in clock ticks of 10 ms, so the leader's time for a write is rough if a load has few writes.
 """
 
 import contextlib
@@ -27,19 +28,19 @@ from benchmarks.peers.generator import Sample, generate
 from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
 from benchmarks.peers.systems import System
-from benchmarks.peers.warm_up import CpuTime, jit_share, warm_up, warm_up_in_turns
+from benchmarks.peers.warm_up import COLD_JIT_SHARE, CpuTime, jit_share, warm_up, warm_up_in_turns, warmth
 from quorate.admin.errors import Refused, TimedOut
 
 CLIENTS: Final = (1, 16, 64, 256)
 _RESUME_S: Final = 0.7
 """An unmeasured load after a suspension, while overdue timers fire and peers reconnect."""
-_COLD_JIT_SHARE: Final = 0.10
 
 
 async def run(
     directory: pathlib.Path,
     *,
     systems: Mapping[str, Callable[[pathlib.Path], System]],
+    clients: Sequence[int],
     seconds: float,
     times: int,
     warm_up_s: float,
@@ -50,7 +51,7 @@ async def run(
     try:
         for name, make in systems.items():
             try:
-                clusters.append(Cluster(name, make(directory / name)))
+                clusters.append(Cluster(name, make(directory / name), clients=clients))
             except (Refused, TimedOut) as error:
                 missing[name] = str(error)
                 continue
@@ -85,10 +86,11 @@ def describe(clusters: Sequence["Cluster"]) -> dict[str, Any]:
     return {
         "versions": {cluster.name: cluster.system.version for cluster in clusters},
         "jit_share_of_cpu": jit,
+        "jvms": {name: warmth(share) for name, share in jit.items()},
         "warnings": {
             name: "its JVMs still compile, so its figures are too low: raise --warm-up"
             for name, share in jit.items()
-            if share > _COLD_JIT_SHARE
+            if share > COLD_JIT_SHARE
         },
     }
 
@@ -108,7 +110,7 @@ class Cluster:
         self._values = itertools.count(FIRST_VALUE + 1)
         self._leader = 0
         # A JVM ends idle compiler threads, whose time stays in that of the process. So it is kept here too.
-        self._compilers_s: dict[pathlib.Path, float] = {}
+        self._compilers_s: dict[int, dict[pathlib.Path, float]] = {port: {} for port in system.nodes}
 
     async def start(self, warm_up_s: float) -> None:
         with self.running():
@@ -168,7 +170,7 @@ class Cluster:
     async def load(self, clients: int, seconds: float) -> Sample:
         before = await self.system.position(self._leader)
         sample = await trio.to_thread.run_sync(
-            functools.partial(generate, clients=clients, seconds=seconds),
+            functools.partial(generate, clients=clients, seconds=seconds, leader_cpu_s=self._leader_cpu_s),
             self._leader,
             self.system.session,
             self._values,
@@ -188,13 +190,23 @@ class Cluster:
 
     def cpu_time(self) -> CpuTime:
         """Returns what the nodes have used since their start."""
-        processes = [pathlib.Path(f"/proc/{node.pid}") for node in self._nodes]
-        for process in processes:
-            for thread in (process / "task").glob("*"):
-                with contextlib.suppress(OSError):  # the thread has ended
-                    if "CompilerThre" in (thread / "comm").read_text():
-                        self._compilers_s[thread] = _cpu_s(thread)
-        return CpuTime(total_s=sum(map(_cpu_s, processes)), compiling_s=sum(self._compilers_s.values()))
+        times = [self._node_cpu_time(port) for port in self.system.nodes]
+        return CpuTime(
+            total_s=sum(time.total_s for time in times), compiling_s=sum(time.compiling_s for time in times)
+        )
+
+    def _leader_cpu_s(self) -> float:
+        time = self._node_cpu_time(self._leader)
+        return time.total_s - time.compiling_s
+
+    def _node_cpu_time(self, port: int) -> CpuTime:
+        process = pathlib.Path(f"/proc/{self.system.nodes[port].pid}")
+        compilers_s = self._compilers_s[port]
+        for thread in (process / "task").glob("*"):
+            with contextlib.suppress(OSError):  # the thread has ended
+                if "CompilerThre" in (thread / "comm").read_text():
+                    compilers_s[thread] = _cpu_s(thread)
+        return CpuTime(total_s=_cpu_s(process), compiling_s=sum(compilers_s.values()))
 
 
 def _cpu_s(task: pathlib.Path) -> float:

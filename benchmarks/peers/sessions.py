@@ -31,6 +31,13 @@ class Session(Protocol):
     opening: bytes
     """The first request. It has a response."""
     closing: bytes
+    unmeasured_writes: int = 2
+    """These come first. Their responses are decoded in full."""
+
+    @property
+    def can_close(self) -> bool:
+        """False while later writes have to delete what earlier ones have created."""
+        return True
 
     def write(self, value: bytes) -> bytes:
         """The request that sets the key to this value."""
@@ -45,7 +52,7 @@ class Session(Protocol):
         ...
 
 
-class KafkaSession:
+class KafkaSession(Session):
     """IncrementalAlterConfigs, for Quorate and Kafka.
 
     It changes a client metrics subscription, which controllers only store. A default for all brokers, as in
@@ -87,7 +94,7 @@ class KafkaSession:
         return True
 
 
-class ZooKeeperSession:
+class ZooKeeperSession(Session):
     """setData of an existing znode, whatever its version."""
 
     _SET_DATA: Final = _INT.pack(5) + framed(KEY) + _INT.pack(len(_PLACEHOLDER))
@@ -144,7 +151,7 @@ def _put_headers() -> tuple[bytes, bytes]:
     return encoder.encode(headers.items()), encoder.encode(headers.items())
 
 
-class EtcdSession:
+class EtcdSession(Session):
     """KV.Put over gRPC.
 
     The send window is not tracked: etcd extends it as it reads, and one request of 29 bytes is outstanding.

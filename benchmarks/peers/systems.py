@@ -7,6 +7,7 @@ Settings are the defaults, or those of the sample configuration and the start sc
   ticks and needs no such setting. `ensembles` suspends nothing, and keeps the usual timeouts.
 - ZooKeeper accepts any number of connections from one host, and has no admin server.
 - `kafka-no-linger` has controller.quorum.append.linger.ms=0. Kafka's default delays each batch by 25 ms.
+- For the mixed load, controllers have an authorizer, long broker sessions, and the same metadata.version.
 """
 
 import abc
@@ -30,9 +31,10 @@ import trio
 from kazoo.client import KazooClient
 
 from benchmarks import load
-from benchmarks.kafka_controllers import kafka_controllers
+from benchmarks.kafka_controllers import LEVEL, kafka_controllers
 from benchmarks.load import WITHIN_S
 from benchmarks.options import THIS_TREE, InvalidOptions
+from benchmarks.peers import mixed_load
 from benchmarks.peers.sessions import KEY, EtcdSession, KafkaSession, Session, ZooKeeperSession
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster import QUORATE, NodeProcess
@@ -61,12 +63,13 @@ _ZOOKEEPER_POM: Final = pathlib.Path(__file__).with_name("zookeeper.xml")
 
 
 @attrs.frozen(kw_only=True)
-class Programs:
-    """The releases to measure."""
+class Setup:
+    """The releases to measure, and the load that they get."""
 
     kafka: str
     etcd: str
     """A path, or a name in PATH."""
+    is_mixed: bool
 
 
 class System(abc.ABC):
@@ -87,7 +90,14 @@ class System(abc.ABC):
 
 
 class _Controllers(System):
-    session = KafkaSession
+    _cluster_id: str
+    _settings = _KEEP_LEADER
+
+    def __init__(self, setup: Setup) -> None:
+        self._is_mixed = setup.is_mixed
+        self.session = mixed_load.mixed_sessions() if setup.is_mixed else KafkaSession
+        if setup.is_mixed:
+            self._settings = self._settings | mixed_load.SETTINGS
 
     async def position(self, port: int) -> int | None:
         response = await call_node(
@@ -100,7 +110,10 @@ class _Controllers(System):
         return log.high_watermark if leads else None
 
     async def prepare(self, port: int) -> None:
-        await load.find_writer([Address(LOOPBACK, voter) for voter in self.nodes], within_s=WITHIN_S)
+        writer = await load.find_writer([Address(LOOPBACK, voter) for voter in self.nodes], within_s=WITHIN_S)
+        if self._is_mixed:
+            with trio.fail_after(WITHIN_S):
+                await mixed_load.register_brokers(writer.port, self._cluster_id)
 
 
 class _InstalledNode(NodeProcess):
@@ -115,23 +128,27 @@ class _InstalledNode(NodeProcess):
 class Quorate(_Controllers):
     """The controllers of one installation of Quorate, whose `quorate` command is given. This tree formats them."""
 
-    def __init__(self, directory: pathlib.Path, command: Sequence[str]) -> None:
-        wanted = ClusterSpec(controllers=len(_IDS), brokers=0, controller_settings=_KEEP_LEADER)
+    def __init__(self, directory: pathlib.Path, setup: Setup, command: Sequence[str] = THIS_TREE) -> None:
+        super().__init__(setup)
+        wanted = ClusterSpec(controllers=len(_IDS), brokers=0, controller_settings=self._settings)
+        if setup.is_mixed:
+            wanted = attrs.evolve(wanted, metadata_version=LEVEL)
         with HeldPorts() as held:
             files = lay_out(directory, held, random.Random(), wanted)
+        self._cluster_id = files.cluster_id
         self.nodes = {node.port: _InstalledNode(node, command) for node in files.controllers}
         self.version = _own_version() if command == THIS_TREE else f"{_version(*command)}, {command[0]}"
 
 
 class Kafka(_Controllers):
     is_jvm = True
-    _settings = _KEEP_LEADER
 
-    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
-        self.version = f"{programs.kafka}, {_version(_java())}"
-        cluster_id = uuid_to_text(random_uuid(random.Random()))
+    def __init__(self, directory: pathlib.Path, setup: Setup) -> None:
+        super().__init__(setup)
+        self.version = f"{setup.kafka}, {_version(_java())}"
+        self._cluster_id = uuid_to_text(random_uuid(random.Random()))
         (ports,) = _ports(1)
-        nodes = kafka_controllers(directory, from_maven(programs.kafka), cluster_id, ports, self._settings)
+        nodes = kafka_controllers(directory, from_maven(setup.kafka), self._cluster_id, ports, self._settings)
         self.nodes = {node.files.port: node for node in nodes}
 
 
@@ -142,11 +159,11 @@ class KafkaWithoutLinger(Kafka):
 class Etcd(System):
     session = EtcdSession
 
-    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
-        program = shutil.which(programs.etcd)
+    def __init__(self, directory: pathlib.Path, setup: Setup) -> None:
+        program = shutil.which(setup.etcd)
         if program is None:
             raise Refused(
-                f"The program {programs.etcd} was not found.",
+                f"The program {setup.etcd} was not found.",
                 remedy="install it (on Debian: etcd-server; from conda-forge: etcd), or name it with --etcd PATH",
             )
         self.version = _version(program).removeprefix("etcd Version: ")
@@ -251,22 +268,28 @@ class _ZooKeeperKeepingLeader(ZooKeeper):
 
 
 SYSTEMS: Final[Mapping[str, Callable[..., System]]] = {
-    "quorate": lambda directory, programs: Quorate(directory, THIS_TREE),
+    "quorate": Quorate,
     "etcd": Etcd,
-    "zookeeper": lambda directory, programs: _ZooKeeperKeepingLeader(directory),
+    "zookeeper": lambda directory, setup: _ZooKeeperKeepingLeader(directory),
     "kafka": Kafka,
     "kafka-no-linger": KafkaWithoutLinger,
 }
+CONTROLLERS: Final = ("quorate", "kafka", "kafka-no-linger")
+"""The systems that can take the mixed load."""
 
 
-def chosen(names: Sequence[str], programs: Programs) -> dict[str, Callable[[pathlib.Path], System]]:
+def chosen(names: Sequence[str], setup: Setup) -> dict[str, Callable[[pathlib.Path], System]]:
     """Returns the constructor of each system of `--systems` by its name, or raises InvalidOptions."""
     constructors: dict[str, Callable[[pathlib.Path], System]] = {}
     for text in dict.fromkeys(names):
         name, _, path = text.partition("=")
         program = shutil.which(path)
+        if setup.is_mixed and text in SYSTEMS and text not in CONTROLLERS:
+            raise InvalidOptions(
+                f"--systems {text}: --mixed needs controllers, such as {', '.join(CONTROLLERS)}"
+            )
         if text in SYSTEMS:
-            constructors[name] = partial(SYSTEMS[name], programs=programs)
+            constructors[name] = partial(SYSTEMS[name], setup=setup)
         elif program is None:
             raise InvalidOptions(
                 f"--systems {text}: give {', '.join(SYSTEMS)}, or NAME=PATH of an executable `quorate` command"
@@ -274,7 +297,9 @@ def chosen(names: Sequence[str], programs: Programs) -> dict[str, Callable[[path
         elif not name or name in SYSTEMS or name in constructors:
             raise InvalidOptions(f"--systems {text}: each system needs a name of its own")
         else:
-            constructors[name] = partial(Quorate, command=[str(pathlib.Path(program).absolute())])
+            constructors[name] = partial(
+                Quorate, setup=setup, command=[str(pathlib.Path(program).absolute())]
+            )
     return constructors
 
 

@@ -9,6 +9,7 @@ import attrs
 import trio
 
 _WARM_JIT_SHARE: Final = 0.03
+COLD_JIT_SHARE: Final = 0.10
 _QUIET_S: Final = 60.0
 """One quiet round proves little: the compilers pause until methods have run often enough for the next tier."""
 
@@ -30,6 +31,13 @@ class CpuTime:
 def jit_share(times: Collection[CpuTime]) -> float:
     total_s = sum(time.total_s for time in times)
     return sum(time.compiling_s for time in times) / total_s if total_s else 0.0
+
+
+def warmth(share: float) -> str:
+    """Describes JVMs whose compilers take this share of the CPU time."""
+    if share < _WARM_JIT_SHARE:
+        return "warm"
+    return "cold" if share > COLD_JIT_SHARE else "nearly warm"
 
 
 async def warm_up(

@@ -33,6 +33,8 @@ def test_the_parser_rejects_an_option_that_does_not_fit_the_benchmark(line, mess
         ("peers --systems kafka=sh", "a name of its own"),
         ("peers --systems old=sh old=env", "a name of its own"),
         ("peers --loads", "--loads needs --ensembles"),
+        ("peers --mixed --systems quorate etcd", "etcd: --mixed needs controllers"),
+        ("peers --ensembles --clients 256", "do not apply to --ensembles"),
         ("ensemble-backup --znodes 9999", "at least 10000"),
     ],
 )

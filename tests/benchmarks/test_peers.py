@@ -101,7 +101,14 @@ def test_etcd_session_fails_on_a_reset_stream() -> None:
 def _rounds(*rates: int) -> list[dict[int, Sample]]:
     return [
         {
-            clients: Sample(writes=1, writes_per_s=rate * clients, p50_ms=1, p99_ms=2, generator_cpu_us=9)
+            clients: Sample(
+                writes=1,
+                writes_per_s=rate * clients,
+                p50_ms=1,
+                p99_ms=2,
+                generator_cpu_us=9,
+                leader_cpu_us=rate,
+            )
             for clients in (1, 16)
         }
         for rate in rates
@@ -112,10 +119,10 @@ def test_the_table_has_medians_ranges_and_ratios() -> None:
     rows = summarize({"quorate": _rounds(900, 100, 300), "etcd": _rounds(200, 210, 10)})
 
     assert [" ".join(line.split()) for line in table(rows).splitlines()[1:]] == [
-        "1 quorate 300 100 to 900 1.00 1.00 2.00 9",
-        "1 etcd 200 10 to 210 1.50 1.00 2.00 9",
-        "16 quorate 4,800 1,600 to 14,400 1.00 1.00 2.00 9",
-        "16 etcd 3,200 160 to 3,360 1.50 1.00 2.00 9",
+        "1 quorate 300 100 to 900 1.00 1.00 2.00 9 300",
+        "1 etcd 200 10 to 210 1.50 1.00 2.00 9 200",
+        "16 quorate 4,800 1,600 to 14,400 1.00 1.00 2.00 9 300",
+        "16 etcd 3,200 160 to 3,360 1.50 1.00 2.00 9 200",
     ]
 
 

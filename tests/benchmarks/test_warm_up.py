@@ -5,7 +5,16 @@ import itertools
 import pytest
 import trio
 
-from benchmarks.peers.warm_up import CpuTime, warm_up, warm_up_in_turns
+from benchmarks.peers.warm_up import CpuTime, warm_up, warm_up_in_turns, warmth
+
+
+def test_the_compilers_share_says_how_warm_the_jvms_were():
+    assert [warmth(share) for share in (0.02, 0.03, 0.10, 0.11)] == [
+        "warm",
+        "nearly warm",
+        "nearly warm",
+        "cold",
+    ]
 
 
 @pytest.mark.parametrize(

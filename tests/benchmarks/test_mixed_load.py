@@ -1,0 +1,98 @@
+"""The load of `benchmarks peers --mixed`: each request writes, no state remains, and a wrong response fails it."""
+
+import itertools
+
+import pytest
+
+from benchmarks.__main__ import BENCHMARKS, parse
+from benchmarks.load import LoadFailed
+from benchmarks.peers.mixed_load import mixed_sessions
+from benchmarks.peers.sessions import FIRST_VALUE
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.acls import DeleteAclsFilter, DeleteAclsRequest
+from quorate.metadata.protocol.error_responses import error_response
+from quorate.metadata.protocol.table import decode_request, encode_response
+from tests.controller.stepped_controller import SteppedController
+
+STEPS = 8
+
+
+class Client:
+    """A session at a controller with three brokers."""
+
+    def __init__(self):
+        self.node = SteppedController().lead()
+        for broker_id in (1, 2, 3):
+            self.node.broker(broker_id)
+        self.session = mixed_sessions()()
+        self._values = itertools.count(FIRST_VALUE + 1)
+
+    def write(self, respond=None, tamper=lambda frame: frame):
+        request = decode_request(self.session.write(b"%d" % next(self._values))[4:])
+        body = (respond or self.node.call)(request.body)
+        frame = encode_response(request.api_key, request.api_version, request.correlation_id, body)
+        assert self.session.receive(tamper(frame))
+
+    def advance(self, writes):
+        for _ in range(writes):
+            self.write()
+        return self
+
+    def state(self):
+        image = self.node.controller.committed_image
+        return image.topics.partition_count, len(image.configs), len(image.acls), len(image.quotas)
+
+
+def test_each_request_writes_records_and_a_cycle_leaves_no_state():
+    client = Client()
+    empty = client.state()
+    for _ in range(2):
+        states = []
+        for _ in range(STEPS):
+            log_end = client.node.log_end
+            client.write()
+            assert client.node.log_end > log_end
+            assert client.session.can_close == (client.state() == empty)
+            states.append(client.state())
+        assert max(states) == (3, empty[1] + 1, 1, 1)
+        assert client.session.can_close
+
+
+@pytest.mark.parametrize("step", range(STEPS))
+def test_an_error_fails_the_load_also_after_a_success(step):
+    client = Client().advance(STEPS + step)
+
+    with pytest.raises(LoadFailed, match="not_controller"):
+        client.write(lambda request: error_response(request, ErrorCode.not_controller, None))
+
+
+def test_a_deletion_that_matches_no_acl_fails_the_load():
+    client = Client().advance(STEPS + 5)
+    unmatched = DeleteAclsFilter(resource_type_filter=3, operation=1, permission_type=1)
+
+    with pytest.raises(LoadFailed, match="DeleteAclsRequest"):
+        client.write(lambda _: client.node.call(DeleteAclsRequest(filters=(unmatched,))))
+
+
+def test_a_response_about_another_topic_fails_the_load():
+    client = Client().advance(STEPS + 1)
+
+    with pytest.raises(LoadFailed, match="benchmark-2"):
+        client.write(tamper=lambda frame: frame.replace(b"benchmark-1", b"benchmark-2"))
+
+
+def test_the_sessions_start_at_every_step():
+    make_session = mixed_sessions()
+
+    assert [make_session().unmeasured_writes for _ in range(STEPS + 1)] == [*range(STEPS), 0]
+
+
+@pytest.mark.slow
+async def test_the_load_runs_on_real_controllers(tmp_path):
+    line = "peers --mixed --systems quorate --clients 16 --times 1 --warm-up 0"
+
+    results = await BENCHMARKS["peers"].run(tmp_path, parse(line.split()))
+
+    (row,) = results["rows"]
+    assert row["clients"] == 16
+    assert row["leader_cpu_us"] > 0
