@@ -37,8 +37,6 @@ SHELL_MODULES: Final = (
     "quorate.raft.node",
 )
 
-CYCLES_ALLOWED: Final = ("quorate.sim",)
-"""The parts of the simulator refer to the `World` that holds them. This list only shrinks."""
 _PLUGIN: Final = "quorate.testing.plugin"
 _PACKAGE_OF_PLUGIN: Final = "quorate.testing"
 """The package exports the plugin's hook, and the plugin's fixtures use the package's public names, as a user does."""
@@ -225,11 +223,8 @@ def imports_form_no_cycle(repository: Repository) -> Iterator[str]:
     modules = {module.import_name: module for module in repository.source}
     graph = {}
     for name, module in modules.items():
-        if not _is_within(name, CYCLES_ALLOWED):
-            imported = {
-                target if target in modules else target.rpartition(".")[0] for target in module.imports
-            }
-            graph[name] = imported - {name}
+        imported = {target if target in modules else target.rpartition(".")[0] for target in module.imports}
+        graph[name] = imported - {name}
     graph.pop("quorate", None)  # it lists the public names, and loads each on first use
     if _PLUGIN in graph:
         graph[_PLUGIN].discard(_PACKAGE_OF_PLUGIN)

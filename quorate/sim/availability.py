@@ -7,16 +7,14 @@ low disks and denied requests. docs/concepts.md lists the exceptions.
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.controller.fitness.drift import conflicts
 from quorate.controller.mixed.compared_settings import AUTHORIZER
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.sim.drift import Configurations, Settings
 from quorate.sim.node import SimNode
-
-if TYPE_CHECKING:
-    from quorate.sim.world import World
+from quorate.sim.simulation import Simulation
 
 ACTIVE_WITHIN_MS: Final = 20_000
 ACTIVE_DESPITE_CUT_LINKS_WITHIN_MS: Final = 60_000
@@ -29,7 +27,7 @@ _CHANGES: Final = 5
 class AvailabilityPhase:
     """Applies random lasting changes to a healed world, and checks the invariant after each."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: Simulation) -> None:
         self._world = world
         self._configurations = Configurations(world)
         self._voters = self._configurations.voters

@@ -9,7 +9,7 @@ import functools
 import random
 import uuid
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 
@@ -35,10 +35,8 @@ from quorate.server.config.files import parse_properties
 from quorate.sim.controllers import SimController
 from quorate.sim.network import CLUSTER_ID
 from quorate.sim.node import SimNode
+from quorate.sim.simulation import Simulation
 from quorate.sim.wires import Connected, Respond
-
-if TYPE_CHECKING:
-    from quorate.sim.world import World
 
 Settings = Mapping[str, str]
 
@@ -74,7 +72,7 @@ _REQUEST_TIMEOUT_MS: Final = 2_000
 class Configurations:
     """The configuration of each voter. A change takes effect when that voter next starts."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: Simulation) -> None:
         self._world = world
         self._rng = random.Random(f"configurations {world.seed}")
         self.has_acls = self._rng.random() < 0.5

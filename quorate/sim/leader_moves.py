@@ -1,7 +1,6 @@
 """Simulates an operator who runs `quorate quorum move-leader` for random voters, in the middle of any fault."""
 
 import random
-from typing import TYPE_CHECKING
 
 import attrs
 
@@ -10,9 +9,7 @@ from quorate.metadata.ids import Epoch, NodeId
 from quorate.metadata.protocol.leader_move import MAX_VALID_MS, MoveLeaderRequest
 from quorate.sim.node import SimNode
 from quorate.sim.options import WorldOptions
-
-if TYPE_CHECKING:
-    from quorate.sim.world import World
+from quorate.sim.simulation import Simulation
 
 
 def with_leader_moves(options: WorldOptions, seed: int) -> WorldOptions:
@@ -21,7 +18,7 @@ def with_leader_moves(options: WorldOptions, seed: int) -> WorldOptions:
     return attrs.evolve(options, move_leader_every_ms=every_ms)
 
 
-def request_moves(world: "World", every_ms: int) -> None:
+def request_moves(world: Simulation, every_ms: int) -> None:
     """Sends requests until the faults end. Some race, and some arrive after their epoch or their expiry."""
     rng = random.Random(f"leader moves {world.seed}")
 

@@ -6,7 +6,7 @@ with it, and must lose every partition that it leads. Finally all images must be
 contain every acknowledged write.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.broker.lifecycle import BrokerState
 from quorate.metadata.errors import check
@@ -15,11 +15,9 @@ from quorate.metadata.image.writer import digest
 from quorate.metadata.records import NO_LEADER
 from quorate.sim.brokers import SimBroker
 from quorate.sim.controllers import SimController
+from quorate.sim.node import SimNode
 from quorate.sim.sessions import Sessions
-
-if TYPE_CHECKING:
-    from quorate.sim.node import SimNode
-    from quorate.sim.world import World
+from quorate.sim.simulation import Simulation
 
 SERVED_WITHIN_MS: Final = 40_000
 """Allows for several session timeouts and a snapshot fetched in small chunks."""
@@ -31,7 +29,7 @@ _MAX_THINK_MS: Final = 500
 class LivenessPhase:
     """Runs the cluster until each liveness condition holds."""
 
-    def __init__(self, world: "World", sessions: Sessions) -> None:
+    def __init__(self, world: Simulation, sessions: Sessions) -> None:
         self._world, self._sessions = world, sessions
 
     def run(self) -> None:
@@ -90,12 +88,12 @@ class LivenessPhase:
         world.run_while(lambda: not self._fencing_is_correct(), within_ms, "fencing of the dead broker")
 
 
-def _is_running(node: "SimNode") -> bool:
+def _is_running(node: SimNode) -> bool:
     machine = node.machine if node.up else None
     return isinstance(machine, SimBroker) and machine.lifecycle.state is BrokerState.RUNNING
 
 
-def check_end(world: "World", sessions: Sessions) -> None:
+def check_end(world: Simulation, sessions: Sessions) -> None:
     """Checks that all images are equal and that the client history is linearizable."""
     expected = digest(world.images.image)
     for node in world.nodes:
@@ -112,7 +110,7 @@ def check_end(world: "World", sessions: Sessions) -> None:
     sessions.check_all()
 
 
-def image_of(node: "SimNode") -> MetadataImage | None:
+def image_of(node: SimNode) -> MetadataImage | None:
     match node.machine:
         case SimController(image=image):
             return image

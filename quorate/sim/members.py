@@ -11,7 +11,6 @@ A voter set takes effect when it is appended. At that moment:
 import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
 
 import attrs
 
@@ -20,9 +19,7 @@ from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.records import VotersRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.sim.disk import Disk
-
-if TYPE_CHECKING:
-    from quorate.sim.node import SimNode
+from quorate.sim.node import SimNode
 
 Voters = frozenset[ReplicaKey]
 
@@ -33,7 +30,7 @@ class VoterChange:
 
     key: ReplicaKey
     joins: bool
-    node: "SimNode"
+    node: SimNode
     incarnation: int
 
     @property
@@ -91,7 +88,7 @@ class Members:
     # ---- invariants --------------------------------------------------------------------------------------
 
     def on_append(
-        self, node: "SimNode", batches: Sequence[RecordBatch], committed_end: Offset, committed_epoch: Epoch
+        self, node: SimNode, batches: Sequence[RecordBatch], committed_end: Offset, committed_epoch: Epoch
     ) -> None:
         """Checks the voter changes that a leader is about to append."""
         if not any(batch.is_control for batch in batches):
@@ -119,7 +116,7 @@ class Members:
             last_change_offset, before = offset, after
             self.ever |= after
 
-    def _check_requested(self, node: "SimNode", key: ReplicaKey, *, joins: bool) -> None:
+    def _check_requested(self, node: SimNode, key: ReplicaKey, *, joins: bool) -> None:
         is_requested = any(
             requested.key == key
             and requested.joins == joins
@@ -138,7 +135,7 @@ class Members:
             self._marks["voter removed"] += len(self.voters - voters)
             self.voters, self.changed_at = voters, offset
 
-    def on_truncate(self, node: "SimNode", end: Offset) -> None:
+    def on_truncate(self, node: SimNode, end: Offset) -> None:
         """Checks that only a current, former or uncommitted voter truncates its log."""
         check(
             node.key in self.ever,
@@ -154,20 +151,20 @@ class Members:
         self.requests = [requested for requested in self.requests if not requested.is_over]
         return self.requests
 
-    def can_lose(self, key: ReplicaKey, nodes: Iterable["SimNode"]) -> bool:
+    def can_lose(self, key: ReplicaKey, nodes: Iterable[SimNode]) -> bool:
         """Whether every possible voter set keeps a majority of intact disks without this replica."""
         return key not in self.lost and self._have_majorities(
             {*self.lost, key}, self._possible_voter_sets(nodes)
         )
 
-    def can_request(self, requested: VoterChange, nodes: Iterable["SimNode"]) -> bool:
+    def can_request(self, requested: VoterChange, nodes: Iterable[SimNode]) -> bool:
         """Whether every possible voter set keeps a majority of intact disks after this change."""
         possible = self._possible_voter_sets(nodes)
         return self._have_majorities(
             self.lost, [*possible, *(requested.applied_to(voters) for voters in possible)]
         )
 
-    def _possible_voter_sets(self, nodes: Iterable["SimNode"]) -> list[Voters]:
+    def _possible_voter_sets(self, nodes: Iterable[SimNode]) -> list[Voters]:
         voter_sets = {self.voters}
         voter_sets |= {
             voters for at, voters in (voters_on(node.disk) for node in nodes) if at > self.changed_at

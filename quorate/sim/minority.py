@@ -6,17 +6,15 @@ The faults of `nemesis` all end, so a cluster that merely waits them out would p
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
 from quorate.raft.core.events import Fitness, PeerFailure, ResignRequested
 from quorate.sim import options
 from quorate.sim.node import SimNode
+from quorate.sim.simulation import Simulation
 from quorate.sim.slow_lookups import SlowLookups
-
-if TYPE_CHECKING:
-    from quorate.sim.world import World
 
 SERVES_WITHIN_MS: Final = 30_000
 _NOTICED_WITHIN_MS: Final = 4_000
@@ -47,7 +45,7 @@ def generate_minority(seed: int) -> options.WorldOptions:
 class LastingFault:
     """Applies `WorldOptions.lasting_fault` to a healed world with at least three voters."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: Simulation) -> None:
         self._world = world
         self._rng = random.Random(f"lasting fault {world.seed}")
         self._faults: dict[str, Callable[[SimNode], None]] = {
@@ -187,5 +185,5 @@ class LastingFault:
                 confirmed.add(leader)
 
         leader.confirm_read(on_read)
-        if self._world.sessions is None and self._world.ensemble is None:  # other clients write by themselves
+        if self._world.writers is self._world.clients:  # other clients write by themselves
             self._world.clients.propose(leader)

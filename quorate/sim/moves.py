@@ -10,16 +10,14 @@ import itertools
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
 from quorate.metadata.ids import Endpoint
 from quorate.sim.network import LISTENER, Network
+from quorate.sim.node import SimNode
 from quorate.sim.trace import Trace
-
-if TYPE_CHECKING:
-    from quorate.sim.node import SimNode
 
 _FIRST_FREE_PORT: Final = 20_000
 
@@ -29,9 +27,9 @@ class Moves:
 
     def __init__(
         self,
-        nodes: Sequence["SimNode"],
-        observers: Sequence["SimNode"],
-        foreign_nodes: Sequence["SimNode"],
+        nodes: Sequence[SimNode],
+        observers: Sequence[SimNode],
+        foreign_nodes: Sequence[SimNode],
         *,
         network: Network,
         trace: Trace,
@@ -42,7 +40,7 @@ class Moves:
         self._network, self._trace, self._marks, self._rng = network, trace, marks, rng
         self._ports = itertools.count(_FIRST_FREE_PORT)
 
-    def move(self, start_later: Callable[["SimNode"], None]) -> None:
+    def move(self, start_later: Callable[[SimNode], None]) -> None:
         """Restarts one voter, or all voters, with a changed configuration."""
         all_move = self._rng.random() < 0.4
         moving = list(self._nodes) if all_move else [self._rng.choice(self._nodes)]
@@ -57,7 +55,7 @@ class Moves:
         for node in restarted:
             start_later(node)
 
-    def clone(self, copy: Callable[["SimNode"], "SimNode"]) -> None:
+    def clone(self, copy: Callable[[SimNode], SimNode]) -> None:
         """Starts a second process on a copy of a running voter's disk."""
         running = [voter for voter in self._nodes if voter.up]
         if not running:
@@ -71,7 +69,7 @@ class Moves:
         self._trace.fault(node.name, f"is cloned: the copy listens at {other.config.endpoints[0]}")
         other.start()
 
-    def _relocate(self, node: "SimNode") -> None:
+    def _relocate(self, node: SimNode) -> None:
         """Moves the node to a new port, or swaps ports with a node of another quorum."""
         old_port, new_port = self._port_of(node), next(self._ports)
         if self._foreign_nodes and self._rng.random() < 0.5 and all(map(_knows_voters, self._observers)):
@@ -85,11 +83,11 @@ class Moves:
         self._assign_port(node, new_port)
         self._trace.fault(node.name, f"moves from port {old_port} to {new_port}")
 
-    def _assign_port(self, node: "SimNode", port: int) -> None:
+    def _assign_port(self, node: SimNode, port: int) -> None:
         self._network.nodes[port] = node
         node.config = attrs.evolve(node.config, endpoints=(Endpoint(LISTENER, "host", port),))
 
-    def _advertise_wrong_port(self, node: "SimNode") -> None:
+    def _advertise_wrong_port(self, node: SimNode) -> None:
         """Makes the node advertise an unused port."""
         wrong = next(self._ports)
         node.config = attrs.evolve(node.config, endpoints=(Endpoint(LISTENER, "host", wrong),))
@@ -110,7 +108,7 @@ class Moves:
                 self._assign_port(node, port)
                 node.start()
 
-    def check_quorum(self, node: "SimNode") -> None:
+    def check_quorum(self, node: SimNode) -> None:
         """Models a broker's startup check: without known voters it may bootstrap from one quorum only."""
         if not _knows_voters(node):
             ports = [self._port_of(voter) for voter in self._nodes]
@@ -118,7 +116,7 @@ class Moves:
                 node.config, bootstrap=tuple([Endpoint(LISTENER, "host", port) for port in ports])
             )
 
-    def _port_of(self, node: "SimNode") -> int:
+    def _port_of(self, node: SimNode) -> int:
         return next(port for port, other in self._network.nodes.items() if other is node)
 
     def update_bootstrap_servers(self) -> None:
@@ -131,5 +129,5 @@ class Moves:
             node.config = attrs.evolve(node.config, bootstrap=tuple(self._rng.sample(servers, len(servers))))
 
 
-def _knows_voters(node: "SimNode") -> bool:
+def _knows_voters(node: SimNode) -> bool:
     return bool(node.disk.log.summary().control)

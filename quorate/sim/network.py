@@ -8,7 +8,7 @@ in parts, which its receiver notices as on a real connection.
 import random
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
@@ -26,13 +26,10 @@ from quorate.raft.core.events import (
 )
 from quorate.raft.core.messages import FetchResponse, FetchSnapshotResponse, Request, Response
 from quorate.sim.disk import flip_a_bit
+from quorate.sim.node import SimNode
 from quorate.sim.options import WorldOptions
-from quorate.sim.recording import Message
 from quorate.sim.schedule import Schedule
-from quorate.sim.trace import Trace
-
-if TYPE_CHECKING:
-    from quorate.sim.node import SimNode
+from quorate.sim.trace import Message, Trace
 
 CLUSTER_ID: Final = "a-simulated-cluster"
 LISTENER: Final = "CONTROLLER"
@@ -46,9 +43,9 @@ class Call:
     """A request in flight. `over` means that its connection broke and no response will arrive."""
 
     token: Token
-    source: "SimNode"
+    source: SimNode
     source_incarnation: int
-    target: "SimNode"
+    target: SimNode
     correlation: Correlation
     request: Request
     has_response: bool = False
@@ -95,7 +92,7 @@ class Network:
 
     # ---- sending -----------------------------------------------------------------------------------------
 
-    def request(self, source: "SimNode", message: SendRequest) -> None:
+    def request(self, source: SimNode, message: SendRequest) -> None:
         target = self.nodes.get(message.peer.endpoint.port)
         if target is None:
             self._send_to_unused_port(source, message)
@@ -104,7 +101,7 @@ class Network:
         else:
             self.connect(source, target, partial(self._send, source, target, message))
 
-    def _send(self, source: "SimNode", target: "SimNode", message: SendRequest) -> None:
+    def _send(self, source: SimNode, target: SimNode, message: SendRequest) -> None:
         copies = 2 if self.duplicate and self._rng.random() < self.duplicate else 1
         for _ in range(copies):
             self._last_token += 1
@@ -125,7 +122,7 @@ class Network:
             call.shown = self.trace.sent(source.id, target.id, message.request, arrival_ms)
             self._schedule.at(arrival_ms, partial(self._arrive, call))
 
-    def _send_to_unused_port(self, source: "SimNode", message: SendRequest) -> None:
+    def _send_to_unused_port(self, source: SimNode, message: SendRequest) -> None:
         """Models an unused address: even ports refuse the connection, odd ports drop the request."""
         if message.peer.endpoint.port % 2:
             return
@@ -136,7 +133,7 @@ class Network:
             arrival_ms, lambda: source.deliver(refused) if source.incarnation == incarnation else None
         )
 
-    def ask(self, target: "SimNode", request: Request, callback: Callable[[Response], None]) -> None:
+    def ask(self, target: SimNode, request: Request, callback: Callable[[Response], None]) -> None:
         """Delivers a local request. There is no response if the node crashes first."""
         self._last_token += 1
         token = Token(self._last_token)
@@ -262,7 +259,7 @@ class Network:
                 self._fail(call, PeerFailure.RESET)
         self.on_reset(source, target)
 
-    def died(self, node: "SimNode") -> None:
+    def died(self, node: SimNode) -> None:
         """Resets the connections to a crashed node and discards its own requests."""
         for call in list(self.calls.values()):
             if call.source is node:

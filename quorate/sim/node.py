@@ -2,19 +2,20 @@
 restarts, and runs the production Raft replica while it is up.
 
 Its state machine comes from `machine`, `controllers` or `brokers`. The invariants are checked after every step.
+The network, the trace and the invariants watch many nodes, so a node knows them only through the protocols below.
 """
 
 import random
 from collections import Counter, deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import attrs
 
 from quorate.metadata.errors import check
-from quorate.metadata.ids import FIRST_OFFSET, NodeId, Offset, ReplicaKey, random_uuid
+from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, ReplicaKey, random_uuid
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.core import RaftCore
 from quorate.raft.core.effects import Effects, SendRequest
@@ -33,12 +34,9 @@ from quorate.raft.core.state import QuorumConfig
 from quorate.raft.log.quorum_state_file import check_against_log
 from quorate.sim.disk import Disk
 from quorate.sim.machine import SimMachine
-from quorate.sim.network import Network
 from quorate.sim.options import WorldOptions
-from quorate.sim.replica import MIN_FREE_DISK_BYTES, SimReplica
-from quorate.sim.safety_checks import RaftInvariants
+from quorate.sim.replica import MIN_FREE_DISK_BYTES, SimReplica, TraceLines
 from quorate.sim.schedule import Schedule
-from quorate.sim.trace import Trace
 
 
 class PowerCut(Exception):
@@ -70,6 +68,53 @@ class CheckedCore(RaftCore):
         return effects
 
 
+class NodeNetwork(Protocol):
+    """What a node and its state machine use of the network (`network.Network`)."""
+
+    nodes: dict[int, "SimNode"]
+    cut: set[tuple[NodeId, NodeId]]
+
+    def request(self, source: "SimNode", message: SendRequest) -> None: ...
+
+    def respond(self, token: Token, response: Response | None) -> None: ...
+
+    def died(self, node: "SimNode") -> None: ...
+
+    def lets_through(self, source: NodeId, target: NodeId) -> bool: ...
+
+    def arrival(self, source: NodeId, target: NodeId) -> int: ...
+
+
+class NodeTrace(TraceLines, Protocol):
+    """Receives a node's events and each change of its state (`trace.Trace`)."""
+
+    def event(self, who: str, event: Event) -> None: ...
+
+    def state(self, node: "SimNode") -> None: ...
+
+
+class NodeChecks(Protocol):
+    """Compares what a node does with the rest of its quorum (`safety_checks.RaftInvariants`)."""
+
+    def is_voter(self, key: ReplicaKey) -> bool: ...
+
+    def on_step(self, node: "SimNode", before: Summary | None, after: Summary, effects: Effects) -> None: ...
+
+    def on_elected(self, node: "SimNode", epoch: Epoch) -> None: ...
+
+    def on_response(self, node: "SimNode", token: Token, response: Response) -> None: ...
+
+    def on_committed(self, node: "SimNode", batches: Sequence[RecordBatch]) -> None: ...
+
+    def on_applied(self, node: "SimNode", high_watermark: Offset | None) -> None: ...
+
+    def on_snapshot_batch(self, node: "SimNode", batch: RecordBatch, max_bytes: int) -> None: ...
+
+    def on_disk(self, node: "SimNode") -> None: ...
+
+    def on_disk_lost(self, key: ReplicaKey, disk: Disk) -> None: ...
+
+
 class SimNode:
     """A node that can crash, pause and restart on its disk."""
 
@@ -80,10 +125,10 @@ class SimNode:
         *,
         options: WorldOptions,
         schedule: Schedule,
-        network: Network,
-        safety_checks: RaftInvariants,
+        network: NodeNetwork,
+        safety_checks: NodeChecks,
         make_machine: Callable[["SimNode"], SimMachine],
-        trace: Trace,
+        trace: NodeTrace,
         marks: Counter[str],
         rng: random.Random,
     ) -> None:
@@ -161,7 +206,7 @@ class SimNode:
 
     @property
     def is_voter(self) -> bool:
-        return self.voter_key in self.safety_checks.members.voters
+        return self.safety_checks.is_voter(self.voter_key)
 
     @property
     def handover_delay_ms(self) -> int:

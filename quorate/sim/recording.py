@@ -7,24 +7,13 @@ referenced by index.
 
 import re
 from collections.abc import Hashable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any
 
 from quorate.metadata.ids import NodeId
 from quorate.raft.core.election_state import ElectionState
-
-if TYPE_CHECKING:
-    from quorate.sim.node import SimNode
-    from quorate.sim.world import World
-
-EVENT: Final = "event"
-NOTE: Final = "note"
-FAULT: Final = "fault"
-CLIENT: Final = "client"
-
-Message = list[Any]
-"""[sent ms, arrival ms or None, source, target, kind, text, fate, seq]."""
-ARRIVES: Final = 1
-FATE: Final = 6
+from quorate.sim.node import SimNode
+from quorate.sim.simulation import Simulation
+from quorate.sim.trace import Message
 
 
 class Pool:
@@ -45,7 +34,7 @@ class Pool:
 class Recording:
     """Attaches itself to `world.trace`, which fills it from then on."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: Simulation) -> None:
         self.world = world
         self.lines: list[tuple[int, int, int, int, int]] = []
         """(event, ms, node, kind, text)."""
@@ -87,7 +76,7 @@ class Recording:
         self.messages.append(entry)
         return entry
 
-    def state(self, node: "SimNode") -> None:
+    def state(self, node: SimNode) -> None:
         if node not in self.world.nodes:
             return  # a rival or a clone, which shares its id with a node of the cluster
         current_state = self._state_of(node)
@@ -118,7 +107,7 @@ class Recording:
         digits = re.sub(r"\D", "", who)
         return int(digits) if digits else 0
 
-    def _state_of(self, node: "SimNode") -> tuple[int, ...]:
+    def _state_of(self, node: SimNode) -> tuple[int, ...]:
         """Returns the node's state as numbers, with -1 for a missing value.
 
         The fields are status, role, epoch, leader, vote, log start, log end, flushed end, high watermark,

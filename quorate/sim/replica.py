@@ -30,7 +30,6 @@ from quorate.sim.disk import Disk
 from quorate.sim.machine import SimMachine
 from quorate.sim.options import WorldOptions
 from quorate.sim.schedule import Schedule
-from quorate.sim.trace import Trace
 
 TURN: Final = "its turn"
 """The trace text of a turn without an incoming event."""
@@ -41,12 +40,21 @@ MAX_TURNS_PER_MS: Final = 2_000
 MIN_FREE_DISK_BYTES: Final = 1_000_000
 
 
+class TraceLines(Protocol):
+    """Receives the lines of a trace (`trace.Trace`)."""
+
+    def act(self, who: str, what: str) -> None: ...
+
+    def line(self, who: str, text: str) -> None: ...
+
+    def fault(self, who: str, text: str) -> None: ...
+
+
 class Process(Protocol):
     """The simulated process around a replica (`node.SimNode`)."""
 
     options: WorldOptions
     schedule: Schedule
-    trace: Trace
     marks: Counter[str]
     rng: random.Random
     disk: Disk
@@ -54,6 +62,9 @@ class Process(Protocol):
     bad_disk: bool
     flush_ms: tuple[int, int]
     replay_ms: int
+
+    @property
+    def trace(self) -> TraceLines: ...
 
     @property
     def is_halted(self) -> bool: ...

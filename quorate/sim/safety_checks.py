@@ -6,7 +6,6 @@ disks. It counts majorities, votes and commits independently of the core.
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
@@ -17,14 +16,11 @@ from quorate.raft.core.invariants import Summary
 from quorate.raft.core.messages import Response, VoteRequest, VoteResponse
 from quorate.raft.core.transitions import RoleName
 from quorate.sim.disk import Disk
-from quorate.sim.images import ImageInvariants
+from quorate.sim.images import ImageInvariants, check_nothing_is_left_to_repair
 from quorate.sim.machine import Digest, Machine
 from quorate.sim.members import Members, Voters, majority_of, may_lead, voters_on
-from quorate.sim.mixed.safety_checks import check_nothing_is_left_to_repair
 from quorate.sim.network import Network
-
-if TYPE_CHECKING:
-    from quorate.sim.node import SimNode
+from quorate.sim.node import SimNode
 
 
 def _are_equal(batch: RecordBatch, other: RecordBatch) -> bool:
@@ -68,16 +64,20 @@ class RaftInvariants:
         self._network = network
         self._marks = marks
 
-    def _nodes(self) -> list["SimNode"]:
+    def is_voter(self, key: ReplicaKey) -> bool:
+        """Whether the committed voter set lists the replica."""
+        return key in self.members.voters
+
+    def _nodes(self) -> list[SimNode]:
         """Returns the nodes of this quorum."""
         return [node for node in self._network.nodes.values() if node.safety_checks is self]
 
-    def _voters_of(self, node: "SimNode") -> Voters:
+    def _voters_of(self, node: SimNode) -> Voters:
         return self.members.voters if node.config.static_voters else voters_on(node.disk)[1]
 
     # ---- steps -------------------------------------------------------------------------------------------
 
-    def on_step(self, node: "SimNode", before: Summary | None, after: Summary, effects: Effects) -> None:
+    def on_step(self, node: SimNode, before: Summary | None, after: Summary, effects: Effects) -> None:
         was = None if before is None else (before.role, before.election.epoch)
         role, epoch = after.role, after.election.epoch
         if was != (role, epoch):
@@ -96,7 +96,7 @@ class RaftInvariants:
                 committed_end, newest = effects.committed, epoch  # a leader commits only in its own epoch
             self.members.on_append(node, effects.append, committed_end, newest)
 
-    def on_elected(self, node: "SimNode", epoch: Epoch) -> None:
+    def on_elected(self, node: SimNode, epoch: Epoch) -> None:
         """Checks election safety and leader completeness (Raft paper, 5.2 and 5.4).
 
         Leadership counts once it is on disk. A leader that crashes earlier has sent nothing and may win the
@@ -120,7 +120,7 @@ class RaftInvariants:
                     f"{node.name} leads epoch {epoch} without {self._name(batch)}",
                 )
 
-    def _check_single_leader(self, node: "SimNode", epoch: Epoch) -> None:
+    def _check_single_leader(self, node: SimNode, epoch: Epoch) -> None:
         earlier = self._leaders.setdefault(epoch, (node.id, node.incarnation))
         check(
             earlier == (node.id, node.incarnation),
@@ -143,7 +143,7 @@ class RaftInvariants:
 
     # ---- commits -----------------------------------------------------------------------------------------
 
-    def on_committed(self, node: "SimNode", batches: Sequence[RecordBatch]) -> None:
+    def on_committed(self, node: SimNode, batches: Sequence[RecordBatch]) -> None:
         """Checks state machine safety, and that a majority has flushed the batches (5.3, 5.4.3).
 
         A leader counts replicas only for records of its own epoch (5.4.2, figure 8).
@@ -162,7 +162,7 @@ class RaftInvariants:
                 same = _are_equal(committed_batch, batch)
                 check(same, f"{node.name} committed something other than {self._name(committed_batch)}")
 
-    def _record_commit(self, node: "SimNode", batch: RecordBatch) -> None:
+    def _record_commit(self, node: SimNode, batch: RecordBatch) -> None:
         holders = {key for key in self.members.ever if self._on_disk_of(key, batch)}
         check(
             any(
@@ -184,7 +184,7 @@ class RaftInvariants:
             if self._is_static or not self.kafka_replicas.isdisjoint(electable):
                 check_nothing_is_left_to_repair(self.images.image)
 
-    def _possible_voter_sets(self, node: "SimNode", batch: RecordBatch) -> Iterator[Voters]:
+    def _possible_voter_sets(self, node: SimNode, batch: RecordBatch) -> Iterator[Voters]:
         """Yields the voter sets whose majority may have committed the batch.
 
         A leader uses the last set in its log. A follower may learn of the commit after that leader has
@@ -202,7 +202,7 @@ class RaftInvariants:
             disks.append(next(node.disk for node in self._nodes() if node.voter_key == key))
         return any(batch.end_offset <= disk.log.flushed_end and self._in_log(disk, batch) for disk in disks)
 
-    def on_applied(self, node: "SimNode", high_watermark: Offset | None) -> None:
+    def on_applied(self, node: SimNode, high_watermark: Offset | None) -> None:
         """Checks that equal offsets give equal states. `images` does this for metadata images.
 
         `high_watermark`: what the state machine must have reached; None while the replica has work left.
@@ -219,7 +219,7 @@ class RaftInvariants:
         first_digest = self._digests.setdefault(applied.offset, digest)
         check(first_digest == digest, f"{node.name} has another state at {applied} than another node had")
 
-    def on_snapshot_batch(self, node: "SimNode", batch: RecordBatch, max_bytes: int) -> None:
+    def on_snapshot_batch(self, node: SimNode, batch: RecordBatch, max_bytes: int) -> None:
         """Checks the size of a snapshot batch. Only a single record may exceed the limit."""
         check(
             batch.is_control or batch.record_count == 1 or len(batch.payload) <= max_bytes,
@@ -232,7 +232,7 @@ class RaftInvariants:
 
     # ---- votes -------------------------------------------------------------------------------------------
 
-    def on_response(self, node: "SimNode", token: Token, response: Response) -> None:
+    def on_response(self, node: SimNode, token: Token, response: Response) -> None:
         """Checks that a replica votes once per epoch, across restarts (5.2)."""
         call = self._network.calls.get(token)
         if call is None or not isinstance(response, VoteResponse) or not response.granted:
@@ -252,7 +252,7 @@ class RaftInvariants:
 
     # ---- disks -------------------------------------------------------------------------------------------
 
-    def _on_voters(self, node: "SimNode") -> None:
+    def _on_voters(self, node: SimNode) -> None:
         """Checks that the core uses the last voter set in its log, committed or not."""
         control = node.disk.log.summary().control
         last_checked = self._voters_seen.get(node)
@@ -266,7 +266,7 @@ class RaftInvariants:
                 f"{sorted(key.id for key in on_disk)}",
             )
 
-    def on_disk(self, node: "SimNode") -> None:
+    def on_disk(self, node: SimNode) -> None:
         """Checks that the core's view of its disk matches the disk."""
         core, disk = node.core, node.disk
         if core.leads:

@@ -1,10 +1,10 @@
 """Formats a simulation's events as readable trace lines. It can print them, hash them to test determinism, and pass
-them with messages and node states to a `Recording` for display.
+them with messages and node states to a `Recorder` for display.
 """
 
 import hashlib
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, Protocol
 
 import attrs
 
@@ -18,11 +18,33 @@ from quorate.raft.core.events import (
     SnapshotInstalled,
 )
 from quorate.raft.core.messages import LeaderAndEpoch
-from quorate.sim.recording import CLIENT, EVENT, FATE, FAULT, NOTE, Message, Recording
+from quorate.sim.node import SimNode
 from quorate.sim.schedule import Schedule
 
-if TYPE_CHECKING:
-    from quorate.sim.node import SimNode
+EVENT: Final = "event"
+NOTE: Final = "note"
+FAULT: Final = "fault"
+CLIENT: Final = "client"
+
+Message = list[Any]
+"""[sent ms, arrival ms or None, source, target, kind, text, fate, seq]."""
+FATE: Final = 6
+
+
+class Recorder(Protocol):
+    """Keeps what a trace reports, for later display (`recording.Recording`)."""
+
+    def line(self, events: int, who: str, kind: str, text: str) -> None: ...
+
+    def message(
+        self, source: NodeId, target: NodeId, kind: str, text: str, arrives_ms: int | None
+    ) -> Message: ...
+
+    def state(self, node: SimNode) -> None: ...
+
+    def cut_begins(self, number: int, side: Sequence[NodeId], *, inward: bool, outward: bool) -> None: ...
+
+    def cut_ends(self, number: int | None = None) -> None: ...
 
 
 class Trace:
@@ -32,10 +54,10 @@ class Trace:
         self._schedule = schedule
         self._show = show
         self._digest: hashlib._Hash | None = None
-        self.recording: Recording | None = None
+        self.recording: Recorder | None = None
         self.events = 0
 
-    def record_in(self, recording: Recording) -> None:
+    def record_in(self, recording: Recorder) -> None:
         """Starts recording lines, messages and node states."""
         self.recording = recording
 
@@ -96,7 +118,7 @@ class Trace:
         if message is not None:
             message[FATE] = fate
 
-    def state(self, node: "SimNode") -> None:
+    def state(self, node: SimNode) -> None:
         if self.recording is not None:
             self.recording.state(node)
 

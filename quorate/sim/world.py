@@ -10,7 +10,7 @@ Controllers and brokers are imported on use, because their schemas slow the star
 import itertools
 import random
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 import attrs
@@ -38,6 +38,7 @@ from quorate.sim.options import WorldOptions, generate_options
 from quorate.sim.rivals import Rivals
 from quorate.sim.safety_checks import RaftInvariants
 from quorate.sim.schedule import Schedule
+from quorate.sim.simulation import Simulation
 from quorate.sim.trace import Trace
 from quorate.sim.voter_changes import VoterChanges
 
@@ -56,7 +57,6 @@ LEADER_WITHIN_MS: Final = 10_000
 CONVERGED_WITHIN_MS: Final = 30_000
 """Allows for a snapshot fetched in 64-byte chunks over slow links."""
 _WITH_ELIGIBLE_LEADERS: Final = format_records(ELR_SINCE, {ELR_VERSION: 1})
-_MAX_TIMEOUT_FACTOR: Final = 10
 
 
 @attrs.frozen(kw_only=True)
@@ -76,11 +76,8 @@ class Outcome:
     trace_hash: str
 
 
-class World:
-    """Builds the cluster of a seed and runs it.
-
-    `marks` counts the notable situations that the run reaches, so that tests can check the simulator's coverage.
-    """
+class World(Simulation):
+    """Builds the cluster of a seed, and runs it with the faults and checks that its options select."""
 
     trace_class = Trace
 
@@ -90,7 +87,7 @@ class World:
         self.seed = seed
         self.options = generate_options(seed) if options is None else options
         self.rng = random.Random(seed)
-        self.marks: Counter[str] = Counter()
+        self.marks = Counter()
         self.schedule = Schedule(self._fork_rng(), shuffle_ties=self.options.shuffle_ties)
         self.trace = self.trace_class(self.schedule, show)
         self.network = _network_class(self.options)(self.options, self.schedule, self.trace, self._fork_rng())
@@ -106,10 +103,9 @@ class World:
         )
         self.safety_checks = RaftInvariants(self._voter_keys(), self.network, self.marks)
         self.clients = Clients(self.schedule, self.values, self.marks, self._fork_rng())
-        self.sessions: Sessions | None = None
-        if self.options.is_whole:
-            self.sessions = self._whole_cluster()
+        self.sessions = self._whole_cluster() if self.options.is_whole else None
         self.ensemble = self._ensemble() if self.options.zookeeper_clients else None
+        self.writers = self.ensemble or self.sessions or self.clients
         self.nodes = [self._voter(key) for key in self.first_voters]
         self.nodes += [self._observer(index) for index in range(self.options.observers)]
         self.nodes += [self._broker(index) for index in range(self.options.brokers)]
@@ -163,10 +159,6 @@ class World:
             self.sessions.begin([node for node in self.nodes if not node.is_broker], self.brokers)
         if self.ensemble is not None:
             self.ensemble.begin(self.nodes)
-
-    @property
-    def brokers(self) -> list[SimNode]:
-        return [node for node in self.nodes if node.is_broker] if self.options.is_whole else []
 
     def _slow_links(self) -> None:
         if not self.options.slow_links:
@@ -416,51 +408,6 @@ class World:
             trace_hash=self.trace.hexdigest,
         )
 
-    def run_until(self, when_ms: int) -> None:
-        while (next_ms := self.schedule.next_at()) is not None and next_ms <= when_ms:
-            self.schedule.run_next()
-        self.schedule.now_ms = max(self.schedule.now_ms, when_ms)
-
-    def run_while(
-        self, condition: Callable[[], bool], within_ms: int, what: str, *, behind: bool = False
-    ) -> int:
-        """Runs while the condition holds and returns the elapsed milliseconds.
-
-        Set `behind` if a backlog in the log must commit first. Each commit then restarts the timeout, up to a
-        limit.
-        """
-        began = since = self.schedule.now_ms
-        committed = self._committed()
-        while condition():
-            if (
-                behind
-                and self._committed() > committed
-                and self.schedule.now_ms < began + _MAX_TIMEOUT_FACTOR * within_ms
-            ):
-                committed, since = self._committed(), self.schedule.now_ms
-            if not self.schedule.run_next() or self.schedule.now_ms > since + within_ms:
-                raise InvariantViolated(f"after healing: no {what} within {within_ms} ms; {self._states()}")
-        return self.schedule.now_ms - began
-
-    def _committed(self) -> int:
-        return max((node.core.high_watermark or 0 for node in self.nodes if node.up), default=0)
-
-    def leader(self) -> SimNode | None:
-        """Returns the running leader of the newest epoch, if any."""
-        leaders = [node for node in self.nodes if node.up and node.core.leads]
-        newest = max(leaders, key=lambda node: node.core.election.epoch, default=None)
-        epochs = [node.core.election.epoch for node in self.nodes if node.up]
-        if newest is None or newest.core.election.epoch < max(epochs):
-            return None
-        return newest
-
-    @property
-    def acknowledged(self) -> Sequence[object]:
-        """The writes acknowledged to clients."""
-        if self.ensemble is not None:
-            return self.ensemble.acknowledged
-        return self.clients.acknowledged if self.sessions is None else self.sessions.acknowledged
-
     def _check_liveness(self) -> int:
         from quorate.sim.liveness import LivenessPhase, check_end
 
@@ -541,14 +488,6 @@ class World:
         end: Offset = self.safety_checks.committed_end
         alive = [node for node in self.nodes if node not in self.nemesis.dead]
         return all(node.up and node.machine.applied == end for node in alive)
-
-    def _states(self) -> str:
-        return "; ".join(
-            f"{node.name} {node.core.role.name.value} epoch {node.core.election.epoch} log {node.core.log.end} "
-            f"hw {node.core.high_watermark}"
-            for node in self.nodes
-            if node.up
-        )
 
 
 def _network_class(options: WorldOptions) -> type[Network]:

@@ -15,10 +15,9 @@ from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core import messages as raft
 from quorate.raft.core.transitions import Why
-from quorate.sim import recording
+from quorate.sim import trace
 from quorate.sim.node import SimNode
 from quorate.sim.schedule import Schedule
-from quorate.sim.trace import Trace
 
 
 def value_of(batch: RecordBatch) -> str:
@@ -27,7 +26,7 @@ def value_of(batch: RecordBatch) -> str:
     return str(record.value) if isinstance(record, ConfigRecord) else "★"
 
 
-class RaftTrace(Trace):
+class RaftTrace(trace.Trace):
     """Collects the messages and the narration of a run. The narration is what a real node would log."""
 
     def __init__(self, schedule: Schedule, show: Callable[[str], None] | None = None) -> None:
@@ -62,7 +61,7 @@ class RaftTrace(Trace):
 
     def sent(
         self, source: NodeId, target: NodeId, message: attrs.AttrsInstance | str, arrives_ms: int | None
-    ) -> recording.Message | None:
+    ) -> trace.Message | None:
         if isinstance(message, raft.VersionsRequest | raft.VersionsResponse):
             return None  # these look for voters that have moved, and no voter moves here
         if self.uses_paper_roles and self._is_pre_vote(source, message):
@@ -74,7 +73,7 @@ class RaftTrace(Trace):
         self.messages.append(shown)
         return [shown]
 
-    def failed(self, message: recording.Message | None, fate: str) -> None:
+    def failed(self, message: trace.Message | None, fate: str) -> None:
         if message is not None and message[0].arrives_ms >= self._schedule.now_ms:
             message[0].lost = True
 

@@ -9,7 +9,7 @@ of a live broker. The invariants compare each early fence with what has really h
 import math
 import random
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from uuid import UUID
 
 import attrs
@@ -35,10 +35,8 @@ from quorate.sim.brokers import SimBroker
 from quorate.sim.controllers import SimController
 from quorate.sim.network import FIRST_PORT, Call
 from quorate.sim.node import SimNode
+from quorate.sim.simulation import Simulation
 from quorate.sim.wires import Connected, Exchange
-
-if TYPE_CHECKING:
-    from quorate.sim.world import World
 
 _FIREWALL_WINDOW_MS: Final = 15_000
 """The manual's limit on how long a new firewall rule can make a live broker look crashed."""
@@ -97,7 +95,7 @@ class ProbingController(SimController):
 class Hosts:
     """Gives the controllers the evidence that their listeners and probes would."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: Simulation) -> None:
         self.firewall: dict[int, FirewallRule] = {}
         """The rules that are in force, by broker id."""
         self.fenced_behind_firewall: set[int] = set()

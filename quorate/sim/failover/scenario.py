@@ -5,7 +5,7 @@ Finally it checks that the controller notices a rule and its removal, and that a
 
 import random
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.controller.engine.early_fencing.availability import Availability
 from quorate.metadata.errors import check
@@ -15,9 +15,7 @@ from quorate.sim.brokers import SimBroker
 from quorate.sim.controllers import SimController
 from quorate.sim.failover.hosts import FirewallRule, Hosts
 from quorate.sim.node import SimNode
-
-if TYPE_CHECKING:
-    from quorate.sim.world import World
+from quorate.sim.simulation import Simulation
 
 FENCED_WITHIN_MS: Final = 500
 _READY_WITHIN_MS: Final = 120_000
@@ -30,7 +28,7 @@ _TOPIC: Final = "replicated"
 class FailoverScenario:
     """Runs beside the ordinary clients and faults of a simulation."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: Simulation) -> None:
         self.hosts = Hosts(world)
         self._world = world
         self._rng = rng = random.Random(f"failover scenario {world.seed}")

@@ -7,7 +7,7 @@ Quorate nodes pass through the same functions as on a real connection.
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import attrs
 
@@ -27,9 +27,7 @@ from quorate.server.kafka_controllers.dialect import KafkaDialect, wrapped_batch
 from quorate.sim.mixed.controllers import MixedController
 from quorate.sim.mixed.safety_checks import check_harmless, check_names_endpoints
 from quorate.sim.network import LISTENER, Call, Network
-
-if TYPE_CHECKING:
-    from quorate.sim.node import SimNode
+from quorate.sim.node import SimNode
 
 _QUORATE_ONLY_FIELDS: Final[dict[type, tuple[str, ...]]] = {
     messages.VoteRequest: ("endpoint", "history_id", "participants"),
@@ -65,7 +63,7 @@ _Message = TypeVar("_Message")
 class MixedNetwork(Network):
     """A network that converts messages to and from Kafka nodes. Those between Quorate nodes are unchanged."""
 
-    def request(self, source: "SimNode", message: SendRequest) -> None:
+    def request(self, source: SimNode, message: SendRequest) -> None:
         request = message.request
         if _is_pre_vote(request) and _lacks_pre_vote(source):
             # Such a node becomes a candidate without a pre-vote. To simulate that, it gets a local response.
@@ -94,7 +92,7 @@ class MixedNetwork(Network):
             return None if target.machine.admit_fetch(call.source.key) else PeerFailure.RESET
         return None
 
-    def ask(self, target: "SimNode", request: Request, callback: Callable[[Response], None]) -> None:
+    def ask(self, target: SimNode, request: Request, callback: Callable[[Response], None]) -> None:
         """Delivers a local request.
 
         A Quorate controller checks an AddVoter request before Raft does, as in its server.
@@ -147,11 +145,11 @@ def _is_pre_vote(request: Request) -> bool:
     return isinstance(request, messages.VoteRequest) and request.pre_vote
 
 
-def _lacks_pre_vote(node: "SimNode") -> bool:
+def _lacks_pre_vote(node: SimNode) -> bool:
     return node.is_kafka and not node.options.kafka_has_pre_vote
 
 
-def _is_removed(node: "SimNode") -> bool:
+def _is_removed(node: SimNode) -> bool:
     """Whether the node is a voter neither in its own log nor in the committed log.
 
     Kafka never stands for election once its log has its removal. The Quorate core that imitates it does, until it

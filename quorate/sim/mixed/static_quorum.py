@@ -2,15 +2,12 @@
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from quorate.metadata.ids import ReplicaKey
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.events import Fitness
 from quorate.sim.node import SimNode
-
-if TYPE_CHECKING:
-    from quorate.sim.world import World
+from quorate.sim.simulation import Simulation
 
 
 def after_swap(election: ElectionState) -> ElectionState:
@@ -22,7 +19,7 @@ def after_swap(election: ElectionState) -> ElectionState:
 class StaticFaults:
     """Decides at each start of a voter whether it has changed its kind, or lost its disk, while it was down."""
 
-    def __init__(self, world: "World", wipe: Callable[[SimNode], None]) -> None:
+    def __init__(self, world: Simulation, wipe: Callable[[SimNode], None]) -> None:
         self._world, self._wipe = world, wipe
         self._rng = random.Random(f"static {world.seed}")
         self._voters = [node for node in world.nodes if node.is_voter]

@@ -3,16 +3,13 @@ as they do when their configuration conflicts with the other voters'.
 """
 
 import random
-from typing import TYPE_CHECKING
 
 from quorate.raft.core.events import Fitness
 from quorate.sim.node import SimNode
-
-if TYPE_CHECKING:
-    from quorate.sim.world import World
+from quorate.sim.simulation import Simulation
 
 
-def change_fitness(world: "World", every_ms: int) -> None:
+def change_fitness(world: Simulation, every_ms: int) -> None:
     """Changes the `Fitness` of random voters until the faults end. Any number may decline leadership at once."""
     rng = random.Random(f"fitness {world.seed}")
 
