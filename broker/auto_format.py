@@ -29,7 +29,6 @@ from quorate.raft.log.identity import read_meta
 from quorate.raft.log.layout import QUORUM_STATE, TEMPORARY_SUFFIX, occupants
 from quorate.server.authorizer_loading import load_custom_authorizer
 from quorate.server.bootstrap_check import identify
-from quorate.server.metrics.serving import serve_metrics
 from quorate.server.node_certificates import NodeCertificates
 from quorate.server.service_manager import check_writable, notify_started
 from quorate.server.startup import bound_sockets
@@ -104,6 +103,8 @@ async def _wait_for_cluster_id(
     load_custom_authorizer(config)  # a wrong class must fail before the start is reported
     async with bound_sockets(config) as (_, metrics), trio.open_nursery() as nursery:
         if metrics is not None:
+            from quorate.server.metrics.serving import serve_metrics  # slow, so only for a node with metrics
+
             await nursery.start(
                 partial(
                     serve_metrics,

@@ -34,7 +34,6 @@ from quorate.raft.core.messages import LeaderAndEpoch
 from quorate.raft.log.directory import OpenDirectory
 from quorate.server.bootstrap_check import check_bootstrap_servers
 from quorate.server.image_machine import SNAPSHOT_FORMATS
-from quorate.server.metrics.serving import serve_metrics
 from quorate.server.node_certificates import NodeCertificates
 from quorate.server.old_objects import freeze_as_topics_change
 from quorate.server.queries.read_scheduler import ReadScheduler
@@ -189,6 +188,8 @@ class _Broker:
         nursery.start_soon(self._lifecycle.run)
         supervise(nursery, "collecting garbage", freeze_as_topics_change, self._machine.complete_image)
         if self._metrics is not None:
+            from quorate.server.metrics.serving import serve_metrics  # slow, so only for a node with metrics
+
             await nursery.start(
                 partial(
                     serve_metrics,
