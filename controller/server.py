@@ -12,7 +12,7 @@ reads                            from the committed image: the active controller
 import json
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 
@@ -28,6 +28,7 @@ from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.leader_move import move_leader
 from quorate.controller.loggers import alter_log_levels, is_log_level_request
+from quorate.controller.migration_interface import AttachedMigration
 from quorate.controller.mixed.denied_voters import DeniedVoters
 from quorate.controller.mixed.voter_admission import is_hand_back
 from quorate.controller.state_machine import ControllerMachine
@@ -68,9 +69,6 @@ from quorate.server.shared_ids import (
     shared_ids,
 )
 from quorate.server.voter_kinds import of_kafka, voter_kinds
-
-if TYPE_CHECKING:
-    from quorate.controller.migration.requests import MigrationRequests
 
 _HEARTBEAT_TIMEOUT_MS: Final = 1_000
 """Half a heartbeat interval: a later response would overlap with the next heartbeat (as in Kafka)."""
@@ -126,7 +124,7 @@ class ControllerServer:
         kafka: KafkaBrokerService,
         cluster_id: str,
         older_readers: OlderReaderService | None = None,
-        migration_requests: "MigrationRequests | None" = None,
+        migration_requests: AttachedMigration | None = None,
         findings: Callable[[], Sequence[HealthProblem]] = tuple,
         observed: Callable[[], dict[str, str]] = dict,
         audit: AuditTrail | None = None,

@@ -14,6 +14,7 @@ import structlog
 from quorate.controller.audit.file import check_audit_path
 from quorate.controller.config import JMX_RULES_KEY, ControllerConfig
 from quorate.controller.handlers.policy_checks import Policies
+from quorate.controller.migration_interface import Migration, load_migration
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
 from quorate.controller.policy_loading import load_policies
 from quorate.metadata.files import RealFiles, failing_storage
@@ -25,7 +26,6 @@ from quorate.server.access.hook import AuthorizerHook
 from quorate.server.authorizer_loading import load_custom_authorizer
 from quorate.server.node_certificates import NodeCertificates
 from quorate.server.service_manager import check_writable
-from quorate.zookeeper.client.tls_settings import tls_settings
 
 if TYPE_CHECKING:
     from quorate.controller.jmx.rule_file import RuleFile
@@ -41,6 +41,7 @@ class StartCheck:
 
     policies: Policies
     authorizer: AuthorizerHook | None
+    migration: Migration | None
     certificates: NodeCertificates
     jmx_rules: "RuleFile | None"
     warnings: list[str]
@@ -81,8 +82,10 @@ def check_start(config: ControllerConfig) -> StartCheck:
     """
     policies = load_policies(config)
     authorizer = load_custom_authorizer(config)
-    to_zookeeper = tls_settings(config.zookeeper) if config.migration_enabled else None
-    certificates = NodeCertificates(config, zookeeper=to_zookeeper)
+    migration = load_migration(config)
+    if migration is not None:
+        policies = attrs.evolve(policies, dual_write=migration.check_dual_write)
+    certificates = NodeCertificates(config, zookeeper=None if migration is None else migration.tls)
     jmx_rules, warnings = _load_jmx_rules(config)
     if config.auto_join:
         check_voter_authentication(config)
@@ -98,6 +101,7 @@ def check_start(config: ControllerConfig) -> StartCheck:
     return StartCheck(
         policies=policies,
         authorizer=authorizer,
+        migration=migration,
         certificates=certificates,
         jmx_rules=jmx_rules,
         warnings=warnings,

@@ -31,6 +31,7 @@ MOVED = {
     "network.security.kerberos.names": "network.security.kerberos_names",
     "raft.log.files": "metadata.files",
     "raft.log.ownership": "metadata.ownership",
+    "zookeeper.connect_string": "metadata.configs.connect_string",
     **{f"raft.core.{name}": f"raft.core.safeguards.{name}" for name in _SAFEGUARDS.split()},
     **{f"raft.core.{name}": f"raft.core.flow_control.{name}" for name in ("holds", "pacing", "transfers")},
 }

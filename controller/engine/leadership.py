@@ -38,7 +38,6 @@ from quorate.server.shared_ids import first_address, shared_ids
 
 _BROKER_REJOIN_REQUESTS: Final = (AlterPartitionRequest, ElectLeadersRequest)
 """These requests bring a broker back into its ISRs, and give it back its leaderships."""
-_IN_DUAL_WRITE: Final = "Until the migration is finalized, all metadata is also written to ZooKeeper. There"
 
 
 class Leadership(Operations[UncommittedState]):
@@ -101,14 +100,10 @@ class Leadership(Operations[UncommittedState]):
         """Replays and encodes the records. During a migration, ZooKeeper must be able to hold them too."""
         groups = self.uncommitted.prepare(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
         if migration_guard.is_dual_written(context.image, request) and not isinstance(request, OwnOperation):
-            # Slow to import. A controller that migrates has done so at its start.
-            from quorate.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
-
-            limits = ZnodeLimits(context.config.password_encoder_secret, context.config.jute_maxbuffer)
+            check_dual_write = context.policies.dual_write
+            assert check_dual_write is not None, "a controller without the migration does not lead during one"
             for group in groups:
-                reject_unwritable(
-                    group.delta.image, group.image, group.delta.changes(), limits=limits, when=_IN_DUAL_WRITE
-                )
+                check_dual_write(group.delta.image, group.image, group.delta.changes())
         return groups
 
     def costs_at_most(self, limit: int, pending: PendingRequest) -> bool:

@@ -1,5 +1,5 @@
 """Applies the configured create-topic and alter-config policies to a request, and turns an objection into
-POLICY_VIOLATION (KIP-108, KIP-133; pure).
+POLICY_VIOLATION (KIP-108, KIP-133; pure). A migration from ZooKeeper adds a policy of its own.
 """
 
 from collections.abc import Callable
@@ -16,6 +16,8 @@ from quorate.controller.policies import (
     TopicToCreate,
 )
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.changes import Changes
+from quorate.metadata.image.image import MetadataImage
 
 Request = TypeVar("Request")
 
@@ -26,6 +28,8 @@ class Policies:
 
     create_topic: CreateTopicPolicy | None = None
     alter_config: AlterConfigPolicy | None = None
+    dual_write: Callable[[MetadataImage, MetadataImage, Changes], None] | None = None
+    """Rejects the changes from one image to the next if ZooKeeper cannot store them. Only a migration has it."""
 
     def check_topic(self, request: TopicToCreate) -> None:
         """Applies the create topic policy. Raises `RequestRejected` with POLICY_VIOLATION if it objects."""

@@ -1,5 +1,7 @@
 """Migration of a cluster from ZooKeeper to the quorum (KIP-866), and rollback.
 
+A controller loads this package through `controller.migration_interface`, which `attachment` implements.
+
 1. `quorate migrate plan` reads and decodes the znodes and shows what the migration would do (`plan`); `migrate
    rehearse` copies them into a separate controller.
 2. Controllers with the migration flag begin their log with ZkMigrationState(PRE_MIGRATION) and reject writes of

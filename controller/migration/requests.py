@@ -39,7 +39,10 @@ _MAX_QUEUED: Final = 100
 
 
 class MigrationRequests:
-    """Queues and handles SteerMigration requests. `run` responds to them, and also runs the driver."""
+    """Queues and handles SteerMigration requests. `run` responds to them, and also runs the driver.
+
+    Implements `migration_interface.AttachedMigration`.
+    """
 
     def __init__(
         self, driver: MigrationDriver, controller: ControllerAccess, new_attempt: Callable[[], uuid.UUID]

@@ -17,6 +17,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import Incompatibility
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.configs.connect_string import ConnectString
 from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue, base_name
@@ -37,7 +38,6 @@ from quorate.network.security.settings import (
 )
 from quorate.server.config.node import NodeConfig
 from quorate.server.config.unused_keys import BUILT_IN_CLASSES
-from quorate.zookeeper.connect_string import ConnectString
 
 Texts = Mapping[str, str | None]
 """The values of the keys that are set. None: the key is set, but its value cannot be seen."""

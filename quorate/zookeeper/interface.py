@@ -10,8 +10,8 @@ from typing import Final, Protocol
 
 import attrs
 
+from quorate.metadata.configs.connect_string import normalized
 from quorate.zookeeper.acls import Acl
-from quorate.zookeeper.connect_string import normalized
 from quorate.zookeeper.znodes import ANY_VERSION, Op, Result, SessionState, Stat, WatchEvent, Znode
 
 READS_PER_REQUEST: Final = 500

@@ -9,13 +9,13 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.configs import zookeeper_keys
 from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.values import value_class
 from quorate.zookeeper.acls import OPEN, Acl
 
 ANY_VERSION: Final = -1
-JUTE_MAXBUFFER: Final = 0xFFFFF
-"""ZooKeeper's default limit of a request. A server closes the connection of a larger one."""
+JUTE_MAXBUFFER: Final = zookeeper_keys.JUTE_MAXBUFFER
 MAX_ZNODE_BYTES: Final = 1_000_000
 REQUEST_OVERHEAD: Final = JUTE_MAXBUFFER - MAX_ZNODE_BYTES
 """What a request keeps free beside its znodes, for version checks, ACLs and a chroot."""

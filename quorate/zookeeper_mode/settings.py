@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from quorate.metadata.configs.codes import ConfigType
+from quorate.metadata.configs.connect_string import ConnectString
 from quorate.metadata.records.features import METADATA_VERSIONS, parse_metadata_version
 from quorate.network.addresses import SecurityProtocol
 from quorate.server.config.node_checks import check_listeners, process_roles
 from quorate.server.config.settings import RawSettings, Reader, plugin_setting
-from quorate.zookeeper.connect_string import ConnectString
 
 CONNECT: Final = "zookeeper.connect"
 MIGRATION: Final = "zookeeper.metadata.migration.enable"

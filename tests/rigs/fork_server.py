@@ -40,7 +40,7 @@ _PRELOADED: Final = (
     "admin.commands.zookeeper.start",
     "broker.main",
     "controller.main",
-    "controller.migration.driver",
+    "controller.migration.attachment",
     "zookeeper_mode.node",
 )
 _LAUNCHERS: Final = frozenset({"demo", "dev", "migrate"})

@@ -52,6 +52,7 @@ from quorate.admin.offline_migration.survey import (
     survey,
 )
 from quorate.controller.migration.operations import try_copy
+from quorate.metadata.configs.connect_string import ConnectString
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import NodeId, uuid_to_text
@@ -67,7 +68,6 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.features import format_records
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
-from quorate.zookeeper.connect_string import ConnectString
 from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper.kafka_znodes.issues import FindingCollector, in_order
 from quorate.zookeeper.kafka_znodes.layout import BLOCK_SIZE

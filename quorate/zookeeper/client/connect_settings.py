@@ -8,30 +8,33 @@ mechanism GSSAPI is Kerberos, and has `keytab`, `principal` and `server.principa
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from quorate.metadata.configs.zookeeper_keys import (
+    DIGEST,
+    KERBEROS_OPTIONS,
+    KEYS,
+    PASSWORD_OPTIONS,
+    SASL_OPTIONS,
+    SASL_PREFIX,
+    SECRET,
+    SET_ACL,
+    TIMEOUTS,
+)
 from quorate.network.security.kerberos.sasl import MECHANISM as KERBEROS
 from quorate.zookeeper.interface import ConnectSettings
 from quorate.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 
-_PASSWORD_OPTIONS: Final = ("username", "password")
-_KERBEROS_OPTIONS: Final = ("keytab", "principal", "server.principal")
-_SASL: Final = ("mechanism", *_PASSWORD_OPTIONS, *_KERBEROS_OPTIONS)
-_SASL_PREFIX: Final = "quorate.zookeeper.sasl."
-DIGEST: Final = "quorate.zookeeper.digest"
-SET_ACL: Final = "zookeeper.set.acl"
-_TIMEOUTS: Final = ("zookeeper.session.timeout.ms", "zookeeper.connection.timeout.ms")
+__all__ = [
+    "DIGEST",
+    "IGNORED",
+    "KEYS",
+    "SECRET",
+    "SET_ACL",
+    "ReportProblem",
+    "authenticates",
+    "connect_settings",
+]
+
 _REVOCATION: Final = ("zookeeper.ssl.crl.enable", "zookeeper.ssl.ocsp.enable")
-KEYS: Final = frozenset({
-    DIGEST,
-    SET_ACL,
-    *(_SASL_PREFIX + name for name in _SASL),
-    *_TIMEOUTS,
-    "zookeeper.ssl.client.enable",
-    "zookeeper.ssl.endpoint.identification.algorithm",
-    "zookeeper.ssl.keystore.location",
-    "zookeeper.ssl.keystore.password",
-    "zookeeper.ssl.truststore.location",
-    "zookeeper.ssl.truststore.password",
-})  # fmt: skip
 IGNORED: Final = frozenset({
     "zookeeper.clientCnxnSocket",
     "zookeeper.max.in.flight.requests",
@@ -39,7 +42,6 @@ IGNORED: Final = frozenset({
     "zookeeper.ssl.truststore.type",
 })  # fmt: skip
 """Keys that are accepted but have no effect here. A store's type is detected from its file."""
-SECRET: Final = frozenset(key for key in KEYS if key == DIGEST or key.endswith(".password"))
 
 ReportProblem = Callable[[str, str], None]
 """A callback that takes a key and the reason why its value is invalid."""
@@ -52,7 +54,7 @@ def connect_settings(
 
     `warn` gets the keys that another key leaves without effect.
     """
-    timeouts = [_timeout(texts, key, report) for key in _TIMEOUTS]
+    timeouts = [_timeout(texts, key, report) for key in TIMEOUTS]
     session_ms = timeouts[0] or ConnectSettings(hosts=hosts).session_timeout_ms
     digest = texts.get(DIGEST)
     if digest is not None and ":" not in digest:
@@ -74,7 +76,7 @@ def connect_settings(
     if hosts and settings.acl == KafkaAcls(set_acl=True) and not authenticates(settings):
         report(
             SET_ACL,
-            f"it requires authentication to ZooKeeper: add {DIGEST}, {_SASL_PREFIX}username and .password, "
+            f"it requires authentication to ZooKeeper: add {DIGEST}, {SASL_PREFIX}username and .password, "
             "or a certificate (zookeeper.ssl.keystore.location)",
         )
     for key in _REVOCATION if hosts and settings.tls else ():
@@ -101,11 +103,11 @@ def _warn_of_unused_stores(settings: ConnectSettings, texts: Mapping[str, str], 
 
 
 def _warn_of_unused_password(texts: Mapping[str, str], warn: ReportProblem) -> None:
-    if texts.get(_SASL_PREFIX + "mechanism") != KERBEROS:
+    if texts.get(SASL_PREFIX + "mechanism") != KERBEROS:
         return
-    for name in _PASSWORD_OPTIONS:
-        if _SASL_PREFIX + name in texts:
-            warn(_SASL_PREFIX + name, "it has no effect: Kerberos uses a keytab, or the tickets of kinit")
+    for name in PASSWORD_OPTIONS:
+        if SASL_PREFIX + name in texts:
+            warn(SASL_PREFIX + name, "it has no effect: Kerberos uses a keytab, or the tickets of kinit")
 
 
 def authenticates(settings: ConnectSettings) -> bool:
@@ -132,17 +134,17 @@ def _flag(texts: Mapping[str, str], key: str, report: ReportProblem) -> bool:
 
 
 def _sasl(texts: Mapping[str, str], report: ReportProblem) -> Mapping[str, str] | None:
-    options = {name: texts[_SASL_PREFIX + name] for name in _SASL if _SASL_PREFIX + name in texts}
+    options = {name: texts[SASL_PREFIX + name] for name in SASL_OPTIONS if SASL_PREFIX + name in texts}
     if not options:
         return None
     if options.get("mechanism") == KERBEROS:
         if options.get("keytab") and not options.get("principal"):
-            report(_SASL_PREFIX + "principal", "authentication with a keytab requires it")
-        return {name: options[name] for name in ("mechanism", *_KERBEROS_OPTIONS) if options.get(name)}
-    if not options.keys().isdisjoint(_KERBEROS_OPTIONS):
-        report(_SASL_PREFIX + "mechanism", f"it must be {KERBEROS} for a keytab or a principal")
+            report(SASL_PREFIX + "principal", "authentication with a keytab requires it")
+        return {name: options[name] for name in ("mechanism", *KERBEROS_OPTIONS) if options.get(name)}
+    if not options.keys().isdisjoint(KERBEROS_OPTIONS):
+        report(SASL_PREFIX + "mechanism", f"it must be {KERBEROS} for a keytab or a principal")
         return None
-    for name in _PASSWORD_OPTIONS:
+    for name in PASSWORD_OPTIONS:
         if name not in options:
-            report(_SASL_PREFIX + name, "SASL authentication requires it")
+            report(SASL_PREFIX + name, "SASL authentication requires it")
     return {"mechanism": "DIGEST-MD5", "service": "zookeeper", **options}

@@ -9,9 +9,9 @@ from typing import Final
 
 import trio
 
+from quorate.metadata.configs.connect_string import ConnectString
 from quorate.network.addresses import Address, parse_server
 from quorate.network.lookups import BlockingLookups
-from quorate.zookeeper.connect_string import ConnectString
 from quorate.zookeeper.paths import why_invalid
 
 _DEFAULT_PORT: Final = 2181

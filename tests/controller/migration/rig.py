@@ -18,6 +18,8 @@ import trio
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.requests import OwnOperation
+from quorate.controller.handlers.policy_checks import Policies
+from quorate.controller.migration.attachment import ZooKeeperMigration
 from quorate.controller.migration.driver import MigrationDriver
 from quorate.controller.migration.operations import Operation, order_of, write_order
 from quorate.controller.migration.settings import DriverSettings
@@ -91,7 +93,7 @@ class Quorum:
     _news: trio.Event = attrs.Factory(trio.Event)
 
     def __attrs_post_init__(self) -> None:
-        self.node = SteppedController(config=self._config())
+        self.node = SteppedController(config=self._config(), policies=self._policies())
         self.node.lead()
         self.node.call(
             ControllerRegistrationRequest(
@@ -101,6 +103,9 @@ class Quorum:
 
     def _config(self) -> ControllerConfig:
         return config(migration_enabled=True, zookeeper_connect="zk", **self.settings)
+
+    def _policies(self) -> Policies:
+        return Policies(dual_write=ZooKeeperMigration(self._config()).check_dual_write)
 
     # --- ControllerAccess
 
@@ -200,7 +205,9 @@ class Quorum:
         """The leader is gone; another one has the committed log, in a later epoch."""
         log = self.node.log[: self.node.committed]
         epoch = max(batch.epoch for batch in log)
-        self.node = SteppedController(config=self._config(), log=log, now_ms=self.node.now_ms)
+        self.node = SteppedController(
+            config=self._config(), policies=self._policies(), log=log, now_ms=self.node.now_ms
+        )
         self.node.commit()
         self.node.lead(epoch + 1)
         self.notify()

@@ -51,10 +51,10 @@ from quorate.admin.text.wording import plural
 from quorate.controller.migration.broker_settings import settings_issues
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
 from quorate.controller.mixed.compared_settings import ComparedSettings, Texts
+from quorate.metadata.configs.connect_string import normalized
 from quorate.metadata.findings import Category, Finding, Severity
 from quorate.server.config import files as config_files
 from quorate.server.config import providers
-from quorate.zookeeper.connect_string import normalized
 from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper.kafka_znodes.issues import FindingCollector, in_order
 from quorate.zookeeper.kafka_znodes.reader import read

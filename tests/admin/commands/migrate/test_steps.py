@@ -21,6 +21,7 @@ from quorate.admin.entry import main
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.migration.ownership import ClaimZnodes
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest, Feature
 from quorate.metadata.records.features import LIGHTWEIGHT
@@ -33,6 +34,7 @@ from quorate.zookeeper.tree_dump import Dump, dump_lines
 from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.compatibility.record import members
+from tests.extremes.large_requests import plugin_configs
 from tests.rigs import commands
 from tests.rigs.ports import PORTS
 from tests.rigs.waiting import wait_until
@@ -267,6 +269,16 @@ def test_run_waits_for_dual_write_and_is_idempotent(quorate, quorum):
     again = quorate("run", "-o", "json")
     assert again.code == 0
     assert json.loads(again.out)["log"]["attempt"] == before["attempt"]
+
+
+def test_dual_write_rejects_a_change_that_zookeeper_cannot_store(quorate, quorum):
+    quorum.register(1, 2, 3)
+    assert quorate("run").code == 0
+
+    (response,) = quorum.call(plugin_configs(40)).responses
+
+    assert response.error_code is ErrorCode.invalid_request
+    assert "all metadata is also written to ZooKeeper" in response.error_message
 
 
 def test_run_names_unregistered_brokers_and_waits_for_them(quorate, quorum):
