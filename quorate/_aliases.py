@@ -1,6 +1,7 @@
-"""Resolves the import paths of release 0.6.0 to the modules that have moved since, so that its programs keep working.
+"""Resolves the import paths of earlier releases to the modules that have moved, so that old programs keep working.
 
-The packages `metadata`, `admin` and `controller` import this module, because every old path begins with one of them.
+Each package that begins an old name imports this module, so the old name works as a program's first import.
+`quorate` itself does not, because pytest loads it in every project.
 """
 
 import importlib.util

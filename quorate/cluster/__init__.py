@@ -1,3 +1,3 @@
-"""Contains the cluster client code that the metadata change feed and the CLI share: client settings, requests to
-single nodes, leader discovery, and reading the metadata log.
+"""A client's access to a running cluster, which the commands and the library share: client settings for Kafka and
+ZooKeeper, requests to single nodes, leader discovery, and reading the metadata log.
 """

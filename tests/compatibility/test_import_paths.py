@@ -1,4 +1,4 @@
-"""The import paths of 0.6.0 lead to the modules that have moved."""
+"""The import paths of 0.6.0 and later releases lead to the modules that have moved."""
 
 import importlib
 import subprocess
@@ -6,37 +6,68 @@ import sys
 
 import pytest
 
+from quorate._aliases import MOVED
 from tests import ROOT
-from tests.compatibility.releases import COMMITS
+from tests.compatibility.releases import COMMITS, since
 
 DELETED = {
-    f"quorate.metadata.raft.core.{name}" for name in ("disk_health", "fitness", "second_leader", "takeover")
+    "0.6.0": {
+        f"quorate.metadata.raft.core.{name}"
+        for name in ("disk_health", "fitness", "second_leader", "takeover")
+    }
 }
 """Internal modules that no longer exist."""
-FOLDERS = [*(f"metadata/{name}" for name in ("raft", "network", "server", "zookeeper")), "admin/directories"]
-FILES = [
-    *(f"admin/recovery/{name}.py" for name in ("backup_source", "member_backup", "rotation")),
-    *(f"controller/migration/{name}.py" for name in ("finalize_request", "live_brokers")),
-]
+_NOT_SOURCE = ("benchmarks/", "configs/", "docs/", "examples/", "tests/", "tools/", ".")
 
 
-def test_every_old_path_gives_the_module_of_the_new_path():
-    command = ["git", "ls-tree", "-r", "--name-only", COMMITS["0.6.0"], *FOLDERS, *FILES]
-    files = [
-        name for name in subprocess.check_output(command, cwd=ROOT, text=True).split() if name.endswith(".py")
+def modules_of(release: str) -> list[str]:
+    command = ["git", "ls-tree", "-r", "--name-only", COMMITS[release]]
+    return [
+        "quorate."
+        + file.removeprefix("quorate/").removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+        for file in subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+        if file.endswith(".py") and "/" in file and not file.startswith(_NOT_SOURCE)
     ]
+
+
+def has_file(name: str) -> bool:
+    path = ROOT.joinpath(*name.split("."))
+    return path.with_suffix(".py").exists() or (path / "__init__.py").exists()
+
+
+def printed_by(program: str) -> list[str]:
+    return subprocess.check_output([sys.executable, "-P", "-c", program], text=True).split()
+
+
+@pytest.mark.parametrize("release", since("0.6.0"))
+def test_every_module_of_a_release_is_in_its_place_or_gives_the_moved_module(release):
+    names = modules_of(release)
     missing = set()
-    for file in files:
-        name = "quorate." + file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+    for name in names:
+        if has_file(name):
+            continue
         try:
             module = importlib.import_module(name)
-        except ModuleNotFoundError as error:
-            missing.add(error.name)
+        except ModuleNotFoundError:
+            missing.add(name)
         else:
             assert module.__spec__.name == module.__name__ != name
             assert sys.modules[module.__name__] is module
 
-    assert missing == DELETED
+    assert len(names) > 1_000
+    assert missing == DELETED.get(release, set())
+
+
+def test_no_old_name_hides_a_module():
+    assert [old for old in MOVED if has_file(f"quorate.{old}")] == []
+
+
+@pytest.mark.sampled(2)
+@pytest.mark.parametrize("package", sorted({old.partition(".")[0] for old in MOVED}))
+def test_old_names_work_in_a_program_that_has_imported_only_their_package(package):
+    old = next(old for old in MOVED if old.startswith(f"{package}."))
+
+    assert printed_by(f"import quorate.{old}; print(quorate.{old}.__name__)") == [f"quorate.{MOVED[old]}"]
 
 
 @pytest.mark.sampled(2)
@@ -52,12 +83,27 @@ def test_every_old_path_gives_the_module_of_the_new_path():
         ),
         ("import quorate.controller.migration.live_brokers as module", "quorate.controller.migration.driver"),
         ("import quorate.raft.core.core as module", "quorate.raft.core.core"),
+        ("from quorate.raft.core import pacing as module", "quorate.raft.core.flow_control.pacing"),
+        ("from quorate.lab import sim as module", "quorate.sim"),
+        ("from quorate.lab.sim.mixed import worlds as module", "quorate.sim.mixed.worlds"),
+        ("import quorate.lab.sim.disk; module = quorate.lab.sim.disk", "quorate.sim.disk"),
+        ("import quorate.sim.disk, quorate.lab.sim.disk as module", "quorate.sim.disk"),
+        ("from quorate.library import reporting as module", "quorate.metadata.reporting"),
+        ("import quorate.library.cluster.refusals as module", "quorate.cluster.refusals"),
     ],
 )
 def test_each_form_of_import_works_first_and_loads_no_command_line(statement, new_name):
     program = f"{statement}; import sys; print(module.__name__, 'typer' in sys.modules)"
 
-    assert subprocess.check_output([sys.executable, "-P", "-c", program], text=True).split() == [
-        new_name,
-        "False",
-    ]
+    assert printed_by(program) == [new_name, "False"]
+
+
+@pytest.mark.slow
+def test_a_pickle_with_an_old_path_gives_an_instance_of_the_moved_class():
+    pickled = b"cquorate.library.reporting\nCollectedWarnings\n(tR."
+    program = (
+        f"import pickle; value = pickle.loads({pickled!r}); "
+        "from quorate.metadata.reporting import CollectedWarnings; print(type(value) is CollectedWarnings)"
+    )
+
+    assert printed_by(program) == ["True"]

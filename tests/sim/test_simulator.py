@@ -126,6 +126,20 @@ def test_a_seed_gives_the_same_trace_in_every_process() -> None:
 
 
 @pytest.mark.slow
+def test_a_simulated_kafka_cluster_loads_no_optional_product():
+    program = (
+        "import sys; from quorate.sim.kinds import KINDS; from quorate.sim.world import World; "
+        "World(1, KINDS['whole'](1)).run_until(100); print(*sys.modules)"
+    )
+    optional = ("quorate.lab", "quorate.library", "quorate.ensemble", "quorate.zookeeper", "kazoo")
+
+    loaded = subprocess.check_output([sys.executable, "-P", "-c", program], text=True).split()
+
+    assert "quorate.sim.controllers" in loaded
+    assert [name for name in loaded if name.startswith(optional)] == []
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "voters", "restarts", "pauses"),
     [(1, 3, 0.3, 0.0), (2, 5, 0.3, 0.0), (3, 3, 0.0, 0.0), (4, 3, 1.0, 0.0), (5, 5, 0.1, 0.1)],
