@@ -427,6 +427,8 @@ class ActiveController:
             if running.is_done:
                 self._finish_long_request(leadership, running, outcome)
         image = leadership.uncommitted.image
+        for broker_id in leadership.sessions.expired(outcome.now_ms):
+            leadership.force_replacement(broker_id)
         if not leadership.has_unfinished_operation() and not migration_guard.is_handed_back(image):
             leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
         self._detect_crashes(outcome)
@@ -494,6 +496,10 @@ class ActiveController:
             if is_raising_counters:
                 return  # after a recovery, a request could hand out an epoch or an id that was used before
             cost = leadership.cost(pending)
+            if leadership.must_follow_replacement(pending, outcome):
+                queue.append(queue.popleft())
+                outcome.cost += cost
+                continue
             if cost > limits.long_cost and self._has_worker:
                 may_start = leadership.may_start(pending.request, outcome.now_ms)
                 is_short = partial(leadership.costs_at_most, limits.long_cost)
@@ -522,7 +528,7 @@ class ActiveController:
         of an uncommitted record might never find that topic.
         """
         if type(outbound.response) is AwaitedFollowers and self.crash_detector is not None:
-            self.crash_detector.hold_shrink(pending, outbound.response.broker_ids, outcome)
+            self.crash_detector.hold_shrink(pending, outbound.response, outcome)
         elif leadership.uncommitted.is_pending:
             self._purgatory.park(
                 Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, outbound)

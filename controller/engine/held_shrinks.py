@@ -52,6 +52,11 @@ class HeldShrinks:
     def next_deadline_ms(self) -> int | None:
         return min((hold.until_ms for hold in self._holds.values()), default=None)
 
+    def give_up(self, broker_id: int) -> PendingRequest | None:
+        """Removes and returns the broker's request, if it is held. It will replace no leader."""
+        hold = self._holds.pop(broker_id, None)
+        return None if hold is None else attrs.evolve(hold.pending, live_followers=frozenset())
+
     def release(self, alive_after: Callable[[int, int], set[int]], outcome: Outcome) -> list[PendingRequest]:
         """Removes and returns the requests whose followers have all fetched the barrier, or whose time is up."""
         released = []

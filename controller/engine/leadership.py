@@ -21,7 +21,7 @@ from quorate.controller.engine.requests import OutboundResponse, OwnOperation, P
 from quorate.controller.engine.sessions import NO_METADATA_OFFSET
 from quorate.controller.engine.tasks import Task
 from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
-from quorate.controller.handlers import migration_guard
+from quorate.controller.handlers import migration_guard, stuck_successors
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.registration import has_address_of
 from quorate.controller.handlers.result import ControllerResult
@@ -71,6 +71,23 @@ class Leadership(Operations[UncommittedState]):
         self.sessions.note_shutdown_request(broker_id, now_ms)
         if self.tasks.shutdowns.schedule_check(broker_id):
             self.idle_until_ms = 0
+
+    def force_replacement(self, broker_id: int) -> None:
+        """Ends the wait for the followers of a broker that is being replaced. The next turn decides without them."""
+        self.sessions.force_replacements(broker_id)
+        if (pending := self.held_shrinks.give_up(broker_id)) is not None:
+            self.queue.append(pending)
+
+    def must_follow_replacement(self, pending: PendingRequest, outcome: Outcome) -> bool:
+        """Tells whether the request would remove a broker that is being replaced, and then forces that decision."""
+        if not self.sessions.unconfirmed_replacements and not self.sessions.held_shrinks:
+            return False
+        context = self.context(outcome.now_ms, outcome.wall_ms)
+        removed = stuck_successors.brokers_removed_by(pending.request, context)
+        undecided = sorted(filter(self.sessions.is_being_replaced, removed))
+        for broker_id in undecided:
+            self.force_replacement(broker_id)
+        return bool(undecided)
 
     def activate(
         self, bootstrap: tuple[AnyDataRecord, ...], transaction_open: bool, outcome: Outcome

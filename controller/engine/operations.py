@@ -226,7 +226,7 @@ class Operations(abc.ABC, Generic[U]):
 
     def _end_hold(self, pending: PendingRequest) -> None:
         if pending.live_followers is not None:
-            self.sessions.note_held_shrink(pending.request.broker_id, is_held=False)
+            self.sessions.held_shrinks.pop(pending.request.broker_id, None)
 
     def run_tasks(self, tasks: Iterable[Task], outcome: Outcome) -> None:
         """Runs tasks and logs their names. A job is logged only at its first slice."""
@@ -302,6 +302,8 @@ class Operations(abc.ABC, Generic[U]):
         if result.warning is not None:
             outcome.warnings.append(result.warning)
             self.counters.min_isr_lowered += result.lowers_min_isr
+        if self.sessions.unconfirmed_replacements:
+            self.sessions.note_elections(result.records, self.uncommitted.next_offset - 1)
         if result.replacement is not None:
             self.sessions.note_replacement(
                 result.replacement, self.uncommitted.next_offset - 1, outcome.now_ms

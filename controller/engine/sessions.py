@@ -19,9 +19,15 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers.replaced_leaders import ReplacedLeaders, Replacement, UnconfirmedReplacement
+from quorate.controller.handlers.replaced_leaders import (
+    PartitionKey,
+    ReplacedLeaders,
+    Replacement,
+    UnconfirmedReplacement,
+)
 from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
+from quorate.metadata.records import UNCHANGED, AnyDataRecord, PartitionChangeRecord
 
 NO_METADATA_OFFSET = -1
 HEARTBEATS_OF_LIVE_PROCESS: Final = 2
@@ -73,7 +79,6 @@ class _Session:
     gaps_ms: tuple[int, ...] = ()
     """The intervals between the last contacts, excluding pauses of this process."""
     was_unfenced: bool = False
-    has_held_shrink: bool = False
     has_crashed: bool = False
     """Early fencing has concluded that the process is gone."""
     has_expired: bool = False
@@ -97,6 +102,7 @@ class BrokerSessions:
         self.replaced_leaders = ReplacedLeaders()
         self.unconfirmed_replacements: tuple[UnconfirmedReplacement, ...] = ()
         """The oldest comes first."""
+        self.held_shrinks: dict[int, frozenset[PartitionKey]] = {}
         self.asking_to_stop: frozenset[int] = frozenset()
         """The active brokers with data that have asked for a controlled shutdown."""
 
@@ -113,6 +119,7 @@ class BrokerSessions:
         self._with_pending_partitions.clear()
         self._departures.clear()
         self.unconfirmed_replacements = ()
+        self.held_shrinks.clear()
         self.asking_to_stop = frozenset()
 
     def follow(self, broker_id: int, broker: BrokerRegistration | None, now_ms: int) -> None:
@@ -177,11 +184,9 @@ class BrokerSessions:
         )
         return True
 
-    def note_held_shrink(self, broker_id: int, *, is_held: bool) -> None:
-        """Records whether the broker's request to drop all its followers waits for a decision."""
-        session = self._sessions.get(broker_id)
-        if session is not None:
-            session.has_held_shrink = is_held
+    def note_held_shrink(self, broker_id: int, partitions: frozenset[PartitionKey]) -> None:
+        """Records a held request to drop all followers. A retry may name partitions that have changed since."""
+        self.held_shrinks[broker_id] = partitions.union(self.held_shrinks.get(broker_id, ()))
 
     def note_replacement(self, replacement: Replacement, offset: int, now_ms: int) -> None:
         """Records a replacement whose last record has this offset. The followers get a session timeout to apply it."""
@@ -197,21 +202,36 @@ class BrokerSessions:
             self.unconfirmed_replacements += (added,)
 
     def _is_confirmed(self, replacement: UnconfirmedReplacement) -> bool:
-        offsets = map(self.loaded_offset, replacement.followers & self._active)
-        return min(offsets, default=NO_METADATA_OFFSET) >= replacement.offset
+        # A broker that has left counts until the slices have elected its successors.
+        awaited = replacement.followers.union(replacement.later_elections)
+        awaited &= self._active | self._with_pending_partitions
+        return bool(awaited) and all(replacement.is_applied_by(id, self.loaded_offset(id)) for id in awaited)
+
+    def note_elections(self, records: Iterable[AnyDataRecord], offset: int) -> None:
+        """Records who is elected in the partitions of unconfirmed replacements, by records that end at this offset."""
+        for record in records:
+            if isinstance(record, PartitionChangeRecord) and record.leader is not UNCHANGED:
+                for replacement in self.unconfirmed_replacements:
+                    if (record.topic_id.bytes, record.partition_id) in replacement.partitions:
+                        replacement.later_elections[record.leader] = offset
+
+    def force_replacements(self, broker_id: int) -> None:
+        """Makes the unconfirmed replacements of this broker overdue."""
+        for replacement in self.unconfirmed_replacements:
+            if replacement.broker_id == broker_id:
+                replacement.is_forced = True
 
     def is_being_replaced(self, broker_id: int) -> bool:
         """Tells whether the broker has dropped all its followers, and it is still open whether they take over."""
-        session = self._sessions.get(broker_id)
-        if session is not None and session.has_held_shrink:
+        if broker_id in self.held_shrinks:
             return True
         return any(replacement.broker_id == broker_id for replacement in self.unconfirmed_replacements)
 
     def take_overdue_replacement(self, now_ms: int) -> UnconfirmedReplacement | None:
-        """Removes and returns an unconfirmed replacement whose time is up, or whose old leader must be fenced."""
+        """Removes and returns an unconfirmed replacement whose time is up, or whose old leader must leave."""
         unconfirmed = self.unconfirmed_replacements
         for index, replacement in enumerate(unconfirmed):
-            if now_ms >= replacement.until_ms or replacement.broker_id in self.expired(now_ms):
+            if replacement.is_forced or now_ms >= replacement.until_ms:
                 self.unconfirmed_replacements = unconfirmed[:index] + unconfirmed[index + 1 :]
                 return replacement
         return None
@@ -270,12 +290,10 @@ class BrokerSessions:
             granted_ms = self._granted_ms(pause_ms, session.extended_ms)
             session.extended_ms += granted_ms
             session.last_contact_ms += granted_ms
-        extended = []
         for replacement in self.unconfirmed_replacements:
             granted_ms = self._granted_ms(pause_ms, replacement.extended_ms)
-            until_ms, extended_ms = replacement.until_ms + granted_ms, replacement.extended_ms + granted_ms
-            extended.append(replacement._replace(until_ms=until_ms, extended_ms=extended_ms))
-        self.unconfirmed_replacements = tuple(extended)
+            replacement.extended_ms += granted_ms
+            replacement.until_ms += granted_ms
 
     def _granted_ms(self, pause_ms: int, extended_ms: int) -> int:
         remaining_ms = max(0, self._timeout_ms - extended_ms)

@@ -215,8 +215,8 @@ class Tasks:
             name = f"check the successors of broker {replacement.broker_id}"
             yield Task(name, partial(stuck_successors.undo_replacement, replacement))
         for number, broker_id in enumerate(list(self._sessions.expired(now_ms))):
-            if number == FENCED_PER_TURN:
-                break
+            if number == FENCED_PER_TURN or self._sessions.is_being_replaced(broker_id):
+                break  # the engine runs its held shrink first, and the fences keep their order
             yield Task(f"fence broker {broker_id}", partial(fence_broker, broker_id), ends_session=True)
         if self.shutdowns.is_due:
             yield Task("check a controlled shutdown", self.shutdowns.check, is_logged=False)

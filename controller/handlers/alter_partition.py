@@ -53,6 +53,8 @@ class AwaitedFollowers(NamedTuple):
     """The handler's result in place of a response, if that depends on whether these brokers are alive."""
 
     broker_ids: frozenset[int]
+    partitions: frozenset[PartitionKey]
+    """The partitions in which the request validly drops all followers."""
 
 
 @attrs.define
@@ -70,6 +72,7 @@ class _Alteration:
     admitted: set[tuple[int, int]] = attrs.Factory(set)
     """The broker id and the broker epoch of each member that has passed its check."""
     awaited: set[int] = attrs.Factory(set)
+    without_followers: list[PartitionKey] = attrs.Factory(list)
     replacements: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
     dropped_followers: set[int] = attrs.Factory(set)
     returns: dict[PartitionKey, FlatChange] = attrs.Factory(dict)
@@ -95,7 +98,8 @@ def alter_partition(
     alteration = _Alteration(context, request.broker_id, decisions, context.replaced_brokers)
     topics = tuple([_alter_topic(alteration, topic) for topic in request.topics])
     if alteration.awaited:
-        return ControllerResult((), AwaitedFollowers(frozenset(alteration.awaited)))
+        awaited = AwaitedFollowers(frozenset(alteration.awaited), frozenset(alteration.without_followers))
+        return ControllerResult((), awaited)
     changes = [*alteration.replacements.values(), *alteration.returns.values(), *alteration.changes]
     result = ControllerResult(
         Records(in_runs(changes), former_isr_records(alteration.former_isrs)),
@@ -169,6 +173,8 @@ def _alter(
         reject(ErrorCode.unknown_topic_or_partition, f"No such partition {topic.name}-{index}.")
     isr = tuple([member.broker_id for member in proposal.new_isr_with_epochs])
     recovery = proposal.leader_recovery_state
+    if proposal.partition_epoch < partition.partition_epoch and len(isr) == 1:
+        _write_overtaken_shrink(alteration, (topic.key, index), partition)
     _check_epochs(alteration.sender, partition, proposal)
     _check_isr(partition, isr, recovery)
     _check_members(alteration, proposal)
@@ -177,8 +183,10 @@ def _alter(
         # A broker that joins the ISR only now could not have been elected instead of this leader.
         for joining in alteration.replaced_brokers.intersection(isr).difference(partition.isr):
             alteration.usual_leaders.append(UsualLeader(joining, (topic.key, index), partition.leader))
-    if len(isr) == 1 and _is_leader_replaceable(alteration.context, topic, index, partition):
-        _replace_leader(alteration, topic, index, partition)
+    if len(isr) == 1 < len(partition.isr):
+        alteration.without_followers.append((topic.key, index))
+        if _is_leader_replaceable(alteration.context, topic, index, partition):
+            _replace_leader(alteration, topic, index, partition)
     if recovery == partition.leader_recovery_state:
         change = alteration.decisions.decide(topic.rows[index], isr)
     else:
@@ -210,6 +218,23 @@ def _alter(
         if change is None
         else epoch_after(partition.partition_epoch),
     )
+
+
+def _write_overtaken_shrink(
+    alteration: _Alteration, key: PartitionKey, partition: PartitionRegistration
+) -> None:
+    """Writes a held shrink although its partition has changed meanwhile. The sender learns of it from the log.
+
+    Kafka would have written it before that change. Until the sender asks again, the followers may be hung replicas that
+    still count as in sync.
+    """
+    context, sender = alteration.context, alteration.sender
+    if context.live_followers is None or key not in context.sessions.held_shrinks.get(sender, ()):
+        return
+    if sender in partition.isr and LeaderEligibility(context).admits(sender, partition):
+        target = Target(leader=sender, isr=(sender,))
+        if (change := alteration.decisions.decide_for_target(*key, partition, target)) is not None:
+            alteration.changes.append(change)
 
 
 def _is_leader_replaceable(

@@ -93,6 +93,24 @@ def alter_partition_reassignments(
     )
 
 
+def brokers_removed_at_once(context: Context, request: AlterPartitionReassignmentsRequest) -> set[int]:
+    """Returns the in-sync brokers whose replicas this request may remove without waiting for a copy."""
+    removed: set[int] = set()
+    for requested_topic in request.topics:
+        topic = context.image.topics.by_name(requested_topic.name)
+        for requested in requested_topic.partitions:
+            partition = None if topic is None else topic.partition(requested.partition_index)
+            if partition is None:
+                continue
+            if requested.replicas is None:
+                removed.update(set(partition.isr).intersection(partition.adding_replicas))
+                continue
+            present = {*partition.replicas, *_in_sync_at_once(context, partition, requested.replicas)}
+            if present.issuperset(requested.replicas):
+                removed.update(set(partition.isr).difference(requested.replicas))
+    return removed
+
+
 def _alter(
     context: Context, name: str, requested: ReassignablePartition, *, may_resize: bool
 ) -> list[PartitionChangeRecord]:

@@ -9,6 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
+import attrs
+
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 
@@ -35,7 +37,8 @@ class Replacement(NamedTuple):
     """The brokers that it has asked to drop from `partitions`."""
 
 
-class UnconfirmedReplacement(NamedTuple):
+@attrs.define
+class UnconfirmedReplacement:
     """A replacement that some of the followers have yet to apply (`stuck_successors`)."""
 
     broker_id: int
@@ -46,6 +49,16 @@ class UnconfirmedReplacement(NamedTuple):
     until_ms: int
     extended_ms: int = 0
     """The pauses of this process that `until_ms` includes."""
+    later_elections: dict[int, int] = attrs.Factory(dict)
+    """The offset of each broker's last election in these partitions since. As a follower it had nothing to flush."""
+    is_forced: bool = False
+    """Whether the decision cannot wait, because the old leader is about to leave its ISRs."""
+
+    def is_applied_by(self, broker_id: int, loaded_offset: int) -> bool:
+        """Tells whether a broker with this metadata offset has shown that it could take over."""
+        return broker_id != self.broker_id and loaded_offset >= self.later_elections.get(
+            broker_id, self.offset
+        )
 
 
 class UsualLeader(NamedTuple):

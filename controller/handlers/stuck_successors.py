@@ -6,18 +6,19 @@ offset of its election. The controller then elects the old leader and writes the
 would have done. The old leader has stayed in the ISR, so it has every committed message even if the successor was only
 slow.
 
-Safety rule: until that is decided, the old leader stays in its ISRs. Its shutdown, an early fence and the registration
-of its next process wait. Otherwise the hung replicas would be the last ones, and a reset would lose their messages.
+Safety rule: until that is decided, the old leader stays in its ISRs. Otherwise the hung replicas would be the last
+ones, and a reset would lose their messages. Its shutdown, an early fence and the registration of its next process wait.
+What cannot wait forces the decision first: the end of its session, and the requests that `brokers_removed_by` finds.
 """
 
 from collections.abc import Iterator
 
 import attrs
 
-from quorate.controller.handlers import isr
+from quorate.controller.handlers import isr, reassignments
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
-from quorate.controller.handlers.partition_change import Target, without
+from quorate.controller.handlers.partition_change import Target
 from quorate.controller.handlers.replaced_leaders import PartitionKey, Replacement, UnconfirmedReplacement
 from quorate.controller.handlers.result import ControllerResult, Records
 from quorate.controller.handlers.scans import Slice, partitions_in
@@ -25,25 +26,41 @@ from quorate.controller.wording import listed
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.runs import in_runs
 from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.protocol import brokers
+from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
 from quorate.metadata.records import NO_LEADER
+
+
+def brokers_removed_by(request: object, context: Context) -> set[int]:
+    """Returns the brokers that this request may take out of an ISR without waiting for a replacement."""
+    match request:
+        case AlterPartitionReassignmentsRequest():
+            return reassignments.brokers_removed_at_once(context, request)
+        case brokers.UnregisterBrokerRequest():
+            return {request.broker_id}
+        case brokers.BrokerHeartbeatRequest() if request.want_fence or request.offline_log_dirs:
+            return {request.broker_id}
+        case brokers.AssignReplicasToDirsRequest() if not all(
+            context.is_online(request.broker_id, directory.id) for directory in request.directories
+        ):
+            return {request.broker_id}
+        case _:
+            return set()
 
 
 def undo_replacement(replacement: UnconfirmedReplacement, context: Context) -> ControllerResult[None]:
     """Returns the leaderships that stuck brokers have got instead of the replaced one, a slice in each step."""
-    active = set(filter(context.is_active, context.image.cluster.brokers))
-    stuck: set[int] = {id for id in active if context.sessions.loaded_offset(id) < replacement.offset}
-    broker = context.broker(replacement.broker_id)
-    if broker is not None and not context.sessions.is_alive(broker.id, broker.epoch, context.now_ms):
-        stuck.discard(broker.id)  # it could not report the offset, so its disk may be the only healthy one
+    active: set[int] = set(filter(context.is_active, context.image.cluster.brokers))
+    working = {id for id in active if replacement.is_applied_by(id, context.sessions.loaded_offset(id))}
     slices = isr.find_replicas(lambda: context.image, replacement.broker_id, context.partitions_per_slice)
-    was_wrong = replacement.followers.isdisjoint(active - stuck)
-    return _Undo(replacement, stuck, was_wrong, slices).step(context)
+    return _Undo(replacement, working, replacement.followers.isdisjoint(working), slices).step(context)
 
 
 @attrs.define
 class _Undo:
     replacement: UnconfirmedReplacement
-    stuck: set[int]
+    working: set[int]
+    """The other active brokers that have applied the replacement, and their own later elections."""
     was_wrong: bool
     """Whether no follower has applied the election. Nothing then speaks against the replaced broker."""
     slices: Iterator[Slice]
@@ -74,27 +91,30 @@ class _Undo:
         if not LeaderEligibility(context).admits(broker_id, partition):
             return None
         if key in self.replacement.partitions:
-            return Target(leader=broker_id, isr=(broker_id,)) if self._needs_old_leader(partition) else None
-        if not self.was_wrong and partition.leader not in self.stuck:
+            # The shrink is also written if a failover or an operator has elected the old leader already.
+            return None if partition.leader in self.working else Target(leader=broker_id, isr=(broker_id,))
+        if not self.was_wrong and partition.leader in self.working:
             return None
         topic_id, index = key
         topic = TopicImage(context.image.topics.by_key[topic_id], context.image.topics.table)
         passed_over = context.sessions.replaced_leaders.passed_over(topic, index, partition, context.now_ms)
         return Target(leader=broker_id) if broker_id in passed_over else None
 
-    def _needs_old_leader(self, partition: PartitionRegistration) -> bool:
-        broker_id = self.replacement.broker_id
-        if self.stuck.issuperset(without(partition.isr, broker_id)):
-            return True  # also if a failover or an operator has elected it already
-        # A follower that works is not dropped for an old leader that is stuck itself.
-        return partition.leader in self.stuck and broker_id not in self.stuck
-
     def _warning(self) -> str | None:
         if not self.count:
             return None
-        suspects = sorted(self.replacement.followers & self.stuck or self.replacement.followers)
+        replacement = self.replacement
+        suspects = listed(sorted(replacement.followers - self.working))
+        if replacement.is_forced:
+            reason = (
+                "it is about to leave their ISRs before its successors have shown that they have taken over."
+            )
+        elif suspects:
+            reason = f"these brokers have not applied the election: {suspects}. Their disks may hang."
+        else:
+            reason = "it was elected again before its successors had taken over."
         return (
-            f"The replacement of broker {self.replacement.broker_id} was undone in {self.count} partition(s), because "
-            f"these brokers have not applied the election: {listed(suspects)}. Their disks may hang. Check them, and "
-            f"keep the data of broker {self.replacement.broker_id}, which may have the only complete replicas."
+            f"The replacement of broker {replacement.broker_id} was undone in {self.count} partition(s), because "
+            f"{reason} Check its followers, and keep the data of broker {replacement.broker_id}, which may have the "
+            "only complete replicas."
         )

@@ -35,6 +35,7 @@ from quorate.controller.engine.operations import Outcome
 from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.engine.tasks import Task, fence_broker
 from quorate.controller.handlers import former_isr, migration_guard, recovery
+from quorate.controller.handlers.alter_partition import AwaitedFollowers
 from quorate.controller.wording import listed
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
@@ -282,11 +283,11 @@ class CrashDetector:
                     f"broker {broker_id} has disconnected, but is not fenced early: {suspect.obstacle}"
                 )
 
-    def hold_shrink(self, pending: PendingRequest, followers: frozenset[int], outcome: Outcome) -> None:
+    def hold_shrink(self, pending: PendingRequest, awaited: AwaitedFollowers, outcome: Outcome) -> None:
         """Holds an AlterPartition request, and writes the barrier for these followers."""
         leadership = self._leadership
-        leadership.held_shrinks.hold(pending, followers, leadership.uncommitted.next_offset, outcome)
-        leadership.sessions.note_held_shrink(pending.request.broker_id, is_held=True)
+        leadership.held_shrinks.hold(pending, awaited.broker_ids, leadership.uncommitted.next_offset, outcome)
+        leadership.sessions.note_held_shrink(pending.request.broker_id, awaited.partitions)
         leadership.run_task(Task("write a NoOp record for dropped followers", no_op), outcome)
         self._wake_at(outcome.now_ms)
 

@@ -2,13 +2,20 @@
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import Kind
-from quorate.metadata.protocol import brokers, configs
+from quorate.metadata.protocol import brokers, configs, topics
 from tests.controller.cluster_state import config
 from tests.controller.probed_brokers import ProbedBrokers
 from tests.controller.stepped_controller import SteppedController, codes
 
 MIN_ISR = "min.insync.replicas"
 DELAY = Kind.SHUTDOWN_DELAY_MS.key()
+
+
+def reassignment(name, replicas, index=0):
+    """Returns the request that moves a partition, or cancels its move if `replicas` is None."""
+    partition = topics.ReassignablePartition(partition_index=index, replicas=replicas)
+    topic = topics.ReassignableTopic(name=name, partitions=(partition,))
+    return topics.AlterPartitionReassignmentsRequest(topics=(topic,))
 
 
 class Cluster(ProbedBrokers):

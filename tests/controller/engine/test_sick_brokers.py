@@ -89,14 +89,14 @@ def test_a_request_is_not_held_beyond_the_memory_limit(monkeypatch):
     assert cluster.errors(cluster.send()) == ["none"]
 
 
-def test_the_epochs_are_checked_again_after_the_hold():
+def test_a_shrink_whose_partition_changes_during_the_hold_is_written_without_a_replacement():
     cluster = Cluster()
     token = cluster.send()
     cluster.reassign("t", (1, 2, 3, 4))
 
     cluster.run(1)
 
-    assert (cluster.errors(token), cluster.state()) == (["invalid_update_version"], (1, (1, 2, 3)))
+    assert (cluster.errors(token), cluster.state()) == (["invalid_update_version"], (1, (1,)))
 
 
 def test_a_controller_failover_rejects_the_held_request():

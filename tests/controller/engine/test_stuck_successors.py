@@ -1,10 +1,11 @@
 """A replacement whose successor never applies its election ends where a Kafka controller would be."""
 
+import attrs
 import pytest
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol import topics
-from tests.controller.engine.guarded_cluster import DELAY, Cluster
+from quorate.metadata.protocol import brokers, topics
+from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
 from tests.controller.probed_brokers import ports_of, with_ports
 from tests.controller.stepped_controller import registration
 
@@ -42,7 +43,7 @@ def test_the_requested_shrink_is_written_after_a_session_timeout():
         ((1,), REPLACED, True),
         ((3,), REPLACED, True),
         ((2,), UNDONE, True),
-        ((1, 2), REPLACED, True),
+        ((1, 2), UNDONE, True),
         ((2, 3), UNDONE, False),
         ((1, 2, 3), UNDONE, False),
     ],
@@ -261,3 +262,109 @@ def test_a_registration_does_not_come_between_two_undos():
     cluster.send(with_ports(registration(1, life=1), ports_of(1)))
 
     assert (cluster.state(), cluster.state(0, "t2")) == (OFFLINE, OFFLINE)
+
+
+def test_a_second_successor_is_judged_by_its_own_election():
+    cluster = with_stuck(2)
+    cluster.run()
+    cluster.stuck.add(3)
+    cluster.kill(2)
+    cluster.run()
+    assert cluster.state() == (3, (1, 3))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == UNDONE
+
+
+def test_a_successor_that_has_left_is_awaited_until_its_last_slice():
+    cluster = Cluster((2, 3, 4))
+    cluster.create("t2", (1, 2, 3))
+    cluster.node.use_slices_of(1)
+    cluster.stuck = {2}
+    assert cluster.drop("t2") == REPLACED
+    cluster.run()
+    cluster.stuck.add(3)
+
+    cluster.node.submit(brokers.UnregisterBrokerRequest(broker_id=2))
+    cluster.node.turn()
+    assert cluster.node.controller.newest_image.topics.by_name("t2").partition(0).leader == 2
+    cluster.responding.remove(2)
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state(0, "t2") == UNDONE
+
+
+def test_a_reassignment_that_would_remove_the_old_leader_undoes_the_replacement_first():
+    cluster = with_stuck(2, 3)
+
+    cluster.send(reassignment("t", (2, 3)))
+
+    partition = cluster.node.controller.committed_image.topics.by_name("t").partition(0)
+    assert (cluster.state(), partition.removing_replicas) == (UNDONE, (1,))
+    assert "undone in 1 partition(s), because it is about to leave their ISRs" in cluster.log_lines
+
+
+def test_a_cancellation_does_not_remove_an_old_leader_that_is_still_being_added():
+    cluster = Cluster((4, 2, 3))
+    cluster.start(5)
+    cluster.run()
+    cluster.reassign("t", (1, 2, 3, 5))
+    cluster.set_isr("t", (4, 2, 3, 1))
+    cluster.kill(4)
+    cluster.run()
+    cluster.stuck = {2, 3}
+    assert cluster.drop() == (2, (2, 3, 1))
+
+    token = cluster.send(reassignment("t", None))
+
+    error = cluster.node.responses[token].responses[0].partitions[0].error_code
+    assert (error, cluster.state()) == (ErrorCode.invalid_replica_assignment, UNDONE)
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        reassignment("t", (4, 2, 3)),
+        reassignment("t", (3, 2, 1)),
+        reassignment("t", None),
+        reassignment("t", (2, 3), index=7),
+        reassignment("unknown", (2, 3)),
+        brokers.UnregisterBrokerRequest(broker_id=4),
+    ],
+)
+def test_a_request_that_keeps_the_old_leader_leaves_the_followers_their_time(request_):
+    cluster = with_stuck(2, 3)
+
+    cluster.node.call(request_)
+    cluster.stuck.clear()
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == REPLACED
+
+
+def test_a_shrink_that_was_outdated_on_arrival_is_not_written_after_a_hold():
+    cluster = Cluster((1, 2, 3), (1, 2, 3))
+    cluster.reassign("t", (1, 3, 2))
+    request = cluster.shrink()
+    (topic,) = request.topics
+    outdated = attrs.evolve(topic.partitions[0], partition_epoch=0)
+    topic = attrs.evolve(topic, partitions=(outdated, topic.partitions[1]))
+
+    cluster.send(attrs.evolve(request, topics=(topic,)))
+    cluster.run(2, round_ms=0)
+
+    assert [cluster.state(0), cluster.state(1)] == [(1, (1, 2, 3)), REPLACED]
+
+
+def test_a_held_shrink_is_written_before_its_sender_is_fenced():
+    cluster = Cluster()
+    cluster.run(1, round_ms=0)
+    cluster.responding.remove(1)
+    cluster.run(8, round_ms=1_000)
+    cluster.responding -= {2, 3}
+    token = cluster.send()
+
+    cluster.run(1, round_ms=1_000)
+
+    assert (cluster.errors(token), cluster.fenced, cluster.state()) == (["none"], [1], OFFLINE)

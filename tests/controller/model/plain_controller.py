@@ -161,6 +161,9 @@ class PlainController:
         leader = self.cluster.first_choice([id for id in partition.replicas if id in candidates])
         self._change(partition, leader=leader)
 
+    def shrink_to(self, partition: Partition, leader: int) -> None:
+        self._change(partition, leader=leader, isr=[leader])
+
     def shrink(self, partition: Partition, isr: list[int]) -> None:
         self._change(partition, isr=isr)
 

@@ -142,7 +142,7 @@ SICK_BROKER_BUGS = {
         21,
     ),
     "a stuck successor stays the leader": Bug(
-        stuck_successors.undo_replacement, "< replacement.offset", "< -1", 4
+        stuck_successors.undo_replacement, "if replacement.is_applied_by(", "if (", 4
     ),
     "a replaced broker leaves before its successor has taken over": Bug(
         sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 4

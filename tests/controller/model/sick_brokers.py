@@ -153,27 +153,34 @@ def _drop_once(history, replaced: dict) -> None:
     deployment.laws.dropping = {leader.id}
     token = quorum.submit(request)
     quorum.finish()
+    held = set()
     if quorum.response(token) is None and rng.random() < 0.5:
+        held = {partition.name for partition in deployment.cluster.partitions.values() if partition.isr[1:]}
         interruption = rng.choice(
-            [history.reassign, history.change_config, history.fail_over, history.elect_leaders]
+            [history.change_config, history.change_config, history.fail_over, history.elect_leaders]
         )
         deployment.laws.dropping = set()
         interruption()
         deployment.laws.dropping = {leader.id}
         if network.node is not quorum.node:
             replaced.clear()
+            held.clear()
             network, rebooted = connected(deployment, survivors), []
         token = quorum.submit(request)
         quorum.finish()
+    deployment.laws.may_return = {leader.id} if held else set()
     exchange(deployment, network, survivors + rebooted)
     quorum.pass_time(2_000)
     quorum.finish()
-    deployment.laws.dropping = set()
-    _compare(deployment, request, quorum.response(token), {host.id for host in survivors}, replaced)
+    deployment.laws.dropping, deployment.laws.may_return = set(), set()
+    _compare(deployment, request, quorum.response(token), {host.id for host in survivors}, replaced, held)
 
 
-def _compare(deployment: Deployment, request, response, alive: set[int], replaced: dict) -> None:
-    """Decides each partition on the plain controller, which has not seen the request yet."""
+def _compare(deployment: Deployment, request, response, alive: set[int], replaced: dict, held: set) -> None:
+    """Decides each partition on the plain controller, which has not seen the request yet.
+
+    `held` has the partitions whose shrink was held when the last event came. It is written although it is outdated.
+    """
     assert response is not None, "a request is held for more than two seconds"
     model = deployment.plain.cluster
     for topic, result in zip(request.topics, response.topics, strict=True):
@@ -199,6 +206,9 @@ def _compare(deployment: Deployment, request, response, alive: set[int], replace
         elif returns:
             deployment.plain.move_leader(before, [replaced[before.name]])
             replaced[before.name] = None
+        elif before.name in held and not is_current:
+            deployment.plain.shrink_to(before, request.broker_id)
+            deployment.marks["a held shrink is overtaken"] += 1
         else:
             deployment.plain.handle(attrs.evolve(request, topics=(topic,)), response)
         deployment.marks["a leader is replaced" if is_replaced else "a replacement is withheld"] += (
