@@ -191,17 +191,6 @@ def _values_of(request: Any) -> list[str]:
             return []
 
 
-def check_nothing_is_left_to_repair(image: MetadataImage) -> None:
-    """Checks that no fenced broker leads a partition. A Kafka controller that took over would never repair that."""
-    for topic in image.topics:
-        for number, partition in topic.partitions():
-            broker = image.cluster.broker(partition.leader)
-            check(
-                partition.leader == NO_LEADER or (broker is not None and not broker.fenced),
-                f"fenced broker {partition.leader} leads {topic.name}-{number} at {image.offset}, in a mixed quorum",
-            )
-
-
 def raise_mismatch(node_name: str, watcher: _Watcher, image: MetadataImage) -> None:
     check(
         False,

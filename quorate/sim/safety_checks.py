@@ -5,10 +5,11 @@ disks. It counts majorities, votes and commits independently of the core.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.effects import Effects
 from quorate.raft.core.events import Token
@@ -16,7 +17,7 @@ from quorate.raft.core.invariants import Summary
 from quorate.raft.core.messages import Response, VoteRequest, VoteResponse
 from quorate.raft.core.transitions import RoleName
 from quorate.sim.disk import Disk
-from quorate.sim.images import ImageInvariants, check_nothing_is_left_to_repair
+from quorate.sim.images import ImageInvariants
 from quorate.sim.machine import Digest, Machine
 from quorate.sim.members import Members, Voters, majority_of, may_lead, voters_on
 from quorate.sim.network import Network
@@ -61,6 +62,8 @@ class RaftInvariants:
         """None in a bare quorum."""
         self.kafka_replicas: set[ReplicaKey] = set()
         """The replicas that behave like Apache Kafka's."""
+        self.check_image_for_kafka: Callable[[MetadataImage], None] = lambda image: None
+        """Checks each committed image while a Kafka controller could become the leader."""
         self._network = network
         self._marks = marks
 
@@ -182,7 +185,7 @@ class RaftInvariants:
             self.images.on_extended(batch)
             electable = self.members.voters - self.members.lost
             if self._is_static or not self.kafka_replicas.isdisjoint(electable):
-                check_nothing_is_left_to_repair(self.images.image)
+                self.check_image_for_kafka(self.images.image)
 
     def _possible_voter_sets(self, node: SimNode, batch: RecordBatch) -> Iterator[Voters]:
         """Yields the voter sets whose majority may have committed the batch.

@@ -28,6 +28,7 @@ from quorate.sim.images import ImageInvariants
 from quorate.sim.leader_moves import request_moves
 from quorate.sim.machine import Machine, SimMachine, Values
 from quorate.sim.minority import LastingFault
+from quorate.sim.mixed.safety_checks import check_nothing_is_left_to_repair
 from quorate.sim.mixed.static_quorum import StaticFaults
 from quorate.sim.mixed.unfit import change_fitness
 from quorate.sim.moves import Moves
@@ -186,6 +187,7 @@ class World(Simulation):
         self.safety_checks.images = self.images = ImageInvariants(
             self.marks, brokers_are_well=self.options.brokers_are_well
         )
+        self.safety_checks.check_image_for_kafka = check_nothing_is_left_to_repair
         self.payloads = EnvelopePayloads()
         self.rpcs = RpcConnections(self.network, self.schedule, self.marks, self._fork_rng())
         sessions = Sessions(

@@ -1,11 +1,13 @@
 """Checks, in simulated quorums of Quorate and Kafka controllers, that Quorate sends no Raft message that would
-crash a Kafka node.
+crash a Kafka node, and that no committed image has a fenced broker as a partition leader.
 """
 
 from typing import Any, Final
 
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import NodeId
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import NO_LEADER
 from quorate.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -41,3 +43,14 @@ def check_names_endpoints(sender: str, receiver_id: NodeId, request: Request) ->
         check(
             bool(request.endpoints), f"{sender} names itself to Kafka node n{receiver_id} without endpoints"
         )
+
+
+def check_nothing_is_left_to_repair(image: MetadataImage) -> None:
+    """Checks that no fenced broker leads a partition. A Kafka controller that took over would never repair that."""
+    for topic in image.topics:
+        for number, partition in topic.partitions():
+            broker = image.cluster.broker(partition.leader)
+            check(
+                partition.leader == NO_LEADER or (broker is not None and not broker.fenced),
+                f"fenced broker {partition.leader} leads {topic.name}-{number} at {image.offset}, in a mixed quorum",
+            )
