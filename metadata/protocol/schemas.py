@@ -4,8 +4,6 @@ import importlib
 from collections.abc import Mapping
 from typing import Any, Final
 
-import kio.index
-
 _OWN_REQUESTS: Final[Mapping[tuple[int, int], str]] = {
     (18, 5): "ApiVersionsRequest",
     (94, 0): "UnregisterControllerRequest",
@@ -34,7 +32,7 @@ def load_request_schema(key: int, version: int) -> Any:
         kio.index.UnknownEntity: there is no such version.
     """
     class_name = _OWN_REQUESTS.get((key, version))
-    return _own_class(class_name) if class_name else kio.index.load_request_schema(key, version)
+    return _own_class(class_name) if class_name else _kio_index().load_request_schema(key, version)
 
 
 def load_response_schema(key: int, version: int) -> Any:
@@ -45,7 +43,13 @@ def load_response_schema(key: int, version: int) -> Any:
     """
     key, version = _SAME_RESPONSE.get((key, version), (key, version))
     class_name = _OWN_RESPONSES.get((key, version))
-    return _own_class(class_name) if class_name else kio.index.load_response_schema(key, version)
+    return _own_class(class_name) if class_name else _kio_index().load_response_schema(key, version)
+
+
+def _kio_index() -> Any:
+    import kio.index  # slow, and neither help nor most completions send a request
+
+    return kio.index
 
 
 def _own_class(name: str) -> Any:

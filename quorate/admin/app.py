@@ -87,6 +87,8 @@ def root() -> Any:
     for option in command.params:
         if option.opts[0] in ("--install-completion", "--show-completion"):
             option.callback = functools.partial(_set_up_completion, option.callback)
+            if option.is_flag:
+                option.default = False  # to convert its own default of None, typer would import pydantic
     return command
 
 

@@ -9,23 +9,35 @@ from typing import Final
 
 import pytest
 
-from tests.rigs.commands import environment
+from tests.rigs.commands import environment, quorate
 
 _CHILD: Final = """
 import json, sys
 from quorate.admin.entry import main
-code = main(sys.argv[1:])
+try:
+    code = main(sys.argv[1:])
+except SystemExit as completed:
+    code = completed.code
 print(json.dumps([code, [name for name, module in sys.modules.items() if module]]), file=sys.stderr)
 """
 _NOT_OURS: Final = {"quorate", "sitecustomize", "usercustomize"}
 """Besides packages: Debian's Python has a sitecustomize."""
-_PARSER: Final = {
-    "annotated_doc", "annotated_types", "attr", "attrs", "pydantic", "pydantic_core", "shellingham", "typer",
-    "typing_extensions", "typing_inspection",
-}  # fmt: skip
-"""typer and its dependencies."""
+_PARSER: Final = {"annotated_doc", "attr", "attrs", "shellingham", "typer", "typing_extensions"}
+"""typer and its dependencies, except pydantic."""
 _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontainers", "trio"}
 """trio and Kafka's definitions; no rich without a terminal, no structlog, and SCRAM only for a login."""
+
+
+def _imported(args: Sequence[str], variables: dict[str, str], code: int) -> list[str]:
+    ran = quorate(*args, launcher=[sys.executable, "-P", "-c", _CHILD], env=variables).checked()
+    exit_code, modules = json.loads(ran.err.splitlines()[-1])
+    assert exit_code == code, ran.err
+    return modules
+
+
+def _packages(modules: list[str]) -> set[str]:
+    others = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names - _NOT_OURS
+    return {name for name in others if not name.startswith("_")}
 
 
 @pytest.mark.slow
@@ -33,8 +45,8 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
     ("words", "code", "packages", "ours"),
     [
         (("--version",), 0, set(), 5),
-        (("--help",), 0, _PARSER, 21),
-        (("storage", "random-uuid"), 0, _PARSER, 28),
+        (("--help",), 0, _PARSER, 22),
+        (("storage", "random-uuid"), 0, _PARSER, 29),
         (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 92),
         (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 99),
     ],
@@ -47,20 +59,20 @@ def test_a_command_imports_only_the_modules_that_it_needs(
     with socket.socket() as nobody:
         nobody.bind(("127.0.0.1", 0))  # and does not listen
         address = ["{}:{}".format(*nobody.getsockname())] if words[-1] == "--bootstrap" else []
-        ran = subprocess.run(
-            [sys.executable, "-P", "-c", _CHILD, *words, *address],
-            capture_output=True,
-            text=True,
-            env=environment(),
-            check=True,
-        )
-    found, modules = json.loads(ran.stderr.splitlines()[-1])
+        modules = _imported([*words, *address], {}, code)
 
-    assert found == code, ran.stderr
-    others = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names - _NOT_OURS
-    assert {name for name in others if not name.startswith("_")} <= packages
+    assert _packages(modules) <= packages
     assert len([name for name in modules if name.startswith("quorate.")]) <= ours
     assert len([name for name in modules if name.startswith("kio.schema.")]) < 50
+
+
+@pytest.mark.parametrize(
+    ("line", "packages"), [("quorate topics l", _PARSER), ("quorate topics list --n", _CLIENT - {"kio"})]
+)
+def test_completion_imports_neither_pydantic_nor_kio(line: str, packages: set[str]) -> None:
+    variables = {"_QUORATE_COMPLETE": "complete_bash", "COMP_WORDS": line, "COMP_CWORD": str(line.count(" "))}
+
+    assert _packages(_imported([], variables, 0)) <= packages
 
 
 def test_the_command_raises_the_garbage_collection_threshold() -> None:

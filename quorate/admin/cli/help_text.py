@@ -10,6 +10,8 @@ from typing import Any, Final, TypeVar
 import typer
 import typer.core
 
+from quorate.admin.cli.plain_values import PlainCommand
+
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 _RANGES: Final = (
@@ -22,6 +24,12 @@ _CHOICES: Final = r" [<\[]([\w.-]+(?:\|[\w.-]+)+)[>\]]$"
 
 class PlainHelp:
     """A mixin for typer's command and group classes that writes their usage line, parameter lists and examples."""
+
+    def get_help_option(self, ctx: Any) -> Any:
+        option = super().get_help_option(ctx)  # type: ignore[misc]  # a method of the other base class
+        if option is not None:
+            option.default = False  # to convert its own default of None, typer would import pydantic
+        return option
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         return usage(self)
@@ -36,7 +44,7 @@ class PlainHelp:
         _format_examples(ctx, formatter)
 
 
-class _Command(PlainHelp, typer.core.TyperCommand):
+class _Command(PlainHelp, PlainCommand):
     """A command with plain help."""
 
 
