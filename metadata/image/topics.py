@@ -262,6 +262,10 @@ class TopicsImage:
         """Yields the sorted names, without those below `first`."""
         return (name for name, _ in self._names.starting_at((first, b"")))
 
+    def stored_from(self, first: str) -> Iterator[Topic]:
+        """Yields the topics by name, without those below `first`."""
+        return (self.by_key[key] for _, key in self._names.starting_at((first, b"")))
+
     def __iter__(self) -> Iterator[TopicImage]:
         """Yields all topics, by name."""
         return (TopicImage(self.by_key[key], self.table) for _, key in self._names)

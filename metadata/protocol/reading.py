@@ -15,7 +15,7 @@ times as long.
 import struct
 import sys
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from typing import Any, Final
 
@@ -26,6 +26,8 @@ from quorate.metadata.protocol.sizes import NUMBERS_PER_ELEMENT, ElementCount
 from quorate.metadata.varints import VarintTooLong, read_varint
 
 Read = Callable[[bytes, int, ElementCount], tuple[Any, int]]
+Skip = Callable[[bytes, int, int, ElementCount], tuple[int, int]]
+"""Skips at most so many valid elements of a list, from a position on. Returns their number and their end."""
 
 MAX_STRING_BYTES: Final = 0x7FFF
 """Kafka rejects longer strings in every version, whatever the length field could hold."""
@@ -52,6 +54,66 @@ _ERRORS: Final = {code.value: code for code in ErrorCode}
 
 class Malformed(Exception):
     """Invalid bytes for this message; callers of `table` get RemoteProtocolError."""
+
+
+class Skimmed(Sequence[Any]):
+    """A valid list of structures that were mostly skipped. It equals their tuple, which is decoded on first use.
+
+    A class whose lists are read this way has a `Skip` function named `skip_usual`. It skips no element with an error.
+    """
+
+    __slots__ = ("_count", "_items", "_read", "data", "unusual")
+
+    def __init__(self, data: bytes, count: int, unusual: tuple[Any, ...], read: Read) -> None:
+        self.data = data
+        self.unusual = unusual
+        """The elements that were not skipped."""
+        self._count = count
+        self._read = read
+        self._items: tuple[Any, ...] | None = None
+
+    def _decoded(self) -> tuple[Any, ...]:
+        if self._items is None:
+            items, position, elements = [], 0, ElementCount(sys.maxsize)
+            for _ in range(self._count):
+                item, position = self._read(self.data, position, elements)
+                items.append(item)
+            self._items = tuple(items)
+        return self._items
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._decoded())
+
+    def __getitem__(self, index: int | slice) -> Any:
+        return self._decoded()[index]
+
+    def __eq__(self, other: object) -> bool:
+        return self._decoded() == other
+
+    def __hash__(self) -> int:
+        return hash(self._decoded())
+
+    def __repr__(self) -> str:
+        return repr(self._decoded())
+
+
+def _skim(
+    buffer: bytes, start: int, count: int, elements: ElementCount, read: Read, skip: Skip
+) -> tuple[Sequence[Any], int]:
+    """Reads a list of `count` structures. Returns a tuple if none could be skipped."""
+    unusual, position, left = [], start, count
+    while left:
+        skipped, position = skip(buffer, position, left, elements)
+        if not skipped:
+            item, position = read(buffer, position, elements)
+            unusual.append(item)
+        left -= skipped or 1
+    if len(unusual) == count:
+        return tuple(unusual), position
+    return Skimmed(buffer[start:position], count, tuple(unusual), read), position
 
 
 def read_message(
@@ -170,6 +232,7 @@ class _Source(Source):
         scope: dict[str, Any] = self.names | {
             "read_varint": read_varint,
             "read_tags": _read_tags,
+            "skim": _skim,
             "uuid_of": _uuid_of,
             "error_of": _ERRORS.get,
             "unknown_error": ErrorCode.unknown_server_error,
@@ -290,6 +353,9 @@ def _add_array(source: _Source, field: WireField, local: str) -> None:
             )
         return
     read = source.bind("read", _element_reader(field, source.flexible))
+    if field.nested is not None and (skip := getattr(field.nested.value_class, "skip_usual", None)):
+        source.add(f"    {local}, pos = skim(buf, pos, n, elements, {read}, {source.bind('skip', skip)})")
+        return
     source.add("    items = []", "    for _ in range(n):", f"        item, pos = {read}(buf, pos, elements)")
     source.add("        items.append(item)", f"    {local} = tuple(items)")
 

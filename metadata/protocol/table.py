@@ -24,7 +24,14 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejec
 from quorate.metadata.protocol import cluster, sizes
 from quorate.metadata.protocol.api_names import api_name
 from quorate.metadata.protocol.convert import message_plan, without_own_tags
-from quorate.metadata.protocol.reading import Read, message_reader, read_message, read_whole, skip_tags
+from quorate.metadata.protocol.reading import (
+    Read,
+    Skimmed,
+    message_reader,
+    read_message,
+    read_whole,
+    skip_tags,
+)
 from quorate.metadata.protocol.writing import (
     Encoded,
     Write,
@@ -500,6 +507,8 @@ def _error_finder(value_class: type) -> Callable[[Any, ErrorCode], bool]:
             items = getattr(value, name)
             if items is None or type(items) is Encoded:
                 continue
+            if type(items) is Skimmed:
+                items = items.unusual
             if any(find_in(item, code) for item in (items if type(items) is tuple else (items,))):
                 return True
         return False

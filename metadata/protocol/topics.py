@@ -5,14 +5,19 @@ Names and meaning are those of Kafka's message definitions. -1 for a count or a 
 the cluster (KIP-464).
 """
 
+import re
 import uuid
-from typing import ClassVar
+from collections.abc import Sequence
+from functools import cache
+from typing import Any, ClassVar, Final
 
 import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.cluster import AUTHORIZED_OPERATIONS_OMITTED
+from quorate.metadata.protocol.reading import Skimmed
+from quorate.metadata.protocol.sizes import NUMBERS_PER_ELEMENT, ElementCount
 from quorate.metadata.values import value_class
 
 
@@ -261,6 +266,32 @@ class DescribeTopicPartitionsRequest:
         return DescribeTopicPartitionsResponse
 
 
+# The layout of a partition in version 0 of DescribeTopicPartitions, which is the only one.
+_INDEX: Final = slice(2, 6)
+_REPLICA_COUNT_AT: Final = 14
+_FIXED_BYTES: Final = 20
+_BYTES_PER_REPLICA: Final = 8
+_MAX_SKIPPED_REPLICAS: Final = 16
+_SKIPPED_AT_ONCE: Final = 1_024
+"""A match needs memory for each repetition."""
+
+
+@cache
+def _healthy_partitions(replicas: int) -> re.Pattern[bytes]:
+    brokers = rb"\x%02x.{%d}" % (replicas + 1, 4 * replicas)
+    # No error, index, a leader, its epoch, replicas, an ISR as long, no ELR of either kind, none offline, no tags.
+    return re.compile(rb"(?s)(?:\0\0.{4}[\0-\x7f].{7}" + brokers + brokers + rb"[\0\x01]{2}\x01\0)*")
+
+
+def first_replica_count(partitions: Sequence[Any]) -> int:
+    """Returns the number of replicas of partition 0, or 0 if the list lacks it. It rarely decodes a skimmed list."""
+    if type(partitions) is Skimmed and partitions.data[_INDEX] == bytes(4):
+        replicas = partitions.data[_REPLICA_COUNT_AT] - 1
+        if replicas <= _MAX_SKIPPED_REPLICAS:  # a larger count may have more bytes
+            return replicas
+    return next((len(part.replica_nodes) for part in partitions if part.partition_index == 0), 0)
+
+
 @attrs.frozen(kw_only=True)
 class DescribeTopicPartitionsResponsePartition:
     error_code: ErrorCode = ErrorCode.none
@@ -272,6 +303,24 @@ class DescribeTopicPartitionsResponsePartition:
     eligible_leader_replicas: tuple[int, ...] | None = None
     last_known_elr: tuple[int, ...] | None = None
     offline_replicas: tuple[int, ...] = ()
+
+    @staticmethod
+    def skip_usual(buffer: bytes, position: int, limit: int, elements: ElementCount) -> tuple[int, int]:
+        """Skips healthy partitions with equally many replicas, so that their list is `reading.Skimmed`.
+
+        With this, `cluster health` needs about a third of the CPU time for a large cluster.
+        """
+        count_at = position + _REPLICA_COUNT_AT
+        replicas = buffer[count_at] - 1 if count_at < len(buffer) else 0
+        if not 0 < replicas <= _MAX_SKIPPED_REPLICAS:
+            return 0, position
+        size = _FIXED_BYTES + _BYTES_PER_REPLICA * replicas
+        stop = position + size * min(limit, _SKIPPED_AT_ONCE)
+        match = _healthy_partitions(replicas).match(buffer, position, stop)
+        end = match.end() if match else position
+        count = (end - position) // size
+        elements.add(count * 2 * (replicas // NUMBERS_PER_ELEMENT))
+        return count, end
 
 
 @attrs.frozen(kw_only=True)

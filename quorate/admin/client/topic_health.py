@@ -7,7 +7,6 @@ moves and configs are read only if a partition is degraded, which means that it 
 import contextlib
 import enum
 import uuid
-from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, NamedTuple
 
@@ -25,7 +24,8 @@ from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
-from quorate.metadata.protocol.topics import Cursor, DescribeTopicPartitionsRequest
+from quorate.metadata.protocol.reading import Skimmed
+from quorate.metadata.protocol.topics import Cursor, DescribeTopicPartitionsRequest, first_replica_count
 
 
 class Condition(enum.StrEnum):
@@ -74,7 +74,7 @@ class TopicHealth:
     counts: dict[Condition, int] = attrs.Factory(dict)
     lacks_min_isr: bool = False
     """Whether a degraded partition's min.insync.replicas is unknown."""
-    gaps: Counter[tuple[Gap, Condition]] = attrs.Factory(Counter)
+    gaps: dict[tuple[Gap, Condition], int] = attrs.Factory(dict)
 
     def add(self, partition: Degraded) -> None:
         in_sync, replicas = len(partition.isr), len(partition.replicas)
@@ -95,7 +95,7 @@ class TopicHealth:
         )
         for condition in conditions:
             self.counts[condition] = self.counts.get(condition, 0) + 1
-            self.gaps[gap, condition] += 1
+            self.gaps[gap, condition] = self.gaps.get((gap, condition), 0) + 1
 
 
 @attrs.define
@@ -129,7 +129,7 @@ class TopicScan:
                         name=topic.name,
                         id=topic.topic_id,
                         is_internal=topic.is_internal,
-                        replication_factor=_first_replica_count(topic),
+                        replication_factor=first_replica_count(topic.partitions),
                     )
                 unfinished[topic.name].partitions += len(topic.partitions)
             if with_health:
@@ -141,7 +141,7 @@ class TopicScan:
                 return
 
     async def _count_degraded(self, topics: Sequence[Any], health: dict[str, TopicHealth]) -> None:
-        degraded = [(topic.name, part) for topic in topics for part in topic.partitions if _is_degraded(part)]
+        degraded = [(topic.name, part) for topic in topics for part in _degraded(topic)]
         if not degraded:
             return
         self._brokers = self._brokers or await try_read_brokers(self._session)
@@ -204,9 +204,7 @@ async def read_topic_names(session: Session, *, only_degraded: bool) -> list[str
     while True:
         page, cursor = await _read_page(session, cursor, is_restricted=is_restricted)
         names.update(
-            topic.name
-            for topic in page
-            if _exists(topic) and (not only_degraded or any(map(_is_degraded, topic.partitions)))
+            topic.name for topic in page if _exists(topic) and (not only_degraded or _degraded(topic))
         )
         if cursor is None:
             return sorted(names)
@@ -257,8 +255,11 @@ async def _read_page(
     ], None
 
 
-def _is_degraded(partition: Any) -> bool:
-    return bool(partition.leader_id < 0 or len(partition.isr_nodes) < len(partition.replica_nodes))
+def _degraded(topic: Any) -> list[Any]:
+    partitions = topic.partitions.unusual if type(topic.partitions) is Skimmed else topic.partitions
+    return [
+        part for part in partitions if part.leader_id < 0 or len(part.isr_nodes) < len(part.replica_nodes)
+    ]
 
 
 def _exists(topic: Any) -> bool:
@@ -267,7 +268,3 @@ def _exists(topic: Any) -> bool:
         return False
     check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
     return True
-
-
-def _first_replica_count(topic: Any) -> int:
-    return next((len(part.replica_nodes) for part in topic.partitions if part.partition_index == 0), 0)

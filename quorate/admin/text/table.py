@@ -28,7 +28,7 @@ class Table:
         cells = [list(self.titles), *self.cells()]
         widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
         for row in cells:
-            yield _GAP.join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+            yield _GAP.join(map(str.ljust, row, widths)).rstrip()
 
     def has_config_keys(self) -> bool:
         return any(_CONFIG_KEY.search(cell) for row in self.cells() for cell in row)

@@ -4,7 +4,7 @@ A page ends at a limit of partitions, and its cursor says where the next one beg
 so a cursor is a position in the order of names; the topic need not exist.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import cache, partial
 from typing import Final
 
@@ -13,7 +13,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.table import NO_ROW
-from quorate.metadata.image.topics import Topic, TopicImage
+from quorate.metadata.image.topics import Topic, TopicsImage
 from quorate.metadata.protocol.topics import (
     Cursor,
     DescribeTopicPartitionsRequest,
@@ -48,33 +48,42 @@ def topic_partitions_response(
             ErrorCode.invalid_request,
             f"the cursor's partition index must not be negative, and is {cursor.partition_index}",
         )
-    all_topics = not request.topics
     start = "" if cursor is None else cursor.topic_name
-    named = sorted({topic.name for topic in request.topics if topic.name >= start})
     limit = min(max(request.response_partition_limit, 1), MAX_PARTITIONS_PER_PAGE)
-    page = _Page(image, limit, permits)
-    for name in image.topics.names_from(start) if all_topics else named:
-        if all_topics and not permits(Operation.DESCRIBE, Resource.TOPIC, name, log_if_denied=False):
-            continue
-        first = cursor.partition_index if cursor is not None and name == cursor.topic_name else 0
-        if not page.add(name, first):
+    page = _Page(limit, permits)
+    for name, topic in _selected(image.topics, request, start, permits):
+        first = cursor.partition_index if cursor is not None and name == start else 0
+        if not page.add(name, topic, first):
             break
     view = PartitionView(image, viewpoint)
     topics = _format().listed(page.topics, image.topics.table, view, partial(operations_on_topic, permits))
     return DescribeTopicPartitionsResponse(topics=topics, next_cursor=page.next_cursor)
 
 
+def _selected(
+    topics: TopicsImage, request: DescribeTopicPartitionsRequest, start: str, permits: Permits
+) -> Iterator[tuple[str, Topic | None]]:
+    """Yields the requested names from `start` on, each with its topic if that exists."""
+    if request.topics:
+        for name in sorted({topic.name for topic in request.topics if topic.name >= start}):
+            key = topics.key_of(name)
+            yield name, None if key is None else topics.by_key[key]
+        return
+    for topic in topics.stored_from(start):
+        if permits(Operation.DESCRIBE, Resource.TOPIC, topic.name, log_if_denied=False):
+            yield topic.name, topic
+
+
 class _Page:
     """Collects the topics of one response page, up to the partition limit."""
 
-    def __init__(self, image: MetadataImage, limit: int, permits: Permits) -> None:
+    def __init__(self, limit: int, permits: Permits) -> None:
         self.topics: list[Topic | DescribeTopicPartitionsResponseTopic] = []
         self.next_cursor: Cursor | None = None
-        self._image = image
         self._remaining = limit
         self._permits = permits
 
-    def add(self, name: str, first: int) -> bool:
+    def add(self, name: str, topic: Topic | None, first: int) -> bool:
         """Adds a topic's partitions from the index `first` on; returns False if the page is full."""
         if self._remaining == 0:
             self.next_cursor = Cursor(topic_name=name, partition_index=0)
@@ -86,11 +95,14 @@ class _Page:
                 )
             )
             return True
-        topic = self._image.topics.by_name(name)
         if topic is None:
             self.topics.append(
                 DescribeTopicPartitionsResponseTopic(error_code=unknown_topic(name), name=name)
             )
+            return True
+        if first == 0 and topic.count <= self._remaining:
+            self._remaining -= topic.count
+            self.topics.append(topic)
             return True
         rows, next_index = self._take(topic, first)
         self._remaining -= len(rows)
@@ -99,9 +111,9 @@ class _Page:
             self.next_cursor = Cursor(topic_name=name, partition_index=next_index)
         return next_index is None
 
-    def _take(self, topic: TopicImage, first: int) -> tuple[Sequence[int], int | None]:
+    def _take(self, topic: Topic, first: int) -> tuple[Sequence[int], int | None]:
         """The rows of the partitions that fit on the page, and the index of the next one."""
-        if topic.partition_count == len(topic.rows):  # no number is missing
+        if topic.count == len(topic.rows):  # no number is missing
             end = first + self._remaining
             return topic.rows[first:end], end if end < len(topic.rows) else None
         rows: list[int] = []

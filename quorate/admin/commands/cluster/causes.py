@@ -105,6 +105,8 @@ class Diagnosis:
         ]
 
     def add_topic(self, topic: TopicHealth) -> None:
+        if not topic.gaps:
+            return
         counts = Counter[tuple[Cause, Condition]]()
         for (gap, condition), count in topic.gaps.items():
             for cause in self._blame(gap.missing, gap.offline) or [self._blame_running(gap)]:

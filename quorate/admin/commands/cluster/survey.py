@@ -65,7 +65,8 @@ class PartitionTotals:
         self.topics += 1
         self.partitions += topic.partitions
         self.lacks_min_isr |= topic.lacks_min_isr
-        self.counts.update(topic.counts)
+        if topic.counts:
+            self.counts.update(topic.counts)
 
 
 @attrs.define

@@ -65,8 +65,9 @@ async def list_topics(
 
 def _state(health: TopicHealth) -> str:
     """Returns the worst condition of the topic's partitions."""
-    met = (condition for condition in Condition if condition in health.counts)
-    return next(met, "unknown" if health.lacks_min_isr else "healthy")
+    if health.counts:
+        return next(condition for condition in Condition if condition in health.counts)
+    return "unknown" if health.lacks_min_isr else "healthy"
 
 
 def _row(health: TopicHealth) -> tuple[object, ...]:
