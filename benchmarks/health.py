@@ -1,18 +1,22 @@
-"""The time and the peak memory of `cluster health`, `topics list` and the console's broker page in a large cluster.
+"""The time and the peak memory of `cluster health`, `topics list` and the console in a large cluster.
 
 One controller serves a healthy cluster of `benchmarks mixed`, whose --directory it can share. The commands have their
-default timeout, and their figures include the start. The console reads the same directory. Its page is timed by the two
-requests that it sends, and its memory is that of the whole process.
+default timeout, and their figures include the start. The console reads that controller, and then the directory. It is
+timed until it has served its first page, the overview, and until it has loaded the history. The broker's page is timed
+after that, by the two requests that it sends. The memory is that of the whole process.
 """
 
 import argparse
+import contextlib
 import json
 import pathlib
 import re
+import socket
 import subprocess
 import time
 import urllib.request
-from typing import Any
+from collections.abc import AsyncIterator
+from typing import Any, Final
 
 import trio
 
@@ -23,8 +27,14 @@ from benchmarks.machine import resident_mb
 from benchmarks.mixed import leaders
 from benchmarks.mixed.options import CLUSTERS
 from benchmarks.options import THIS_TREE, count
+from quorate.admin.cli.output import OutputFormat, Printer
+from quorate.admin.client.session import open_session
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.web.guards import TOKEN_HEADER
+from quorate.network.addresses import parse_servers
+
+_COMMANDS: Final = {"cluster health": 1, "topics list": 0}
+"""Each has its exit code. The health check reads all partitions, but is incomplete because no broker listens."""
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -43,16 +53,30 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
         await leaders.fill(side, CLUSTERS[MIXED], arguments.partitions, filled)
     results = {}
     async with leaders.started(side, filled, directory, {}) as leader:
-        for command in ("cluster health", "topics list"):
-            line = f"{command} --bootstrap {leader.quorum.bootstrap_servers}"
-            results[command] = await trio.to_thread.run_sync(measured, directory, line)
-    results["broker page"] = await trio.to_thread.run_sync(_broker_page, filled)
+        servers = leader.quorum.bootstrap_servers
+        async with broker_ports_held(servers):
+            for command, exit_code in _COMMANDS.items():
+                line = f"{command} --bootstrap {servers}"
+                results[command] = await trio.to_thread.run_sync(measured, directory, line, exit_code)
+            results["live console"] = await trio.to_thread.run_sync(_console, "--bootstrap", servers)
+    results["broker page"] = await trio.to_thread.run_sync(_console, "--directory", str(filled))
     return results
 
 
-def _broker_page(filled: pathlib.Path) -> dict[str, float]:
+@contextlib.asynccontextmanager
+async def broker_ports_held(servers: str) -> AsyncIterator[None]:
+    """Binds the ports of the simulated brokers without listening, so that a probe reaches no other program."""
+    async with open_session(parse_servers([servers]), reporter=Printer(OutputFormat.TABLE)) as session:
+        cluster, _ = await session.brokers()
+    with contextlib.ExitStack() as sockets:
+        for broker in cluster.brokers:
+            sockets.enter_context(socket.socket()).bind((broker.host, broker.port))
+        yield
+
+
+def _console(*source: str) -> dict[str, float]:
     began = time.perf_counter()
-    command = [*QUORATE, "console", "--no-browser", "--directory", str(filled)]
+    command = [*QUORATE, "console", "--no-browser", *source]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as console:
         try:
             assert console.stdout is not None
@@ -70,12 +94,15 @@ def _broker_page(filled: pathlib.Path) -> dict[str, float]:
 
             while get("status")["loading"]:
                 time.sleep(0.1)
-            load_seconds = time.perf_counter() - began
             broker = get("overview")["brokers"][0]["broker"]
+            figures = {"first_page_seconds": time.perf_counter() - began}
+            while (status := get("status"))["loading"] or status["loading_history"]:
+                time.sleep(0.25)
+            figures["load_seconds"] = time.perf_counter() - began
             began = time.perf_counter()
             get(f"broker?broker={broker}")
             get(f"partitions?broker={broker}")
             seconds = time.perf_counter() - began
-            return {"load_seconds": load_seconds, "seconds": seconds, "mb": resident_mb(console.pid, "VmHWM")}
+            return {**figures, "seconds": seconds, "mb": resident_mb(console.pid, "VmHWM")}
         finally:
             console.terminate()

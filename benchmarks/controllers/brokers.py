@@ -23,6 +23,8 @@ from quorate.metadata.protocol.brokers import (
 from quorate.metadata.records.features import ELR_VERSION, default_features
 
 HEARTBEAT_INTERVAL_S: Final = 2.0
+_FIRST_PORT: Final = 19_000
+"""No broker listens, but any user must be able to bind its registered port."""
 _FEATURES: Final = tuple(
     Feature(name=name, min_supported_version=0, max_supported_version=level)
     for name, level in {
@@ -42,7 +44,7 @@ def registration(
         broker_id=id,
         cluster_id=cluster_id,
         incarnation_id=uuid.uuid4(),
-        listeners=(Listener(name="PLAINTEXT", host=LOOPBACK, port=id, security_protocol=0),),
+        listeners=(Listener(name="PLAINTEXT", host=LOOPBACK, port=_FIRST_PORT + id, security_protocol=0),),
         features=_FEATURES,
         rack=rack,
         log_dirs=(directory,),
