@@ -17,10 +17,17 @@ from quorate.admin.client.impact import hidden_topic_warnings
 from quorate.admin.client.min_isr import MIN_ISR, ask_brokers, read_at_controller, read_topic_settings
 from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.session import Session
-from quorate.admin.text.guardrails import Row, floor_and_mark_obstacles, guardrail_rows
+from quorate.admin.text.guardrails import (
+    NO_SPARE_REPLICA,
+    NOT_ENFORCED,
+    Row,
+    floor_and_mark_obstacles,
+    guardrail_rows,
+    replacement_obstacles,
+)
 from quorate.admin.text.wording import first_names, plural
 from quorate.metadata.configs.codes import ConfigSource
-from quorate.metadata.image.guardrails import PREFIX, Guardrails, Kind
+from quorate.metadata.image.guardrails import Guardrails, Kind
 
 _SET_DEFAULT: Final = "`quorate configs alter --broker-defaults --add-config min.insync.replicas={}`"
 _WITH_FAILOVER: Final = 1.25
@@ -84,7 +91,7 @@ async def check_guardrails(session: Session, values: Values) -> tuple[list[Row],
     _check_limits(guardrails, cluster, findings)
     voters = await voter_reports(session)
     if voters.does_leader_ignore:
-        findings.obstacles = dict.fromkeys(values, "the active controller does not enforce guardrails")
+        findings.obstacles = dict.fromkeys(values, NOT_ENFORCED)
     rows = guardrail_rows(
         values,
         [*cluster.factors] if cluster.has_all_topics else None,
@@ -162,7 +169,7 @@ async def _check_min_isr(
         if seen < min(values.values(), default=seen) and own.keys().isdisjoint(spare):
             findings.obstacles[key] = f"the controller sees a lower {MIN_ISR} than the brokers"
         elif topics and not spare:
-            findings.obstacles[key] = f"no topic has more replicas than its {MIN_ISR}"
+            findings.obstacles[key] = NO_SPARE_REPLICA
 
 
 def _check_replacements(
@@ -179,14 +186,7 @@ def _check_replacements(
     ):
         if names:
             findings.warnings.append(f"no leader of {first_names(names)} is replaced until {condition}")
-    able = sorted({*covered}.difference(lax, thin))
-    rules = {Kind.REPLACE_LEADER_TOPIC.key(name): None for name in covered}
-    if cluster.has_all_topics:
-        rules |= dict.fromkeys(
-            map(Kind.REPLACE_LEADER_PREFIX.key, guardrails.subjects(Kind.REPLACE_LEADER_PREFIX))
-        )
-    for row in guardrail_rows(rules, able, None):
-        if row.state == "unused":
-            findings.obstacles[PREFIX + row.name] = (
-                f"that needs a {MIN_ISR} above 1 and below the replication factor"
-            )
+    able = {*covered}.difference(lax, thin)
+    findings.obstacles |= replacement_obstacles(
+        guardrails, covered, able, has_all_topics=cluster.has_all_topics
+    )

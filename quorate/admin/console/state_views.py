@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
 from quorate.admin.console.config_views import broker_configs, description, topic_configs
+from quorate.admin.console.guardrail_view import LEADER_STATES, guardrails
 from quorate.admin.console.history_views import Filter, newest_steps, step_document
 from quorate.admin.console.partition_list import partitions_of
 from quorate.admin.console.query import Document, Query
@@ -23,7 +24,7 @@ from quorate.admin.console.subjects import (
 )
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.broker_state import NOT_REGISTERED
-from quorate.admin.text.guardrails import floor_and_mark_obstacles, guardrail_rows
+from quorate.admin.text.guardrails import guardrail_rows
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.image.patterns import Trait
@@ -75,10 +76,14 @@ class Search:
 
     def table(self, query: Query) -> Document:
         name, state = query.text("view"), query.state
-        if name not in _TABLES:
+        if name == "guardrails":
+            leader = query.choice("leader", LEADER_STATES)
+            rows = self._cached(f"{name} {leader}", state, lambda: list(guardrails(state.image, leader)))
+        elif name in _TABLES:
+            origin = {"configs": state.image.configs, "acls": state.image.acls}.get(name, state)
+            rows = self._cached(name, origin, lambda: list(_TABLES[name](state)))
+        else:
             raise WrongUsage(f"There is no table named {name!r}.")
-        origin = {"configs": state.image.configs, "acls": state.image.acls}.get(name, state)
-        rows = self._cached(name, origin, lambda: list(_TABLES[name](state)))
         if keywords := query.keywords:
             rows = [row for row in rows if all(map(" ".join(row.values()).lower().__contains__, keywords))]
         if wanted := query.text("state"):
@@ -190,11 +195,11 @@ def _brokers(state: State) -> Iterator[Fields]:
 
 def _broker_row(state: State, id: int) -> Fields:
     table = state.image.topics.table
-    guardrails = state.image.configs.guardrails
+    rules = state.image.configs.guardrails
     return {
         "broker": str(id),
         "state": NOT_REGISTERED,
-        "marks": listed(kind for kind in BROKER_KINDS if str(id) in guardrails.subjects(kind)),
+        "marks": listed(kind for kind in BROKER_KINDS if str(id) in rules.subjects(kind)),
         "leaders": f"{state.leaders.get(id, 0):,}",
         "replicas": f"{table.count(Trait.REPLICA, id):,}",
         "out of sync": f"{table.count(Trait.OUT_OF_SYNC, id):,}",
@@ -206,14 +211,6 @@ def _configs(state: State) -> Iterator[Fields]:
     for resource, _ in sorted(state.image.configs.resources(), key=lambda entry: entry[0][0] == TOPIC):
         for key, value in FIELDS["config"](state, resource).items():
             yield {"set on": name_of("config", resource), "key": key, "value": value}
-
-
-def _guardrails(state: State) -> Iterator[Fields]:
-    image = state.image
-    brokers = image.cluster.brokers
-    obstacles = floor_and_mark_obstacles(image.configs.guardrails, brokers)
-    for row in guardrail_rows(image.configs.of(BROKER, ""), image.topics.names(), brokers, obstacles):
-        yield {"guardrail": row.name, "value": row.value or "", "state": row.state, "effect": row.effect}
 
 
 def _users(state: State) -> Iterator[Fields]:
@@ -241,7 +238,6 @@ _TABLES: Final[Mapping[str, Callable[[State], Iterable[Fields]]]] = {
     "brokers": _brokers,
     "configs": _configs,
     "acls": lambda state: _sorted(map(acl_fields, state.image.acls.ids)),
-    "guardrails": _guardrails,
     "users": _users,
     "quotas": _quotas,
     "features": _features,
