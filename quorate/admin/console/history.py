@@ -14,7 +14,7 @@ import attrs
 
 from quorate.admin.console.changes import Change, changes_between, topic_of
 from quorate.admin.console.memory import unshared_bytes
-from quorate.admin.console.state import Quorum, State, advance
+from quorate.admin.console.state import Quorum, State, advance, first_state
 from quorate.admin.console.subjects import Subject
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.record_text import time_text
@@ -61,6 +61,8 @@ class Window:
     steps: Sequence[Step]
     end_offset: int
     end_ms: int
+    is_partial: bool = False
+    """Whether earlier steps are still loading."""
 
     @property
     def start_ms(self) -> int:
@@ -94,6 +96,8 @@ class Window:
             index = self._index_at_time(number)
         else:
             index = bisect.bisect_right(self.steps, number, key=lambda step: step.first) - 1
+        if index < 0 and self.is_partial:
+            raise Refused("The history of that moment is still loading.", remedy="leave this page open")
         if index < 0:
             raise Refused(
                 "The history does not reach back that far.",
@@ -106,8 +110,10 @@ class Window:
 class History:
     """The states of a metadata log after each change. The oldest are dropped to stay within the memory budget."""
 
-    def __init__(self, budget_bytes: int) -> None:
+    def __init__(self, budget_bytes: int, *, is_partial: bool = False) -> None:
+        """Creates an empty history. A partial one is shown only until the whole log has been replayed."""
         self.budget_bytes = budget_bytes
+        self.is_partial = is_partial
         self._restart(State(), -1, 0)
 
     def _restart(self, state: State, offset: int, time_ms: int) -> None:
@@ -131,8 +137,8 @@ class History:
     def _window(self, steps: Sequence[Step]) -> Window:
         last = steps[-1]
         if last.last > self.end_offset:  # another thread is still adding its batch
-            return Window(steps, last.last, last.time_ms)
-        return Window(steps, self.end_offset, self._end_ms)
+            return Window(steps, last.last, last.time_ms, self.is_partial)
+        return Window(steps, self.end_offset, self._end_ms, self.is_partial)
 
     @property
     def last_change(self) -> int:
@@ -155,8 +161,7 @@ class History:
             for record in batch.records():
                 quorum = _after_control(quorum, record, id.epoch)
         image = loader.image()
-        state = advance(State(quorum=quorum), image, image.topics.names())
-        self._restart(state, id.offset - 1, image.provenance.append_time_ms)
+        self._restart(first_state(image, quorum), id.offset - 1, image.provenance.append_time_ms)
 
     def add(self, batch: RecordBatch) -> None:
         """Replays the next batch.

@@ -1,5 +1,8 @@
 """Reads the metadata log of a running cluster, a directory or a backup into the web console's in-memory history.
 
+Replaying a large log takes a minute. So a source first shows a *partial* history, which begins at the newest snapshot.
+It then replays the whole log from its oldest state, and that history replaces the partial one.
+
 For a running cluster, it also samples the quorum's status. Replay runs in a thread, so the page stays responsive.
 """
 
@@ -7,7 +10,7 @@ import abc
 import itertools
 import pathlib
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 import attrs
@@ -32,9 +35,11 @@ from quorate.admin.metadata_logs.offline_log import names_of, node_directories
 from quorate.admin.replicas.wait_reading import logged_moves, read_waits
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.cluster.log_leader import find_leader
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import CannotReplay
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -50,6 +55,10 @@ _MAX_MEASURED_MOVES: Final = 200
 _MAX_SAMPLES: Final = 150
 _MAX_NODES: Final = 16
 _BYTES_PER_REPLAY: Final = 256 * 1024
+_PARTIAL_BUDGET_DIVISOR: Final = 16
+"""The partial history has only this fraction of the memory budget, because both are in memory at once."""
+_SNAPSHOT_QUERY_S: Final = 3.0
+"""A cluster that is down must not delay the error on the page for longer."""
 
 
 class Source(abc.ABC):
@@ -57,31 +66,71 @@ class Source(abc.ABC):
 
     def __init__(self, name: str, budget_bytes: int, warn: Warn) -> None:
         self.name = name
-        self.history = History(budget_bytes)
+        self._whole = History(budget_bytes)
+        self.history = self._whole
+        """The history that the page shows."""
         self.loading = True
+        """Whether `history` has yet to reach the end of the log."""
         self.version = 0
         self.samples: deque[Document] = deque(maxlen=_MAX_SAMPLES)
         self._changed = trio.Event()
         self._error: ExplainedError | None = None
         self._bytes_read = 0
         self._warn = warn
+        self._reading_partial = trio.CancelScope()
 
     @abc.abstractmethod
-    async def _read(self) -> None: ...
+    async def _read_partial(self, show: Callable[[], None]) -> None:
+        """Reads from the newest snapshot if that saves time, and calls `show` at the end of the log."""
+
+    @abc.abstractmethod
+    async def _read(self) -> None:
+        """Reads the whole history."""
 
     @abc.abstractmethod
     def _details(self) -> Document: ...
 
     async def run(self) -> None:
-        try:
-            await self._read()
-        except Exception as error:  # noqa: BLE001 - the page shows it
-            self._report(error)
-        self.loading = False
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self._run_partial)
+            self._bytes_read = 0
+            try:
+                await self._read()
+            except Exception as error:  # noqa: BLE001 - the page shows it
+                self._report(error)
+            self._reading_partial.cancel()
+        self._show_whole()
+
+    async def _run_partial(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Shows the partial history. The whole log is read only after that, because threads share one core."""
+        is_shown = False
+
+        def show() -> None:
+            nonlocal is_shown
+            is_shown, self.loading = True, False
+            self._notify_change()
+            task_status.started()
+
+        with self._reading_partial:
+            try:
+                await self._read_partial(show)
+            except Exception:  # noqa: BLE001 - the reader of the whole log either avoids the error, or reports it
+                if self.history.is_partial:
+                    self.history, self.loading = self._whole, True
+                    self._notify_change()
+        if not is_shown:
+            task_status.started()
+
+    def _begin_partial(self) -> History:
+        self.history = History(self._whole.budget_bytes // _PARTIAL_BUDGET_DIVISOR, is_partial=True)
+        return self.history
+
+    def _show_whole(self) -> None:
+        self.history, self.loading = self._whole, False
         self._notify_change()
 
     async def wait_for_change(self) -> None:
-        with trio.move_on_after(0.2 if self.loading else 5):
+        with trio.move_on_after(0.2 if self.loading else 1 if self.history.is_partial else 5):
             await self._changed.wait()
 
     def status(self) -> Document:
@@ -89,13 +138,14 @@ class Source(abc.ABC):
         return {
             "version": self.version,
             "loading": self.loading,
+            "loading_history": self.history.is_partial,
             "bytes_read": self._bytes_read,
             "error": self._error.document() if self._error else None,
             "start": {"offset": window.steps[0].last, "time": window.start_ms},
             "end": {"offset": window.end_offset, "time": window.end_ms},
             "last_change": window.steps[-1].last,
             "trimmed": self.history.trimmed,
-            "history_mb": self.history.budget_bytes >> 20,
+            "history_mb": self._whole.budget_bytes >> 20,
             **self._details(),
         }
 
@@ -110,17 +160,17 @@ class Source(abc.ABC):
             self._warn([self._error.text()])
         self._notify_change()
 
-    def _replay(self, pieces: Iterable[LoadedSnapshot | RecordBatch]) -> None:
+    def _replay(self, history: History, pieces: Iterable[LoadedSnapshot | RecordBatch]) -> None:
         try:
             for piece in pieces:
                 if isinstance(piece, LoadedSnapshot):
-                    self.history.load_snapshot(piece.id, self._counted(piece.batches))
+                    history.load_snapshot(piece.id, self._counted(piece.batches))
                 else:
-                    self.history.add(*self._counted([piece]))
+                    history.add(*self._counted([piece]))
         except (MalformedRecord, ReplayError, CannotReplay) as error:
             cause = error.__cause__ if isinstance(error, CannotReplay) else error
             raise Refused(
-                f"The log cannot be read beyond offset {self.history.end_offset}.",
+                f"The log cannot be read beyond offset {history.end_offset}.",
                 # The text about a malformed record may quote a secret.
                 why=str(cause)
                 if isinstance(cause, ReplayError)
@@ -144,11 +194,18 @@ class StoredSource(Source):
         self._facts = {"live": False, "kafka": self._log.is_kafka, "cluster_id": self._log.cluster_id}
         self._size = max(1, self._log.size)
 
+    async def _read_partial(self, show: Callable[[], None]) -> None:
+        if self._log.has_later_snapshot:
+            pieces = self._log.history(from_newest=True)
+            await trio.to_thread.run_sync(self._replay, self._begin_partial(), pieces)
+            show()
+
     async def _read(self) -> None:
-        await trio.to_thread.run_sync(self._replay, self._log.history())
+        await trio.to_thread.run_sync(self._replay, self._whole, self._log.history())
 
     def _details(self) -> Document:
-        return {**self._facts, "progress": self._bytes_read / self._size}
+        is_unknown = self.loading and self.history.is_partial  # the size is that of the whole history
+        return {**self._facts, "progress": 0 if is_unknown else self._bytes_read / self._size}
 
 
 def stored_sources(
@@ -193,49 +250,63 @@ class LiveSource(Source):
             await super().run()
 
     def _details(self) -> Document:
-        start, end = self.history.ends().steps[0].last, self._log.high_watermark
+        start, end = self._whole.ends().steps[0].last, self._log.high_watermark
         return {
             "live": True,
             "kafka": self._log.is_kafka,
             "cluster_id": self._quorum.get("cluster_id"),
-            "progress": (self.history.end_offset - start) / max(1, end - start) if end else 0,
+            "progress": (self._whole.end_offset - start) / max(1, end - start) if end else 0,
             "quorum": self._quorum or None,
             "probed": self._probed,
         }
 
+    async def _read_partial(self, show: Callable[[], None]) -> None:
+        with trio.fail_after(_SNAPSHOT_QUERY_S):
+            leader = await find_leader(self._session)
+            response = await leader.fetch(LOG_START, max_bytes=1)
+        if response.snapshot_id is None or response.snapshot_id.offset <= response.log_start:
+            return
+        log, history = LiveLog(self._session), self._begin_partial()
+        while True:
+            at_end, error = await self._advance(log, history)
+            if error:
+                raise error
+            if at_end and self.loading:
+                show()
+            if at_end:
+                await trio.sleep(_FETCH_INTERVAL_S)
+
     async def _read(self) -> None:
         while True:
-            shown = self.history.last_change, self.loading
-            pieces, at_end = await self._fetch()
-            if pieces:
-                await trio.to_thread.run_sync(self._replay, pieces)
-                pieces.clear()  # their bytes hold secrets
-            self.loading = self.loading and not at_end
-            if shown != (self.history.last_change, self.loading):
-                self._notify_change()
-            if at_end or self._error:
-                await trio.sleep(1 if self._error else _FETCH_INTERVAL_S)
-
-    async def _fetch(self) -> tuple[list[LoadedSnapshot | RecordBatch], bool]:
-        """Fetches the next batches or snapshot. Also returns whether the high watermark was reached."""
-        pieces: list[LoadedSnapshot | RecordBatch] = []
-        size = 0
-        while size < _BYTES_PER_REPLAY:
-            try:
-                piece = await self._log.next(wait=False)
-            except Exception as error:  # noqa: BLE001 - a leader or an ACL may come later
+            at_end, error = await self._advance(self._log, self._whole)
+            if error:  # a leader or an ACL may come later
                 self._report(error)
-                break
+                await trio.sleep(1)
+                continue
             self._error = None
-            if piece is None:
-                return pieces, True
-            pieces.append(piece)
-            if isinstance(piece, LoadedSnapshot):
-                break
-            if piece.end_offset == self._log.high_watermark:
-                return pieces, True
-            size += len(piece.data)
-        return pieces, False
+            if not at_end:
+                continue
+            self._reading_partial.cancel()
+            # The partial history may be ahead, and the page must not go back in time.
+            is_shown = not self.loading and not self.history.is_partial
+            if not is_shown and self._whole.end_offset >= self.history.end_offset:
+                self._show_whole()
+            await trio.sleep(_FETCH_INTERVAL_S)
+
+    async def _advance(self, log: LiveLog, history: History) -> tuple[bool, Exception | None]:
+        """Replays the next batches or snapshot. Returns whether the high watermark was reached, and a fetch's error."""
+        pieces: list[LoadedSnapshot | RecordBatch] = []
+        at_end, failure, shown = False, None, history.last_change
+        try:
+            at_end = await _fetch_into(pieces, log)
+        except Exception as error:  # noqa: BLE001 - the pieces before it count
+            failure = error
+        if pieces:
+            await trio.to_thread.run_sync(self._replay, history, pieces)
+            pieces.clear()  # their bytes hold secrets
+        if history is self.history and history.last_change != shown:
+            self._notify_change()
+        return at_end, failure
 
     async def _sample_quorum(self) -> None:
         session = attrs.evolve(self._session, timeout_ms=min(self._session.timeout_ms, _SAMPLE_TIMEOUT_MS))
@@ -307,3 +378,19 @@ class LiveSource(Source):
             },
             "waits": {f"{topic}-{index}": attrs.asdict(wait) for (topic, index), wait in waits.items()},
         }
+
+
+async def _fetch_into(pieces: list[LoadedSnapshot | RecordBatch], log: LiveLog) -> bool:
+    """Fetches the next batches or snapshot. Returns whether the high watermark was reached."""
+    size = 0
+    while size < _BYTES_PER_REPLAY:
+        piece = await log.next(wait=False)
+        if piece is None:
+            return True
+        pieces.append(piece)
+        if isinstance(piece, LoadedSnapshot):
+            break
+        if piece.end_offset == log.high_watermark:
+            return True
+        size += len(piece.data)
+    return False

@@ -3,6 +3,8 @@ counts of unhealthy partitions and of each broker's leaderships (pure).
 """
 
 import functools
+import itertools
+import struct
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
@@ -14,7 +16,7 @@ from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patch import patched
-from quorate.metadata.image.patterns import WHOLE_PARTITION, Pattern, Trait
+from quorate.metadata.image.patterns import FREE, WHOLE_PARTITION, Pattern, Trait
 from quorate.metadata.image.table import BROKER_BYTES, NO_ROW, PAGE_ROWS, Page
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated, parse_min_isr
@@ -119,6 +121,27 @@ def changed_partitions(
         yield from ((index, partition, None) for index, partition in old.partitions())
     elif new:
         yield from ((index, None, partition) for index, partition in new.partitions())
+
+
+def first_state(image: MetadataImage, quorum: Quorum) -> State:
+    """Returns the state of a snapshot. It reads the table by columns, and visits only the unhealthy topics.
+
+    With `advance` over all topics, a snapshot takes about twice as long to load.
+    """
+    leaders: Counter[int] = Counter()
+    unhealthy: set[bytes] = set()
+    for page in image.topics.table.pages:
+        brokers = struct.unpack(f">{len(page.directories)}i", page.brokers)
+        leaders.update([
+            brokers[start + row.leader] if row.leader < row.size else row.others[row.leader - row.size]
+            for start, row in zip(page.starts, page.patterns, strict=False)
+            if row is not FREE
+        ])  # fmt: skip
+        # A row that is healthy although all its replicas are required is healthy with any min.insync.replicas.
+        if suspects := {row for row in set(page.patterns) - {FREE} if any(pattern_health(row, row.size))}:
+            unhealthy.update(itertools.compress(page.topic_ids, map(suspects.__contains__, page.patterns)))
+    state = advance(State(quorum=quorum), image, [image.topics.by_key[key].name for key in unhealthy])
+    return attrs.evolve(state, leaders=Map(leaders))
 
 
 def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:

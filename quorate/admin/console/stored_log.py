@@ -54,8 +54,14 @@ class StoredLog:
             content=files,
         )
 
-    def history(self) -> Iterator[LoadedSnapshot | RecordBatch]:
-        """The oldest state, and every batch after it. A torn tail ends the history.
+    @property
+    def has_later_snapshot(self) -> bool:
+        """Whether the newest snapshot is later than the oldest state."""
+        files = self._content
+        return isinstance(files, LogFiles) and _newest_state(files).offset > _oldest_state(files).offset
+
+    def history(self, *, from_newest: bool = False) -> Iterator[LoadedSnapshot | RecordBatch]:
+        """The oldest state or the newest snapshot, and every batch after it. A torn tail ends the history.
 
         Raises:
             StorageRefused, Refused: the log is damaged at this point.
@@ -64,7 +70,7 @@ class StoredLog:
         if isinstance(files, LoadedSnapshot):
             yield files
             return
-        start = _oldest_state(files)
+        start = _newest_state(files) if from_newest else _oldest_state(files)
         if start.offset:
             yield LoadedSnapshot(start, tuple(files.snapshot_batches(start)))
             if is_snapshot(files.path):
@@ -82,6 +88,10 @@ class StoredLog:
                 yield piece.batch
         if files.snapshots and (newest := files.snapshots[-1]).offset > end:
             yield LoadedSnapshot(newest, tuple(files.snapshot_batches(newest)))
+
+
+def _newest_state(files: LogFiles) -> OffsetAndEpoch:
+    return files.snapshots[-1] if files.snapshots else _oldest_state(files)
 
 
 def _oldest_state(files: LogFiles) -> OffsetAndEpoch:

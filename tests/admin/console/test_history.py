@@ -12,7 +12,7 @@ import pytest
 from quorate.admin.console import history_views, state_views
 from quorate.admin.console.history import History
 from quorate.admin.console.query import Query
-from quorate.admin.console.state import Health, State, advance
+from quorate.admin.console.state import Health, State, advance, first_state
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.admin.metadata_logs.new_directory import sealed
@@ -20,7 +20,8 @@ from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.image.configs import BROKER
+from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.guardrails import ON, PREFIX, Kind
 from quorate.metadata.image.runs import Run, records_and_runs
 from tests.admin.console.logs import MIN_ISR, Log, config
 
@@ -72,6 +73,7 @@ def test_every_state_of_the_history_equals_a_replay_from_the_start(log):
             fresh.unhealthy,
             fresh.leaders,
         )
+        assert attrs.evolve(first_state(image, fresh.quorum), topic_set=fresh.topic_set) == fresh
 
 
 def test_the_worst_topics_and_partitions_come_first(log):
@@ -290,3 +292,34 @@ def test_one_wrong_clock_changes_no_other_steps_time(log, wrong, error_hours):
     assert window.end_ms == times[-1]
     buckets = ask(history_views.timeline, log)["buckets"]
     assert sum(bucket["batches"] for bucket in buckets) == len(window.steps) - 1
+
+
+@pytest.mark.parametrize(
+    ("configs", "leader", "replaces", "delays"),
+    [
+        ([], "", "unchecked", "unchecked"),
+        ([("", "1")], "", "inactive", "active"),
+        ([("", "2")], "", "active", "active"),
+        ([("", "3")], "", "inactive", "inactive"),
+        ([("", "2"), ("101", "3")], "", "active", "unchecked"),
+        ([("orders", "2")], "", "active", "active"),
+        ([("", "2")], "ignores", "inactive", "inactive"),
+        ([("", "2")], "unknown", "unchecked", "unchecked"),
+    ],
+)
+def test_a_guardrail_is_active_only_if_the_log_shows_that_it_can_act(log, configs, leader, replaces, delays):
+    for name, value in configs:
+        log.write(config(name, MIN_ISR, value, TOPIC if name == "orders" else BROKER))
+    expected = {
+        Kind.REPLACE_LEADER_TOPIC.key("orders"): replaces,
+        Kind.REPLACE_LEADER_PREFIX.key("ord"): replaces,
+        Kind.REPLACE_LEADER_PREFIX.key("other"): "unused",
+        Kind.SHUTDOWN_DELAY_MS.key(): delays,
+    }
+    log.write(*(config("", key, "5000" if key.endswith(".ms") else ON, BROKER) for key in expected))
+
+    rows = state_views.Search().table(
+        Query(log.history().window(), {"view": "guardrails", "leader": leader})
+    )["rows"]
+
+    assert {PREFIX + row["guardrail"]: row["state"] for row in rows} == expected

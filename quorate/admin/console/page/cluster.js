@@ -16,7 +16,10 @@ const ROW_NOUNS = {
   brokers: "broker", configs: "dynamic config", acls: "ACL", users: "credential", quotas: "quota", features: "feature",
   guardrails: "guardrail",
 };
-const STATE_TONES = { unfenced: "good", active: "good", "shutting down": "warn", cordoned: "warn", unused: "warn" };
+const STATE_TONES = {
+  unfenced: "good", active: "good", "shutting down": "warn", cordoned: "warn", unused: "warn",
+  unchecked: "warn",
+};
 const WORST_FIRST = { initial: "-health" };
 const CELLS = {
   broker: (broker) => brokerLink(broker),
@@ -95,7 +98,7 @@ export async function overviewView(query, status) {
         textTable(data.brokers.map(({ broker, state, leaders, replicas, "out of sync": behind }) =>
           withProbe({ broker, state, leaders, replicas, "out of sync": behind }, status)),
         { name: "brokers", whole: true, limit: 8 }))),
-    card("Latest changes", link({ view: "history" }, "Whole history"), stepList(data.steps)),
+    card("Latest changes", link({ view: "history" }, "Whole history"), stepList(data.steps, status)),
   ];
 }
 
@@ -132,12 +135,13 @@ export async function tableView(query, status) {
 
 export async function guardrailsView(query, status) {
   const live = !query.at && status.quorum?.guardrails;
+  const leader = live ? live.does_leader_ignore && "ignores" : status.kafka && "unknown";
   const refusalRow = ({ time_ms, operation, key, count }) => ({
     time: el("time", {}, dateTime(time_ms)), request: operation, guardrail: code(key), "refused items": number(count),
   });
   return [
     live && live.warnings.map((text) => el("div", { class: "card notice warn" }, `Warning: ${text}.`)),
-    await tableView(query, status),
+    await tableView({ ...query, leader: leader || null }, status),
     live && card("Latest refusals", null,
       live.refusals.length
         ? table(live.refusals.map(refusalRow), { name: "refusals", whole: true })
@@ -146,12 +150,13 @@ export async function guardrailsView(query, status) {
   ];
 }
 
-export async function topicView(query, { canChange, probed }) {
+export async function topicView(query, status) {
+  const { canChange, probed } = status;
   const data = await get("topic", query);
   const topic = data.name;
   const changes = card("Latest changes",
     [link({ view: "compare", topic }, "Compare two moments"), link({ view: "history", topic }, "Whole history")],
-    stepList(data.steps));
+    stepList(data.steps, status));
   if (!data.id) return [el("div", { class: "card notice warn" }, "This topic does not exist at this offset."), changes];
   const replicas = `${replicaCount(data)} ${data.replicas === 1 ? "replica" : "replicas"}`;
   const facts = [plural(data.partitions, "partition"), replicas, `min ISR ${data.min_isr}`];
@@ -160,7 +165,7 @@ export async function topicView(query, { canChange, probed }) {
       data.protection && link({ view: "guardrails" }, pill("protected", "good")),
       el("span", { class: "hint spread" }, facts.join(" · "), " · id ", code(data.id)),
       canChange && ["alter", "config", "delete"].map((name) => actionButton(name, { topic }))),
-    data.onsets.map(onsetCard),
+    data.onsets.map((onset) => onsetCard(onset, status)),
     card("Partitions", null,
       table(data.rows.map((row) => ({ ...partitionRow(row, canChange, probed), topic: null })), WORST_FIRST), pager(data.page),
       isUnderReplicated(data) && minIsrHint()),
@@ -212,14 +217,15 @@ export async function brokerView(query, status) {
       status.canChange && actionButton("brokerConfig", { broker })),
     card("Latest changes",
       [link({ view: "compare", broker }, "Compare two moments"), link({ view: "history", broker }, "Whole history")],
-      stepList(steps)),
+      stepList(steps, status)),
   ];
 }
 
-function onsetCard({ tone, step }) {
+function onsetCard({ tone, step }, { loading_history }) {
+  const earlier = loading_history ? "a change that has not been loaded yet" : "before the history begins";
   const condition = tone === "bad" ? "leaderless or below min ISR" : "under-replicated";
   return el("section", { class: `card onset ${tone}` },
-    el("h2", {}, `Partitions have been ${condition} since ${step ? "this change" : "before the history begins"}`),
+    el("h2", {}, `Partitions have been ${condition} since ${step ? "this change" : earlier}`),
     tone === "bad" && hint("A leaderless partition serves no client. One below min ISR refuses writes with acks=all."),
     step && stepItem(step));
 }

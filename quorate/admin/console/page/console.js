@@ -118,12 +118,20 @@ function drawStatus() {
   const isExplained = error?.kind === "no-answer" && quorum?.leader_id === null && problems.length > 0;
   update("alerts",
     error && !isExplained && errorBox(error),
+    status.loading_history && !status.loading && historyNotice(status),
     problems.length > 0 && el("div", { class: `card notice ${isStale ? "bad" : "warn"}` },
       link({ view: "quorum", at: null }, el("b", {}, "The quorum needs attention")),
       [...problems, quorum.remedy].map((text) => el("div", {}, text)),
       isStale && hint("The page shows what it has read so far. A controller's files can be read without a leader: ",
         code("quorate console -d DIRECTORY"))));
-  update("reach", !status.loading && reach(status));
+  update("reach", !status.loading && !status.loading_history && reach(status));
+}
+
+function historyNotice({ start, progress }) {
+  return el("div", { class: "card notice warn", id: "loading-history" },
+    el("b", {}, "The history is still loading. "),
+    `The current state is complete, but changes and elections before ${dateTime(start.time)} are not shown yet.`,
+    el("progress", { value: Math.min(1, progress) || null, "aria-label": "Progress of the history" }));
 }
 
 function reach({ start, trimmed, live, history_mb }) {
@@ -224,7 +232,8 @@ async function follow() {
     const hasNews = !route().at && (hasChanged || currentView().showsQuorum);
     const isCopying = !getSelection().isCollapsed && byId("content").contains(getSelection().anchorNode);
     if (isCopying) update("mode", pill("paused while text is selected", "warn"));
-    if (!drawn || drawn.loading || (hasNews && !isCopying)) {
+    const hasNewHistory = drawn?.loading_history !== status.loading_history;
+    if (!drawn || drawn.loading || ((hasNews || hasNewHistory) && !isCopying)) {
       drawn = status;
       await drawContent();
     }

@@ -52,15 +52,16 @@ export function stepItem({ first, last, time, changes, more }) {
       "State ", link({ ...place, at: first - 1 }, "before"), " · ", link({ ...place, at: last }, "after")));
 }
 
-export function stepList(steps) {
-  return steps.length ? steps.map(stepItem) : empty("The history has no such change.");
+export function stepList(steps, { loading_history }) {
+  if (steps.length) return steps.map(stepItem);
+  return empty(loading_history ? "No such change has been loaded yet." : "The history has no such change.");
 }
 
-export async function historyView(query) {
+export async function historyView(query, status) {
   const { steps, older } = await get("history", query);
   return card("Changes, newest first", query.until && link({ until: null }, "Newest"),
     query.topic && hint("A topic's history includes the ACLs that cover it and the configs of all brokers."),
-    stepList(steps),
+    stepList(steps, status),
     older !== null && el("div", { class: "pager" }, link({ until: older }, "Older changes")));
 }
 

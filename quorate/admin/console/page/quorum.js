@@ -21,7 +21,7 @@ export async function quorumView(query, status) {
     card("Elections", null,
       data.elections.length
         ? table(data.elections.toReversed().map(electionRow), { name: "elections", whole: true })
-        : empty("The history has none."),
+        : empty(status.loading_history ? "None has been loaded yet." : "The history has none."),
       hint("The log does not record why an election began. Each reason is inferred from the records around it.")),
   ];
 }
