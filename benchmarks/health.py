@@ -28,6 +28,7 @@ from benchmarks.mixed import leaders
 from benchmarks.mixed.options import CLUSTERS
 from benchmarks.options import THIS_TREE, count
 from quorate.admin.cli.output import OutputFormat, Printer
+from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.session import open_session
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.web.guards import TOKEN_HEADER
@@ -54,7 +55,7 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     results = {}
     async with leaders.started(side, filled, directory, {}) as leader:
         servers = leader.quorum.bootstrap_servers
-        async with broker_ports_held(servers):
+        async with _broker_ports_held(servers):
             for command, exit_code in _COMMANDS.items():
                 line = f"{command} --bootstrap {servers}"
                 results[command] = await trio.to_thread.run_sync(measured, directory, line, exit_code)
@@ -64,12 +65,12 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
 
 
 @contextlib.asynccontextmanager
-async def broker_ports_held(servers: str) -> AsyncIterator[None]:
+async def _broker_ports_held(servers: str) -> AsyncIterator[None]:
     """Binds the ports of the simulated brokers without listening, so that a probe reaches no other program."""
     async with open_session(parse_servers([servers]), reporter=Printer(OutputFormat.TABLE)) as session:
-        cluster, _ = await session.brokers()
+        brokers = await read_brokers(session)
     with contextlib.ExitStack() as sockets:
-        for broker in cluster.brokers:
+        for broker in brokers.by_id.values():
             sockets.enter_context(socket.socket()).bind((broker.host, broker.port))
         yield
 
