@@ -12,6 +12,7 @@ that source, whereas Kafka calls it a default. `log.retention.hours` shows its o
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 import attrs
+from immutables import Map
 
 from quorate.metadata.configs.codes import ConfigSource, ConfigType, ResourceType, Scope
 from quorate.metadata.configs.java_values import BLANKS, whole_number
@@ -76,6 +77,16 @@ class NodeConfigs:
             (ConfigSource.STATIC_BROKER, self.static),
         )
 
+    def for_topics(self) -> "NodeConfigs":
+        """Returns only the configs that topics inherit. The result is hashable, so it can be the key of a cache."""
+        names = self.release.topic_keys.synonym_names
+        broker, cluster, static = (
+            Map({name: level[name] for name in names if name in level}) for _, level in self.levels()
+        )
+        return NodeConfigs(
+            broker_dynamic=broker, cluster_dynamic=cluster, static=static, release=self.release
+        )
+
 
 def effective_topic_value(name: str, overrides: Mapping[str, str], node: NodeConfigs) -> str | None:
     """Returns the effective value of a topic config as text, or None if it has no value."""
@@ -96,13 +107,15 @@ def effective_topic_configs(
     return _resource_configs(node.release.topic_keys.by_name, ConfigSource.TOPIC, overrides, node, names)
 
 
-def new_topic_configs(overrides: Mapping[str, str], node: NodeConfigs) -> list[EffectiveConfig]:
-    """All configs of a topic as CreateTopics returns them: a value that was set keeps its spelling."""
+def new_topic_configs(
+    overrides: Mapping[str, str], node: NodeConfigs, names: Collection[str] | None = None
+) -> list[EffectiveConfig]:
+    """All or the named configs of a topic, as CreateTopics returns them: a value that was set keeps its spelling."""
     return [
         config
         if config.is_default
         else attrs.evolve(config, value=effective_topic_value(config.name, overrides, node))
-        for config in effective_topic_configs(overrides, node)
+        for config in effective_topic_configs(overrides, node, names)
     ]
 
 

@@ -148,6 +148,11 @@ class KeyTable(Mapping[str, ConfigKey]):
                     rows[name] = rows.get(name, {}) | row
         return {name: _key(name, rows[name]) for name in sorted(rows)}
 
+    @functools.cached_property
+    def synonym_names(self) -> tuple[str, ...]:
+        """The broker keys from which these keys inherit."""
+        return tuple(synonym.name for key in self.by_name.values() for synonym in key.synonyms)
+
     def __getitem__(self, name: str) -> ConfigKey:
         return self.by_name[name]
 

@@ -5,12 +5,15 @@ from typing import Any
 
 import pytest
 
+from quorate.controller.handlers import assignments
 from quorate.controller.handlers.topics import colliding_topic, create_topics
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.configs.effective import new_topic_configs
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
+from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.protocol.topics import (
     CreatableReplicaAssignment,
     CreatableTopic,
@@ -222,6 +225,29 @@ def test_create_topics_response_lists_every_effective_config() -> None:
     assert not any(entry.read_only or entry.is_sensitive for entry in result.configs)
 
 
+@pytest.mark.parametrize(
+    "overrides", [{}, {"retention.ms": " 7", "flush.ms": "8"}, {"internal.segment.bytes": "4096"}]
+)
+def test_the_cached_configs_of_new_topics_equal_computed_ones(overrides: dict[str, str]) -> None:
+    cluster = ClusterState(config=config(static={"log.retention.hours": "2"}))
+    cluster.add_broker(1)
+    changes = [
+        ("", "log.segment.bytes", "2000000"),
+        ("3000", "log.segment.bytes", "3000000"),
+        ("", "log.retention.ms", "5"),
+        ("", "log.retention.ms", None),
+    ]
+    for number, (node, key, value) in enumerate(changes):
+        cluster.replay([ConfigRecord(resource_type=4, resource_name=node, name=key, value=value)])
+
+        shown = create(cluster, topic(f"t{number}", configs=overrides))[0].configs
+
+        computed = new_topic_configs(overrides, cluster.context().node_configs())
+        assert [(entry.name, entry.value, entry.config_source) for entry in shown] == [
+            (entry.name, entry.value, entry.source) for entry in computed
+        ]
+
+
 def test_create_topics_response_below_version_5_has_no_configs_or_counts(cluster: ClusterState) -> None:
     cluster.api_version = 4
 
@@ -231,6 +257,31 @@ def test_create_topics_response_below_version_5_has_no_configs_or_counts(cluster
 
 
 # --- automatic assignment
+
+
+def test_the_caches_of_brokers_do_not_change_a_placement(monkeypatch: pytest.MonkeyPatch) -> None:
+    def records() -> list[Any]:
+        cluster = ClusterState()
+        for broker_id in range(7):
+            cluster.add_broker(broker_id, rack=str(broker_id % 3))
+        changes = [
+            lambda: None,
+            lambda: cluster.add_broker(7, directories=2),
+            lambda: cluster.add_broker(1, fenced=True),
+            lambda: cluster.mark(Kind.NO_REPLICAS, 2),
+        ]
+        for number, change in enumerate(changes):
+            change()
+            for name in "abc":
+                result = create(cluster, topic(f"{name}{number}", num_partitions=2, replication_factor=6))[0]
+                assert result.error_code is ErrorCode.none
+        return cluster.records
+
+    cached = records()
+    for name in ("_active_brokers", "_default_directories", "_unused_placer"):
+        monkeypatch.setattr(assignments, name, getattr(assignments, name).__wrapped__)
+
+    assert cached == records()
 
 
 @pytest.mark.parametrize("factor", [0, -2])
