@@ -1,7 +1,8 @@
 """Matches ACLs against filters, and validates filters and new ACLs (KIP-140, KIP-290)."""
 
 import enum
-from functools import cache
+from collections.abc import Mapping
+from typing import Final
 
 import attrs
 
@@ -18,6 +19,14 @@ from quorate.metadata.acls.permissions import (
     Resource,
 )
 from quorate.metadata.errors import ErrorCode, RequestRejected
+
+_NUMBERS: Final[Mapping[type, frozenset[int]]] = {
+    Resource: frozenset(Resource),
+    Pattern: frozenset(Pattern),
+    Operation: frozenset(Operation),
+    Permission: frozenset(Permission),
+}
+"""The members of each enum. Iterating them anew would be a seventh of the work of creating or deleting one ACL."""
 
 
 @attrs.frozen(kw_only=True)
@@ -140,18 +149,12 @@ def check_new_host(acl: Acl, *, networks: bool) -> None:
 
 
 def _check_number(field_name: str, number: int, kind: type[enum.IntEnum], *, or_any: bool = False) -> None:
-    if number in _numbers(kind) or (or_any and number == ANY):
+    if number in _NUMBERS[kind] or (or_any and number == ANY):
         return
     valid_values = ", ".join(f"{member.value} {member.name}" for member in kind)
     _reject(
         f"Invalid {field_name} {number}: the valid values are {valid_values}{f', {ANY} ANY' if or_any else ''}."
     )
-
-
-@cache
-def _numbers(kind: type[enum.IntEnum]) -> frozenset[int]:
-    """Iterating an enum is slow: the cache saves a seventh of the work of creating or deleting one ACL."""
-    return frozenset(kind)
 
 
 def _reject(text: str) -> None:
