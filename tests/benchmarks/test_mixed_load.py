@@ -1,16 +1,21 @@
 """The load of `benchmarks peers --mixed`: each request writes, no state remains, and a wrong response fails it."""
 
 import itertools
+import socketserver
+import threading
 
 import pytest
 
 from benchmarks.__main__ import BENCHMARKS, parse
 from benchmarks.load import LoadFailed
+from benchmarks.peers.generator import generate
 from benchmarks.peers.mixed_load import mixed_sessions
-from benchmarks.peers.sessions import FIRST_VALUE
+from benchmarks.peers.sessions import FIRST_VALUE, KafkaSession
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.acls import DeleteAclsFilter, DeleteAclsRequest
 from quorate.metadata.protocol.error_responses import error_response
+from quorate.metadata.protocol.framing import framed
 from quorate.metadata.protocol.table import decode_request, encode_response
 from tests.controller.stepped_controller import SteppedController
 
@@ -87,9 +92,43 @@ def test_the_sessions_start_at_every_step():
     assert [make_session().unmeasured_writes for _ in range(STEPS + 1)] == [*range(STEPS), 0]
 
 
+def test_the_generator_completes_all_cycles_outside_the_measurement():
+    client, lock, handled = Client(), threading.Lock(), []
+    empty = client.state()
+
+    class Connection(socketserver.StreamRequestHandler):
+        def handle(self):
+            self.rfile.read(len(KafkaSession.opening))
+            self.wfile.write(framed(bytes(4)))
+            while size := self.rfile.read(4):
+                request = decode_request(self.rfile.read(int.from_bytes(size)))
+                with lock:
+                    body = client.node.call(request.body)
+                    handled.append(request)
+                self.wfile.write(
+                    encode_response(request.api_key, request.api_version, request.correlation_id, body)
+                )
+
+    with socketserver.ThreadingTCPServer((LOOPBACK, 0), Connection) as server:
+        threading.Thread(target=lambda: [server.handle_request() for _ in range(3)], daemon=True).start()
+        sample = generate(
+            server.server_address[1],
+            mixed_sessions(),
+            itertools.count(FIRST_VALUE + 1),
+            clients=3,
+            seconds=0,
+            leader_cpu_s=lambda: len(handled),
+        )
+
+    assert (sample.writes, sample.leader_cpu_us) == (3, 1e6)
+    assert len(handled) == 3 * STEPS
+    assert client.state() == empty
+
+
 @pytest.mark.slow
-async def test_the_load_runs_on_real_controllers(tmp_path):
-    line = "peers --mixed --systems quorate --clients 16 --times 1 --warm-up 0"
+@pytest.mark.parametrize("load", ["", "--mixed"])
+async def test_both_loads_run_on_real_controllers(load, tmp_path):
+    line = f"peers {load} --systems quorate --clients 16 --times 1 --warm-up 0"
 
     results = await BENCHMARKS["peers"].run(tmp_path, parse(line.split()))
 
