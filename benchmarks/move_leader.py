@@ -284,7 +284,7 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     side = Kafka(class_path, arguments.kafka_heap, is_dynamic=True, level=level)
     settings = {"controller.quorum.append.linger.ms": "0"} if arguments.no_linger else {}
     voters = range(1, arguments.voters + 1)
-    async with open_cluster(side, directory, class_path, settings, 30_000, voters) as (cluster, nursery):
+    async with open_cluster(side, directory, class_path, settings, {}, voters) as (cluster, nursery):
         workload = Workload("mixed", cluster, nursery, partitions=6)
         trial = Trial(cluster.quorum, workload)
         await cluster.start(partitions=6)

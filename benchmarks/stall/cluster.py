@@ -5,11 +5,13 @@ import itertools
 import pathlib
 import random
 import socket
+import statistics
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final
 
 import trio
 
+from benchmarks.controllers.clock import cpu_seconds
 from benchmarks.controllers.quorums import VOTERS, Quorum, Side
 from benchmarks.load import LoadFailed, find_writer
 from quorate.admin.clusters.kafka_distribution import java
@@ -32,6 +34,8 @@ SHUTDOWN: Final = "shutdown"
 SILENT: Final = "silent"
 UNREACHABLE: Final = "unreachable"
 SECOND_SHUTDOWN: Final = "second-shutdown"
+REPLICA_LAG: Final = "replica.lag.time.max.ms"
+"""The fault `unreachable` needs this among the brokers' settings."""
 _GUARDRAILS: Final = {
     UNREACHABLE: (Kind.REPLACE_LEADER_TOPIC.key(TOPIC), ON),
     SECOND_SHUTDOWN: (Kind.SHUTDOWN_DELAY_MS.key(), str(MAX_SHUTDOWN_DELAY_MS)),
@@ -40,6 +44,7 @@ _DOWNTIME_S: Final = 10.0
 """The time from the second broker's SIGTERM to the restart of the first."""
 WITHIN_S: Final = 600.0
 """A timeout that only a hang exceeds."""
+_POLL_S: Final = 0.2
 _BROKER_IDS: Final = (101, 102, 103)
 REPLICA_ORDERS: Final = tuple(itertools.permutations(_BROKER_IDS))
 _DEFAULTS: Final = {"broker.session.timeout.ms": "9000", "quorate.early.fencing.enable": "true"}
@@ -51,6 +56,8 @@ _JVM_FLAGS: Final = (
     "-Xms512m",
     "-XX:MetaspaceSize=128m",
     "-XX:TieredStopAtLevel=1",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",  # shortens the restart in each round
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 )
 """For brokers and producers. With the optimizing compiler, eight JVMs on a few cores would take too long to warm up."""
@@ -62,9 +69,11 @@ _METADATA: Final = MetadataRequest(
 class Cluster:
     """The servers of one side. The same broker fails each time, so that the JVMs that take over stay warm."""
 
-    def __init__(self, quorum: Quorum, class_path: str, ports: HeldPorts, replica_lag_ms: int) -> None:
+    def __init__(
+        self, quorum: Quorum, class_path: str, ports: HeldPorts, broker_settings: Mapping[str, str]
+    ) -> None:
         self.replication = Network(random.Random(), Party)
-        self._replica_lag_ms = replica_lag_ms
+        self._broker_settings = broker_settings
         self._ports = ports
         self.quorum = quorum
         self.java = java_command(java(), class_path, _JVM_FLAGS)
@@ -76,6 +85,10 @@ class Cluster:
         """The addresses of the brokers that never crash."""
         return ",".join(broker.files.address for broker in self._survivors)
 
+    def cpu_seconds_per_broker(self) -> float:
+        """Returns the mean CPU time so far of the brokers that never crash."""
+        return statistics.mean(cpu_seconds(broker.pid) for broker in self._survivors if broker.pid)
+
     def _format_broker(self, id: int, port: int) -> ServerProcess:
         files = ServerFiles(id=id, port=port, config=self.quorum.directory / f"broker-{id}/server.properties")
         files.data.mkdir(parents=True)
@@ -85,12 +98,12 @@ class Cluster:
 
     def _settings(self, files: ServerFiles) -> dict[str, str]:
         return node_settings("broker", files) | {
-            "replica.lag.time.max.ms": str(self._replica_lag_ms),
             "controller.quorum.bootstrap.servers": self.quorum.bootstrap_servers,
             "log.dirs": str(files.data),
             "log.cleaner.dedupe.buffer.size": str(2**21),
             "offsets.topic.num.partitions": "1",
             "initial.broker.registration.timeout.ms": str(int(WITHIN_S * 1000)),
+            **self._broker_settings,
         }
 
     async def relay_replication(self, nursery: trio.Nursery) -> None:
@@ -172,7 +185,7 @@ class Cluster:
     async def _interrupt_replication(self) -> None:
         """Blocks all fetches from one broker for twice as long as it may take to drop its followers."""
         self.disturb_fetches(self._survivors, [self._victim], Rule(stalled=True))
-        await trio.sleep(3 * self._replica_lag_ms / 1000)
+        await trio.sleep(3 * int(self._broker_settings[REPLICA_LAG]) / 1000)
         self.replication.heal()
 
     async def _stop_two_brokers(self) -> None:
@@ -235,7 +248,7 @@ class Cluster:
                     raise LoadFailed(f"{broker.name} has exited:\n{errors_or_last_lines(broker.lines())}")
             if trio.current_time() > deadline:
                 raise LoadFailed(f"timed out while waiting until {description}")
-            await trio.sleep(0.5)
+            await trio.sleep(_POLL_S)
 
 
 @contextlib.asynccontextmanager
@@ -244,7 +257,7 @@ async def open_cluster(
     directory: pathlib.Path,
     class_path: str,
     settings: Mapping[str, str],
-    replica_lag_ms: int,
+    broker_settings: Mapping[str, str],
     voters: Sequence[int] = VOTERS,
 ) -> AsyncIterator[tuple[Cluster, trio.Nursery]]:
     """Yields a cluster that does not run yet, and a nursery for its clients. Kills all servers at the end."""
@@ -252,7 +265,7 @@ async def open_cluster(
     with HeldPorts() as ports:
         for id in voters:
             ports.hold(quorum.ports[id], f"controller {id}")
-        cluster = Cluster(quorum, class_path, ports, replica_lag_ms)
+        cluster = Cluster(quorum, class_path, ports, broker_settings)
         try:
             async with quorum.watched() as nursery:
                 yield cluster, nursery

@@ -16,11 +16,21 @@ from benchmarks.controllers.quorums import Kafka, Side
 from benchmarks.mixed.report import Rounds, say
 from benchmarks.options import InvalidOptions, add_kafka_controllers, add_sides, count
 from benchmarks.stall import rounds
-from benchmarks.stall.cluster import CRASH, REPLICA_ORDERS, SECOND_SHUTDOWN, SHUTDOWN, SILENT, UNREACHABLE
+from benchmarks.stall.cluster import (
+    CRASH,
+    REPLICA_LAG,
+    REPLICA_ORDERS,
+    SECOND_SHUTDOWN,
+    SHUTDOWN,
+    SILENT,
+    UNREACHABLE,
+)
 from quorate.admin.clusters.kafka_distribution import from_maven
 
 _TIMES: Final = {CRASH: 5, SHUTDOWN: 3, SECOND_SHUTDOWN: 1, UNREACHABLE: 1, SILENT: 1}
 _DEFAULT_FAULTS: Final = (CRASH, SHUTDOWN, SILENT)
+_SHORT_STALL_S: Final = 0.3
+"""A shorter stall cannot include a follower's fetch wait or backoff at their defaults."""
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -52,6 +62,13 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
     )
+    parser.add_argument(
+        "--broker-set",
+        nargs="+",
+        default=[],
+        metavar="KEY=VALUE",
+        help="settings of the brokers of all sides",
+    )
     add_kafka_controllers(parser)
 
 
@@ -66,8 +83,8 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     """Returns the stalls of every round, in seconds. Raises: InvalidOptions, LoadFailed."""
     if any(partitions % len(REPLICA_ORDERS) for partitions in arguments.partitions):
         raise InvalidOptions(f"--partitions must be multiples of {len(REPLICA_ORDERS)}")
-    if not all("=" in text for text in arguments.set):
-        raise InvalidOptions("--set: give each setting as KEY=VALUE")
+    settings = _settings("--set", arguments.set)
+    broker_settings = _settings("--broker-set", arguments.broker_set)
     times = dict(arguments.faults)
     if times.get(UNREACHABLE, 1) > 1:
         raise InvalidOptions(
@@ -76,8 +93,8 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     plan = rounds.Plan(
         sides={name: _with_dynamic_voters(side) for name, side in chosen_sides(arguments).items()},
         class_path=from_maven(arguments.kafka),
-        settings=dict(text.split("=", 1) for text in arguments.set),
-        replica_lag_ms=arguments.replica_lag_ms,
+        settings=settings,
+        broker_settings={REPLICA_LAG: str(arguments.replica_lag_ms), **broker_settings},
         # The silent host comes last, because it adds producers.
         times={fault: times[fault] for fault in _TIMES if fault in times},
     )
@@ -95,13 +112,19 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     return results
 
 
+def _settings(option: str, texts: Sequence[str]) -> dict[str, str]:
+    if not all("=" in text for text in texts):
+        raise InvalidOptions(f"{option}: give each setting as KEY=VALUE")
+    return dict(text.split("=", 1) for text in texts)
+
+
 def _with_dynamic_voters(side: Side) -> Side:
     """Brokers can find only a dynamic quorum through bootstrap servers."""
     return attrs.evolve(side, is_dynamic=True) if isinstance(side, Kafka) else side
 
 
 def table(cases: Sequence[Mapping[str, Any]]) -> str:
-    """Returns the median stalls and their ranges in Markdown, with the first side's ratio to each other side."""
+    """Returns a Markdown table: median stalls, ranges, counts of short stalls, and the first side's ratios."""
     first, *others = sides = list(cases[0]["rounds"])
     rows = []
     for case in cases:
@@ -110,9 +133,15 @@ def table(cases: Sequence[Mapping[str, Any]]) -> str:
             stalls = [[figures[client] for figures in case["rounds"][side]] for side in sides]
             first_median, *other_medians = map(statistics.median, stalls)
             ratios = [f"{first_median / median:.2f}" for median in other_medians]
-            rows.append([case["fault"], f"{case['partitions']:,}", client, *map(_cell, stalls), *ratios])
+            cells = [*map(_cell, stalls), *map(_count_short, stalls), *ratios]
+            rows.append([case["fault"], f"{case['partitions']:,}", client, *cells])
     head = ["fault", "partitions", "producer", *(f"{side}, s" for side in sides)]
+    head += [f"{side}, under {_SHORT_STALL_S} s" for side in sides]
     return report.table([*head, *(f"{first} / {side}" for side in others)], rows)
+
+
+def _count_short(stalls: Sequence[float]) -> str:
+    return f"{sum(stall < _SHORT_STALL_S for stall in stalls)} of {len(stalls)}"
 
 
 def _cell(stalls: Sequence[float]) -> str:

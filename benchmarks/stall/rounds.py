@@ -24,8 +24,11 @@ _SHORT_INTERVAL_S: Final = 0.05
 _LONG_INTERVAL_S: Final = 0.25
 """For a large topic, where each write costs the brokers a pass over all partitions of their fetch sessions."""
 _HEARTBEAT_INTERVAL_S: Final = 2.0
-_MARGIN_S: Final = 1.5
-"""How long producers write before the fault at least, and after they have recovered."""
+_MARGIN_S: Final = 0.5
+"""How long producers write before the fault at least, and after they have recovered. A stall that begins in that time
+counts in full."""
+_IDLE_S: Final = 5.0
+"""The interval at which a broker writes its high watermarks, so that each measurement includes that once."""
 
 
 @attrs.frozen(kw_only=True)
@@ -33,7 +36,7 @@ class Plan:
     sides: Mapping[str, Side]
     class_path: str
     settings: Mapping[str, str]
-    replica_lag_ms: int
+    broker_settings: Mapping[str, str]
     times: Mapping[str, int]
     """The number of rounds for each fault."""
 
@@ -58,6 +61,14 @@ class Workload:
         await self.restore()
         await self.restore()  # ISRs can shrink while the brokers create thousands of logs
         await self.measure(CRASH)
+        await self.restore()
+
+    async def report_idle_cpu(self) -> None:
+        """Prints what a broker uses without messages, which is the cost of a short `replica.fetch.wait.max.ms`."""
+        before = self._cluster.cpu_seconds_per_broker()
+        await trio.sleep(_IDLE_S)
+        share = (self._cluster.cpu_seconds_per_broker() - before) / _IDLE_S
+        say(f"{self.name}: an idle broker uses {share:.1%} of a core")
 
     async def add_producers(self, clients: Sequence[Client]) -> None:
         for client in clients:
@@ -123,13 +134,16 @@ async def run(
     async with contextlib.AsyncExitStack() as stack:
         workloads = []
         for name, side in plan.sides.items():
-            opened = open_cluster(side, directory / name, plan.class_path, plan.settings, plan.replica_lag_ms)
+            opened = open_cluster(
+                side, directory / name, plan.class_path, plan.settings, plan.broker_settings
+            )
             cluster, nursery = await stack.enter_async_context(opened)
             if UNREACHABLE in plan.times:
                 await cluster.relay_replication(nursery)
             workloads.append(Workload(name, cluster, nursery, partitions))
         say(f"{partitions:,} partitions: warming up")
         await _on_all(workloads, Workload.warm_up)
+        await _on_all(workloads, Workload.report_idle_cpu)
         for fault, times in plan.times.items():
             say(f"{partitions:,} partitions: {fault}")
             report(fault, await _run_fault(workloads, fault, times))

@@ -13,7 +13,7 @@ from benchmarks.__main__ import parse
 from benchmarks.controllers.options import chosen_sides
 from benchmarks.controllers.quorums import VOTERS
 from benchmarks.mixed.report import say
-from benchmarks.stall.cluster import SECOND_SHUTDOWN, UNREACHABLE, WITHIN_S, open_cluster
+from benchmarks.stall.cluster import REPLICA_LAG, SECOND_SHUTDOWN, UNREACHABLE, WITHIN_S, open_cluster
 from benchmarks.stall.options import _with_dynamic_voters
 from benchmarks.stall.producers import DEFAULT_CLIENTS
 from benchmarks.stall.rounds import Workload
@@ -106,7 +106,8 @@ async def test_no_false_alarm_loses_a_message_or_elects_a_dead_follower(tmp_path
     needs("mvn")
     arguments = parse(["stall", "--sides", side])
     controllers = _with_dynamic_voters(chosen_sides(arguments)[side])
-    async with open_cluster(controllers, tmp_path, from_maven(arguments.kafka), {}, LAG_MS) as (
+    lag = {REPLICA_LAG: str(LAG_MS)}
+    async with open_cluster(controllers, tmp_path, from_maven(arguments.kafka), {}, lag) as (
         cluster,
         nursery,
     ):

@@ -48,13 +48,15 @@ def test_a_stored_message_may_still_await_its_acknowledgement():
     check_stored_once([FIRST], [FIRST, SECOND])
 
 
-def test_the_table_has_medians_ranges_and_the_ratio():
+def test_the_table_has_medians_ranges_counts_of_short_stalls_and_the_ratio():
     stalls = {"quorate": [0.2, 1.5, 0.1], "kafka": [10.0]}
     rounds = {side: [{"java": stall, NO_FAULT: 0.05} for stall in stalls[side]] for side in stalls}
 
     table = options.table([{"fault": "crash", "partitions": 3000, "rounds": rounds}])
 
-    assert table.splitlines()[2:] == ["| crash | 3,000 | java | 0.20 (0.10 to 1.5) | 10.0 | 0.02 |"]
+    assert table.splitlines()[2:] == [
+        "| crash | 3,000 | java | 0.20 (0.10 to 1.5) | 10.0 | 2 of 3 | 0 of 1 | 0.02 |"
+    ]
 
 
 async def test_a_size_that_lacks_some_replica_orders_is_rejected(tmp_path):
@@ -62,16 +64,25 @@ async def test_a_size_that_lacks_some_replica_orders_is_rejected(tmp_path):
         await options.run(tmp_path, parse(["stall", "--partitions", "4"]))
 
 
+@pytest.mark.parametrize("option", ["--set", "--broker-set"])
+async def test_a_setting_without_a_value_is_rejected(tmp_path, option):
+    with pytest.raises(InvalidOptions, match=f"^{option}: give each setting as KEY=VALUE"):
+        await options.run(tmp_path, parse(["stall", option, "replica.fetch.backoff.ms"]))
+
+
 @pytest.mark.full
 async def test_both_producers_recover_from_a_crash_on_both_sides(tmp_path):
     needs("java")
     needs("mvn")
+    setting = "replica.fetch.backoff.ms=50"
+    arguments = parse(["stall", "--partitions", "6", "--faults", "crash=1", "--broker-set", setting])
 
-    results = await options.run(tmp_path, parse(["stall", "--partitions", "6", "--faults", "crash=1"]))
+    results = await options.run(tmp_path, arguments)
 
     (case,) = results["cases"]
     for side in ("quorate", "kafka"):
         assert [set(figures) for figures in case["rounds"][side]] == [{"java", "librdkafka", NO_FAULT}]
+        assert setting in (tmp_path / f"6/{side}/broker-101/server.properties").read_text().splitlines()
     logs = "".join(log.read_text() for log in tmp_path.glob("6/quorate/controller-*/server.log"))
     assert "fence broker 103 early" in logs
 
