@@ -44,11 +44,17 @@ class PlainCommand(typer.core.TyperCommand):
 
 
 def _note_sources(ctx: Any, given: dict[str, Any]) -> None:
-    """Records which parameters are on the command line, so that completion does not offer them again."""
+    """Records where each value comes from. Completion does not offer an option that is already given."""
     sources: Any = type(ctx.parent.get_parameter_source("help"))  # typer does not export this enum
-    for name, value in given.items():
-        if value is not None:
-            ctx.set_parameter_source(name, sources.COMMANDLINE)
+    for param in ctx.command.get_params(ctx):
+        otherwise = sources.ENVIRONMENT if _variable(param) else sources.DEFAULT
+        ctx.set_parameter_source(
+            param.name, otherwise if given.get(param.name) is None else sources.COMMANDLINE
+        )
+
+
+def _variable(param: Any) -> str | None:
+    return (os.environ.get(param.envvar) or None) if param.envvar else None
 
 
 def _values(ctx: Any, given: dict[str, Any], extra: list[str]) -> dict[str, Any]:
@@ -59,8 +65,7 @@ def _values(ctx: Any, given: dict[str, Any], extra: list[str]) -> dict[str, Any]
     for param in ctx.command.params:
         _require(param.name in declared)
         kind, settings = _declaration(declared[param.name].annotation)
-        from_variable = os.environ.get(param.envvar) if param.envvar else None
-        choices = (given.get(param.name), from_variable or None, param.default)
+        choices = (given.get(param.name), _variable(param), param.default)
         value = next((choice for choice in choices if choice is not None), None)
         _require(not param.required or bool(value))
         if value is not None:

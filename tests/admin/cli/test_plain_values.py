@@ -33,15 +33,14 @@ def _parent():
 
 
 def _parsed(parse, command, args, *, completing=False):
-    """Returns the values with their types, and the names of the given parameters; or the error."""
+    """Returns the values with their types, and their sources; or the error."""
     ctx = command.context_class(command, _parent(), command.name, resilient_parsing=completing)
     try:
         parse(command, ctx, list(args))
     except UsageError as error:
         return error.format_message()
     sources = {param.name: ctx.get_parameter_source(param.name) for param in command.params}
-    given = {name for name, source in sources.items() if source and source.name == "COMMANDLINE"}
-    return given if completing else (given, {name: repr(value) for name, value in ctx.params.items()})
+    return sources if completing else (sources, {name: repr(value) for name, value in ctx.params.items()})
 
 
 def _compare(command, args, *, completing=False):
