@@ -1,7 +1,13 @@
 """The tests. README.md lists the folders and says where a new test goes."""
 
+import os
 import pathlib
+import sys
 from typing import Final
+
+# The tests start thousands of processes. Without cached bytecode, each would spend seconds compiling its imports.
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
 
 ROOT: Final = pathlib.Path(__file__).parents[1]
 """The root of the repository."""

@@ -7,12 +7,13 @@ Value classes are frozen in the test process. In the processes that tests start 
 
 import collections
 import contextlib
-import fcntl
 import gc
+import importlib
 import itertools
 import math
 import os
 import pathlib
+import sys
 from collections.abc import Generator, Iterator
 from unittest import mock
 
@@ -21,6 +22,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 
 from tests.e2e.java.artifacts import QUICK_START
+from tests.rigs import split_run
 from tests.rigs.browser import browser, page  # noqa: F401 - fixtures
 from tests.rigs.caches import caching
 from tests.rigs.fork_server import forking
@@ -84,23 +86,22 @@ def caches():
         yield
 
 
-@contextlib.contextmanager
-def _one_worker_at_a_time(path: pathlib.Path) -> Iterator[None]:
-    """In a fresh clone the first worker fills a cache, and the others read it instead of repeating its work."""
-    file = os.open(path, os.O_RDONLY)
-    try:
-        if "PYTEST_XDIST_WORKER" in os.environ:
-            with contextlib.suppress(OSError):  # a file system without locks only costs time
-                fcntl.flock(file, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(file)
+def _one_worker_at_a_time(path: pathlib.Path) -> contextlib.AbstractContextManager[None]:
+    return split_run.locked(path) if "PYTEST_XDIST_WORKER" in os.environ else contextlib.nullcontext()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    split_run.register(config)
 
 
 def pytest_collection() -> None:
-    if "PYTEST_XDIST_WORKER" in os.environ:
-        with _one_worker_at_a_time(_TESTS):
-            import kio.static.primitive  # noqa: F401 - makes Hypothesis build its tables of Unicode
+    # If kio finds Hypothesis, it spends seconds on strategies that no test uses.
+    strategies = importlib.import_module("hypothesis.strategies")
+    sys.modules[strategies.__name__] = None
+    try:
+        import kio.static.primitive  # noqa: F401
+    finally:
+        sys.modules[strategies.__name__] = strategies
 
 
 @pytest.hookimpl(wrapper=True)

@@ -63,7 +63,7 @@ def quorate(
     env: Mapping[str, str] | None = None,
     cwd: pathlib.Path | None = None,
     input: str = "",
-    within_s: float = 60.0,
+    within_s: float = _WITHIN_S,
 ) -> Ran:
     """Blocks until the command's process ends. Another `launcher` starts an earlier release or a planted bug."""
     done = subprocess.run(

@@ -153,7 +153,7 @@ def test_the_help_of_a_bare_command_has_no_reading_hint():
 
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize(
-    ("closing", "command", "code"), [(">&-", "random-uuid", 0), ("<&- >&- 2>&-", "nothing", 2)]
+    ("closing", "command", "code"), [(">&-", "random-uuid", 0), ("<&- >&- 2>&-", "format", 2)]
 )
 def test_closed_streams_discard_the_output(closing, command, code):
     ran = quorate("storage", command, launcher=["sh", "-c", f'exec "$@" {closing}', "sh", *QUORATE])
