@@ -308,7 +308,7 @@ class DescribeTopicPartitionsResponsePartition:
     def skip_usual(buffer: bytes, position: int, limit: int, elements: ElementCount) -> tuple[int, int]:
         """Skips healthy partitions with equally many replicas, so that their list is `reading.Skimmed`.
 
-        With this, `cluster health` needs about a third of the CPU time for a large cluster.
+        With this, a client lists a large cluster with less than a third of the CPU time.
         """
         count_at = position + _REPLICA_COUNT_AT
         replicas = buffer[count_at] - 1 if count_at < len(buffer) else 0
