@@ -495,11 +495,10 @@ class ActiveController:
                 continue
             if is_raising_counters:
                 return  # after a recovery, a request could hand out an epoch or an id that was used before
-            cost = leadership.cost(pending)
             if leadership.must_follow_replacement(pending, outcome):
-                queue.append(queue.popleft())
-                outcome.cost += cost
-                continue
+                queue.postpone_first()
+                return
+            cost = leadership.cost(pending)
             if cost > limits.long_cost and self._has_worker:
                 may_start = leadership.may_start(pending.request, outcome.now_ms)
                 is_short = partial(leadership.costs_at_most, limits.long_cost)

@@ -176,6 +176,15 @@ class RequestQueue:
             _move(self._sizes, index, ahead)
         return bool(short_indexes)
 
+    def postpone_first(self) -> None:
+        """Moves the first request and the later ones of its connection to the end, apart from a released shrink."""
+        connection = self.first.connected
+        ordered = sorted(
+            self._requests, key=lambda other: other.connected == connection and other.live_followers is None
+        )
+        self._requests = deque(ordered)
+        self._sizes = deque([pending.memory_bytes for pending in ordered])
+
     def take_all(self) -> list[PendingRequest]:
         return [self.popleft() for _ in range(len(self))]
 

@@ -25,8 +25,11 @@ from quorate.controller.handlers.replaced_leaders import (
     Replacement,
     UnconfirmedReplacement,
 )
+from quorate.controller.handlers.result import parts_of
 from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
+from quorate.metadata.image.layout import INDEX, NEW_LEADER, TOPIC_ID
+from quorate.metadata.image.runs import Run
 from quorate.metadata.records import UNCHANGED, AnyDataRecord, PartitionChangeRecord
 
 NO_METADATA_OFFSET = -1
@@ -202,18 +205,21 @@ class BrokerSessions:
             self.unconfirmed_replacements += (added,)
 
     def _is_confirmed(self, replacement: UnconfirmedReplacement) -> bool:
-        # A broker that has left counts until the slices have elected its successors.
-        awaited = replacement.followers.union(replacement.later_elections)
-        awaited &= self._active | self._with_pending_partitions
+        awaited = [*filter(self._may_still_lead, replacement.followers.union(replacement.later_elections))]
         return bool(awaited) and all(replacement.is_applied_by(id, self.loaded_offset(id)) for id in awaited)
+
+    def _may_still_lead(self, broker_id: int) -> bool:
+        """A broker that leaves may lead until its last slice, or in a mixed quorum its last step, is written."""
+        session = self._unfenced.get(broker_id)
+        is_serving = session is not None and session.handed_over is None
+        return is_serving or broker_id in self._with_pending_partitions
 
     def note_elections(self, records: Iterable[AnyDataRecord], offset: int) -> None:
         """Records who is elected in the partitions of unconfirmed replacements, by records that end at this offset."""
-        for record in records:
-            if isinstance(record, PartitionChangeRecord) and record.leader is not UNCHANGED:
-                for replacement in self.unconfirmed_replacements:
-                    if (record.topic_id.bytes, record.partition_id) in replacement.partitions:
-                        replacement.later_elections[record.leader] = offset
+        for key, leader in _elections_in(records):
+            for replacement in self.unconfirmed_replacements:
+                if key in replacement.partitions:
+                    replacement.later_elections[leader] = offset
 
     def force_replacements(self, broker_id: int) -> None:
         """Makes the unconfirmed replacements of this broker overdue."""
@@ -226,6 +232,11 @@ class BrokerSessions:
         if broker_id in self.held_shrinks:
             return True
         return any(replacement.broker_id == broker_id for replacement in self.unconfirmed_replacements)
+
+    def undecided_partitions(self) -> set[PartitionKey]:
+        """Returns the partitions of all brokers that are being replaced."""
+        unconfirmed = [replacement.partitions for replacement in self.unconfirmed_replacements]
+        return set[PartitionKey]().union(*unconfirmed, *self.held_shrinks.values())
 
     def take_overdue_replacement(self, now_ms: int) -> UnconfirmedReplacement | None:
         """Removes and returns an unconfirmed replacement whose time is up, or whose old leader must leave."""
@@ -431,3 +442,14 @@ class BrokerSessions:
         for session in self._unfenced.values():
             return session.last_contact_ms + self._timeout_ms
         return None
+
+
+def _elections_in(records: Iterable[AnyDataRecord]) -> Iterator[tuple[PartitionKey, int]]:
+    """Yields each partition that gets a leader, with that leader. Unpacking the runs would stall the event loop."""
+    for part in parts_of(records):
+        if isinstance(part, Run):
+            for change in part.changes:
+                if (leader := change[NEW_LEADER]) is not None:
+                    yield (change[TOPIC_ID], change[INDEX]), leader
+        elif isinstance(part, PartitionChangeRecord) and part.leader is not UNCHANGED:
+            yield (part.topic_id.bytes, part.partition_id), part.leader

@@ -18,6 +18,7 @@ election as unclean.
 """
 
 import functools
+from contextlib import suppress
 from typing import Final
 
 import attrs
@@ -94,21 +95,37 @@ def alter_partition_reassignments(
 
 
 def brokers_removed_at_once(context: Context, request: AlterPartitionReassignmentsRequest) -> set[int]:
-    """Returns the in-sync brokers whose replicas this request may remove without waiting for a copy."""
+    """Returns the brokers that this request takes out of the ISR of a partition whose replacement is undecided.
+
+    It runs in the event loop, also for a long request, so it tries only the changes that may add to the result.
+    """
+    undecided = context.sessions.undecided_partitions()
     removed: set[int] = set()
     for requested_topic in request.topics:
         topic = context.image.topics.by_name(requested_topic.name)
+        if topic is None:
+            continue
         for requested in requested_topic.partitions:
-            partition = None if topic is None else topic.partition(requested.partition_index)
-            if partition is None:
+            index = requested.partition_index
+            if (topic.key, index) not in undecided or (partition := topic.partition(index)) is None:
                 continue
-            if requested.replicas is None:
-                removed.update(set(partition.isr).intersection(partition.adding_replicas))
+            leaving = _leaving_at_once(context, partition, requested.replicas)
+            if leaving <= removed:
                 continue
-            present = {*partition.replicas, *_in_sync_at_once(context, partition, requested.replicas)}
-            if present.issuperset(requested.replicas):
-                removed.update(set(partition.isr).difference(requested.replicas))
+            with suppress(RequestRejected):
+                _alter(context, topic.name, requested, may_resize=request.allow_replication_factor_change)
+                removed |= leaving
     return removed
+
+
+def _leaving_at_once(
+    context: Context, partition: PartitionRegistration, replicas: tuple[int, ...] | None
+) -> set[int]:
+    """Returns the in-sync replicas that a reassignment, or a cancellation, may remove without waiting for a copy."""
+    if replicas is None:
+        return set(partition.isr).intersection(partition.adding_replicas)
+    present = {*partition.replicas, *_in_sync_at_once(context, partition, replicas)}
+    return set(partition.isr).difference(replicas) if present.issuperset(replicas) else set()
 
 
 def _alter(

@@ -107,7 +107,7 @@ class _Undo:
         suspects = listed(sorted(replacement.followers - self.working))
         if replacement.is_forced:
             reason = (
-                "it is about to leave their ISRs before its successors have shown that they have taken over."
+                "it is about to leave an ISR, and its successors have not shown that they have taken over."
             )
         elif suspects:
             reason = f"these brokers have not applied the election: {suspects}. Their disks may hang."

@@ -3,10 +3,12 @@
 import attrs
 import pytest
 
+from quorate.controller.engine.leadership import Leadership
+from quorate.controller.handlers.context import Context
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, topics
 from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
-from tests.controller.probed_brokers import ports_of, with_ports
+from tests.controller.probed_brokers import Connection, ports_of, with_ports
 from tests.controller.stepped_controller import registration
 
 REPLACED, UNDONE, OFFLINE = (2, (1, 2, 3)), (1, (1,)), (-1, (1,))
@@ -302,7 +304,7 @@ def test_a_reassignment_that_would_remove_the_old_leader_undoes_the_replacement_
 
     partition = cluster.node.controller.committed_image.topics.by_name("t").partition(0)
     assert (cluster.state(), partition.removing_replicas) == (UNDONE, (1,))
-    assert "undone in 1 partition(s), because it is about to leave their ISRs" in cluster.log_lines
+    assert "undone in 1 partition(s), because it is about to leave an ISR" in cluster.log_lines
 
 
 def test_a_cancellation_does_not_remove_an_old_leader_that_is_still_being_added():
@@ -368,3 +370,146 @@ def test_a_held_shrink_is_written_before_its_sender_is_fenced():
     cluster.run(1, round_ms=1_000)
 
     assert (cluster.errors(token), cluster.fenced, cluster.state()) == (["none"], [1], OFFLINE)
+
+
+def test_a_stopping_successor_is_awaited_until_its_last_step_in_a_mixed_quorum(monkeypatch):
+    cluster = Cluster((2, 3, 4))
+    cluster.configure(DELAY, None)
+    cluster.create("t2", (1, 2, 3))
+    cluster.node.use_slices_of(1)
+    monkeypatch.setattr(Context, "is_quorum_mixed", lambda _: True)
+    cluster.stuck = {2}
+    assert cluster.drop("t2") == REPLACED
+    cluster.run()
+    cluster.stuck.add(3)
+
+    cluster.stopping.add(2)
+    cluster.heartbeat(2)
+    cluster.node.turn()
+    image = cluster.node.controller.newest_image
+    assert (image.cluster.is_active(2), image.topics.by_name("t2").partition(0).leader) == (False, 2)
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state(0, "t2") == UNDONE
+
+
+@pytest.mark.parametrize(
+    ("request_", "error"),
+    [
+        (reassignment("other", (2, 3)), ErrorCode.none),
+        (reassignment("t", ()), ErrorCode.invalid_replica_assignment),
+        (reassignment("t", (2, 3, 3)), ErrorCode.invalid_replica_assignment),
+        (
+            attrs.evolve(reassignment("t", (2, 3)), allow_replication_factor_change=False),
+            ErrorCode.invalid_replication_factor,
+        ),
+    ],
+)
+def test_a_rejected_or_unrelated_reassignment_leaves_the_followers_their_time(request_, error):
+    cluster = with_stuck(2, 3)
+    cluster.create("other", (2, 3, 1))
+
+    token = cluster.send(request_)
+    cluster.stuck.clear()
+    cluster.run(2, round_ms=0)
+
+    assert cluster.node.responses[token].responses[0].partitions[0].error_code is error
+    assert cluster.state() == REPLACED
+
+
+def test_a_request_that_waits_for_the_decision_stays_ahead_of_its_connection():
+    cluster = with_stuck(2, 3)
+    connection = Connection()
+
+    for replicas in ((2, 3), None):
+        cluster.node.submit(reassignment("t", replicas), connected=connection)
+    cluster.node.pass_time(0)
+
+    partition = cluster.node.controller.committed_image.topics.by_name("t").partition(0)
+    assert (cluster.state(), partition.is_reassigning) == (UNDONE, False)
+
+
+def test_a_long_held_shrink_is_not_starved_by_the_request_that_waits_for_it(monkeypatch):
+    cluster, _ = held_shrink()
+    node = cluster.node
+    node.controller._has_worker = True
+    monkeypatch.setattr(Leadership, "cost", lambda _, pending: 1 if pending.live_followers is None else 2_000)
+
+    token = node.submit(reassignment("t", (2, 3)), connected=Connection())
+    started = 0
+    for _ in range(6):
+        if (long_request := node.turn().run) is not None:
+            long_request.run()
+            started += 1
+        node.commit()
+
+    assert (started, token in node.responses, cluster.state()) == (1, True, UNDONE)
+
+
+def held_shrink(*replica_lists):
+    """Returns a cluster that holds the shrink of broker 1, and that request."""
+    cluster = Cluster(*replica_lists)
+    cluster.responding -= {2, 3}
+    request = cluster.shrink()
+    cluster.send(request)
+    return cluster, request
+
+
+@pytest.mark.parametrize(("isr", "state"), [((1, 2, 3), UNDONE), ((2, 3), (2, (2, 3)))])
+def test_a_held_shrink_reverses_an_election_only_while_its_sender_is_in_sync(isr, state):
+    cluster, _ = held_shrink()
+    cluster.reassign("t", (2, 3, 1))
+    cluster.node.call(topics.ElectLeadersRequest())
+    assert cluster.state() == REPLACED
+    cluster.set_isr("t", isr)
+
+    cluster.run(2, round_ms=1_000)
+
+    assert cluster.state() == state
+
+
+def test_an_overtaken_shrink_is_written_also_after_a_retry():
+    cluster, request = held_shrink((1, 2, 3), (1, 2, 3))
+    cluster.reassign("t", (1, 3, 2))
+
+    token = cluster.send(request)
+    cluster.run(2, round_ms=1_000)
+
+    assert cluster.errors(token) == ["invalid_update_version", "none"]
+    assert [cluster.state(0), cluster.state(1)] == [UNDONE, UNDONE]
+
+
+def test_a_successor_that_a_reassignment_has_elected_is_judged_by_that_election():
+    cluster = with_stuck(2)
+    cluster.run()
+    cluster.stuck.add(3)
+    cluster.reassign("t", (3, 1))
+    assert cluster.state() == (3, (1, 3))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == UNDONE
+
+
+def test_a_successor_is_not_judged_by_its_election_in_another_partition():
+    cluster = with_stuck(3)
+    cluster.create("other", (4, 2))
+    cluster.run()
+    cluster.stuck.add(2)
+    cluster.reassign("other", (2,))
+    assert cluster.state(0, "other") == (2, (2,))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == REPLACED
+
+
+def test_a_request_to_be_fenced_undoes_only_the_replacement_of_its_sender():
+    cluster = with_stuck(2, 3)
+    cluster.create("t2", (4, 2, 3))
+    assert cluster.drop("t2") == (2, (4, 2, 3))
+
+    cluster.send(cluster.node.heartbeat(1, want_fence=True))
+    cluster.send(topics.ElectLeadersRequest(topic_partitions=()))  # any further turn
+
+    assert (cluster.state(), cluster.state(0, "t2")) == (OFFLINE, (2, (4, 2, 3)))
