@@ -1,7 +1,8 @@
 """Reads the metadata log of a running cluster, a directory or a backup into the web console's in-memory history.
 
 Replaying a large log takes a minute. So a source first shows a *partial* history, which begins at the newest snapshot.
-It then replays the whole log from its oldest state, and that history replaces the partial one.
+It then replays the whole log from its oldest state, and that history replaces the partial one. If the old part of the
+log is damaged or has been deleted, the history begins at the newest snapshot instead.
 
 For a running cluster, it also samples the quorum's status. Replay runs in a thread, so the page stays responsive.
 """
@@ -45,9 +46,11 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.reporting import Warn, ignore
 from quorate.network.addresses import Address
+from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import FailureKind
 
 _FETCH_INTERVAL_S: Final = 0.1
+_RETRY_INTERVAL_S: Final = 1.0
 _SAMPLE_INTERVAL_S: Final = 2.0
 _SAMPLE_TIMEOUT_MS: Final = 4_000
 _BROKER_INTERVAL_S: Final = 5.0
@@ -75,6 +78,8 @@ class Source(abc.ABC):
         self.samples: deque[Document] = deque(maxlen=_MAX_SAMPLES)
         self._changed = trio.Event()
         self._error: ExplainedError | None = None
+        self._history_error: Document | None = None
+        """Why the log before the newest snapshot is not shown. The current state is not affected."""
         self._bytes_read = 0
         self._warn = warn
         self._reading_partial = trio.CancelScope()
@@ -84,8 +89,8 @@ class Source(abc.ABC):
         """Reads from the newest snapshot if that saves time, and calls `show` at the end of the log."""
 
     @abc.abstractmethod
-    async def _read(self) -> None:
-        """Reads the whole history."""
+    async def _read(self, *, from_newest: bool) -> None:
+        """Reads the whole history, from the oldest state or the newest snapshot."""
 
     @abc.abstractmethod
     def _details(self) -> Document: ...
@@ -93,13 +98,38 @@ class Source(abc.ABC):
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._run_partial)
-            self._bytes_read = 0
+            is_usable = await self._read_from_oldest()
+            self._reading_partial.cancel()
+        if not is_usable:
+            self._whole, self._bytes_read = History(self._whole.budget_bytes), 0
             try:
-                await self._read()
+                await self._read(from_newest=True)
             except Exception as error:  # noqa: BLE001 - the page shows it
                 self._report(error)
-            self._reading_partial.cancel()
         self._show_whole()
+
+    async def _read_from_oldest(self) -> bool:
+        """Returns False if the history ends before the partial one, so that the page would go back in time."""
+        self._bytes_read, failure = 0, None
+        try:
+            await self._read(from_newest=False)
+        except Exception as error:  # noqa: BLE001 - the page shows it
+            failure = as_explained(error)
+        if self._whole.end_offset >= self.history.end_offset:
+            if failure:
+                self._report(failure)
+            return True
+        cause = failure or Refused("An earlier segment is damaged or missing.")
+        notice = Refused(
+            "The history before the newest snapshot cannot be loaded.",
+            where=cause.where,
+            why="\n".join(filter(None, (cause.what, cause.why))),
+            remedy=cause.remedy,
+        )
+        self._history_error = notice.document()
+        self._warn([notice.text()])
+        self._notify_change()
+        return False
 
     async def _run_partial(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Shows the partial history. The whole log is read only after that, because threads share one core."""
@@ -141,6 +171,7 @@ class Source(abc.ABC):
             "loading_history": self.history.is_partial,
             "bytes_read": self._bytes_read,
             "error": self._error.document() if self._error else None,
+            "history_error": self._history_error,
             "start": {"offset": window.steps[0].last, "time": window.start_ms},
             "end": {"offset": window.end_offset, "time": window.end_ms},
             "last_change": window.steps[-1].last,
@@ -200,8 +231,8 @@ class StoredSource(Source):
             await trio.to_thread.run_sync(self._replay, self._begin_partial(), pieces)
             show()
 
-    async def _read(self) -> None:
-        await trio.to_thread.run_sync(self._replay, self._whole, self._log.history())
+    async def _read(self, *, from_newest: bool) -> None:
+        await trio.to_thread.run_sync(self._replay, self._whole, self._log.history(from_newest=from_newest))
 
     def _details(self) -> Document:
         is_unknown = self.loading and self.history.is_partial  # the size is that of the whole history
@@ -269,19 +300,23 @@ class LiveSource(Source):
         log, history = LiveLog(self._session), self._begin_partial()
         while True:
             at_end, error = await self._advance(log, history)
-            if error:
+            if isinstance(error, NoResponse) and not self.loading:  # the reader of the whole log reports it
+                await trio.sleep(_RETRY_INTERVAL_S)
+            elif error:
                 raise error
             if at_end and self.loading:
                 show()
             if at_end:
                 await trio.sleep(_FETCH_INTERVAL_S)
 
-    async def _read(self) -> None:
+    async def _read(self, *, from_newest: bool) -> None:
+        if from_newest:
+            self._log = LiveLog(self._session)
         while True:
             at_end, error = await self._advance(self._log, self._whole)
             if error:  # a leader or an ACL may come later
                 self._report(error)
-                await trio.sleep(1)
+                await trio.sleep(_RETRY_INTERVAL_S)
                 continue
             self._error = None
             if not at_end:

@@ -16,7 +16,9 @@ from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.new_directory import sealed
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.raft.log.layout import snapshot_name
+from quorate.metadata.image.replay import ReplayError
+from quorate.network.cluster_client import NoResponse
+from quorate.raft.log.layout import PREFIX_BYTES, pack_prefix, segment_base, segment_name, snapshot_name
 from tests.admin.console.logs import Log, config
 
 BUDGET = 1 << 24
@@ -97,13 +99,64 @@ async def test_a_damaged_newest_snapshot_does_not_hide_an_intact_log(log, tmp_pa
     check_whole(source, log)
 
 
+def check_without_early_history(source, log):
+    status = source.status()
+    assert (status["loading"], status["loading_history"], status["error"]) == (False, False, None)
+    assert (status["start"]["offset"], status["end"]["offset"]) == (log.snapshot.id.offset - 1, log.end - 1)
+    assert "before the newest snapshot" in status["history_error"]["what"]
+    assert source.history.budget_bytes == BUDGET
+
+
+def fail_before_snapshot(log, monkeypatch):
+    add = History.add
+
+    def failing_add(history, batch):
+        if batch.end_offset == log.snapshot.id.offset:
+            raise ReplayError("no such topic")
+        add(history, batch)
+
+    monkeypatch.setattr(History, "add", failing_add)
+
+
+async def test_an_old_record_that_cannot_be_replayed_does_not_hide_the_current_state(
+    log, tmp_path, monkeypatch
+):
+    source = stored(log, tmp_path)
+    fail_before_snapshot(log, monkeypatch)
+    await source.run()
+
+    check_without_early_history(source, log)
+    assert "no such topic" in source.status()["history_error"]["why"]
+
+
+@pytest.mark.parametrize("loss", ["damaged", "deleted", "damaged, without meta.properties"])
+async def test_a_lost_old_segment_does_not_hide_the_current_state(log, tmp_path, loss):
+    stored(log, tmp_path)
+    directory, last = tmp_path / "node", log.batches[-1]
+    (old,) = (path for path in directory.iterdir() if segment_base(path.name) is not None)
+    data = old.read_bytes()
+    base, split = last.base_offset, data.index(last.data) - PREFIX_BYTES
+    (directory / segment_name(base)).write_bytes(pack_prefix(base, 0, base, last.data) + last.data)
+    old.write_bytes(data[: split - 1] + bytes([data[split - 1] ^ 1]))
+    if "without" in loss:
+        (directory / "meta.properties").unlink()
+    source = sources.StoredSource(directory, BUDGET)
+    if loss == "deleted":
+        old.unlink()
+    await source.run()
+
+    check_without_early_history(source, log)
+
+
 class Cluster:
     """Serves a log to a live source. The reader from the oldest state gets only the offsets below `released`."""
 
     def __init__(self, log, monkeypatch, log_start=0):
         self.log, self.released, self.failure, self.readers = log, 0, None, []
         self._is_released, self.polled_at_end = trio.Event(), trio.Event()
+        self.has_failed = trio.Event()
         monkeypatch.setattr(sources, "_FETCH_INTERVAL_S", 0)
+        monkeypatch.setattr(sources, "_RETRY_INTERVAL_S", 0)
         response = SimpleNamespace(snapshot_id=log.snapshot.id, log_start=log_start)
         leader = SimpleNamespace(fetch=AsyncMock(return_value=response))
         monkeypatch.setattr(sources, "find_leader", AsyncMock(return_value=leader))
@@ -126,6 +179,7 @@ class Cluster:
         if reader.oldest:
             await self._is_released.wait()
         if not reader.oldest and self.failure:
+            self.has_failed.set()
             raise self.failure
         if not reader.oldest and reader.offset == 0:
             reader.offset = self.log.snapshot.id.offset
@@ -167,11 +221,40 @@ async def test_a_partial_history_that_fails_is_no_longer_shown_as_current(log, m
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.source.run)
         await until(cluster.source, lambda status: not status["loading"])
-        cluster.failure = Refused("no leader")
+        cluster.failure = Refused("not authorized")
         await until(cluster.source, lambda status: status["loading"])
         cluster.release(log.end)
         await until(cluster.source, lambda status: not status["loading"])
         check_whole(cluster.source, log)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_cluster_is_still_followed_if_an_old_record_cannot_be_replayed(log, monkeypatch):
+    cluster = Cluster(log, monkeypatch)
+    fail_before_snapshot(log, monkeypatch)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.source.run)
+        cluster.release(log.end)
+        await until(cluster.source, lambda status: not status["loading"] and not status["loading_history"])
+        check_without_early_history(cluster.source, log)
+
+        log.create("later")
+        await until(cluster.source, lambda status: status["end"]["offset"] == log.end - 1)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_partial_history_stays_on_the_page_while_the_cluster_has_no_leader(log, monkeypatch):
+    cluster = Cluster(log, monkeypatch)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.source.run)
+        await until(cluster.source, lambda status: not status["loading"])
+        cluster.failure = NoResponse("No leader", {})
+        await cluster.has_failed.wait()
+        check_partial(cluster.source, log)
+
+        cluster.failure = None
+        log.create("later")
+        await until(cluster.source, lambda status: status["end"]["offset"] == log.end - 1)
         nursery.cancel_scope.cancel()
 
 

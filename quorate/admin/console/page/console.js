@@ -118,13 +118,13 @@ function drawStatus() {
   const isExplained = error?.kind === "no-answer" && quorum?.leader_id === null && problems.length > 0;
   update("alerts",
     error && !isExplained && errorBox(error),
-    status.loading_history && !status.loading && historyNotice(status),
+    status.history_error ? errorBox(status.history_error) : status.loading_history && !status.loading && historyNotice(status),
     problems.length > 0 && el("div", { class: `card notice ${isStale ? "bad" : "warn"}` },
       link({ view: "quorum", at: null }, el("b", {}, "The quorum needs attention")),
       [...problems, quorum.remedy].map((text) => el("div", {}, text)),
       isStale && hint("The page shows what it has read so far. A controller's files can be read without a leader: ",
         code("quorate console -d DIRECTORY"))));
-  update("reach", !status.loading && !status.loading_history && reach(status));
+  update("reach", !status.loading && !status.loading_history && !status.history_error && reach(status));
 }
 
 function historyNotice({ start, progress }) {
