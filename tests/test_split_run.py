@@ -27,8 +27,6 @@ def test_case(number):
     note(number)
 """
 _MODULES = [f"test_{name}" for name in ("ant", "bee", "cat", "dog", "elk", "fox")]
-_IN_FIRST_SHARE = "test_bee"
-"""Unless it mentions Hypothesis."""
 _EVENTS = sorted(f"{module} {event}" for module in _MODULES for event in ("imported", *range(20)))
 
 
@@ -81,8 +79,10 @@ def test_the_replacement_of_a_crashed_worker_runs_the_rest_of_its_share(suite):
     ]
 
 
-@pytest.mark.parametrize("mistake", ["os._exit(1)", "import missing", "os._exit(1)  # hypothesis"])
-def test_a_share_that_cannot_be_collected_fails_the_run(suite, mistake):
-    (suite / f"{_IN_FIRST_SHARE}.py").write_text(f"{_MODULE}{mistake}\n")
+@pytest.mark.parametrize("mistake", ["os._exit(1)", "import missing"])
+@pytest.mark.parametrize("module", ["test_bee", "test_fox"], ids=["first share", "second share"])
+def test_a_share_that_cannot_be_collected_fails_the_run(suite, module, mistake):
+    with (suite / f"{module}.py").open("a") as file:
+        file.write(f"\n{mistake}\n")
 
     assert _run(suite, "--max-worker-restart=1")[0] != 0
