@@ -51,9 +51,17 @@ def record(release: str) -> None:
         shutil.copytree(results, archive("release", release).parent, dirs_exist_ok=True)
 
 
-if __name__ == "__main__":
+def main(args: list[str]) -> None:
+    known = since("0.7.0")  # earlier ones lack commands that the recorders use
     parser = argparse.ArgumentParser(prog="python -m tests.compatibility.record_release", description=__doc__)
-    parser.add_argument(
-        "release", choices=since("0.7.0")
-    )  # earlier ones lack commands that the recorders use
-    record(parser.parse_args().release)
+    parser.add_argument("release", help=f"one of {', '.join(known)}")
+    release = parser.parse_args(args).release
+    if release not in COMMITS:
+        parser.error(f"add {release} and its commit to COMMITS in tests/compatibility/releases.py first")
+    if release not in known:
+        parser.error(f"the recorders need {known[0]} or later")
+    record(release)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
