@@ -114,6 +114,8 @@ def _collect_garbage_less_often() -> None:
     """
     gc.set_threshold(_YOUNG_OBJECTS)
     atexit.register(gc.freeze)
+    if "_QUORATE_COMPLETE" in os.environ:  # a shell completion exits within seconds, and saves 7% of its time
+        gc.disable()
 
 
 def _die_by_sigint_if_wrapper(args: list[str]) -> None:

@@ -1,10 +1,8 @@
 """Negotiates API versions with ApiVersions, the first request on a client connection (shell)."""
 
-import importlib.metadata
-from functools import cache
-
 import trio
 
+from quorate import __version__
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.framing import FrameBuffer
@@ -32,7 +30,7 @@ def common_versions(peer: ApiVersionsResponse) -> dict[int, int]:
 
 
 def versions_request() -> ApiVersionsRequest:
-    return ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version=_version())
+    return ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version=__version__)
 
 
 async def fetch_api_versions(
@@ -64,8 +62,3 @@ async def _next_frame(stream: trio.abc.Stream, buffer: FrameBuffer) -> bytes:
             raise trio.BrokenResourceError("end of stream")
         buffer.feed(data)
     return frame
-
-
-@cache
-def _version() -> str:
-    return importlib.metadata.version("quorate")
