@@ -155,7 +155,10 @@ def _drop_once(history, replaced: dict) -> None:
     quorum.finish()
     held = set()
     if quorum.response(token) is None and rng.random() < 0.5:
-        held = {partition.name for partition in deployment.cluster.partitions.values() if partition.isr[1:]}
+        for partition in deployment.cluster.partitions.values():
+            followers = without(partition.isr, partition.leader)
+            if followers and replaced.get(partition.name) not in followers:  # a return is no shrink
+                held.add(partition.name)
         interruption = rng.choice(
             [history.change_config, history.change_config, history.fail_over, history.elect_leaders]
         )
