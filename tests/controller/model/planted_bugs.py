@@ -133,13 +133,13 @@ SICK_BROKER_BUGS = {
         4,
     ),
     "a broker that was passed over is dropped": Bug(
-        replaced_leaders.ReplacedLeaders.passed_over, "return passed_over", "return []", 287
+        replaced_leaders.ReplacedLeaders.passed_over, "return passed_over", "return []", 528
     ),
     "a replaced broker gets leaderships that it would not have had": Bug(
         replaced_leaders.ReplacedLeaders.passed_over,
         "broker.usual_leaders.get(key, None if old is None else old.leader) != partition.leader",
         "True",
-        21,
+        181,
     ),
     "a stuck successor stays the leader": Bug(
         stuck_successors.undo_replacement, "if replacement.is_applied_by(", "if (", 4
