@@ -37,6 +37,7 @@ from quorate.network.connection import (
 )
 from quorate.network.failures import AuthenticationFailed
 from quorate.network.own_cluster import OwnCluster
+from quorate.network.versions import load_schemas
 
 CONNECT_MS: Final = 3_000
 """How long a call waits for one node to accept a connection and respond to ApiVersions."""
@@ -184,6 +185,7 @@ async def open_client(
     rng: random.Random | None = None,
 ) -> AsyncIterator["ClusterClient"]:
     """A client whose connections are closed at the end of the block."""
+    load_schemas()
     async with background_tasks() as nursery:
         yield ClusterClient(
             bootstrap, nursery, client_id=client_id, security=security, rng=rng or random.Random()

@@ -43,7 +43,7 @@ from quorate.network.failures import CallFailed, ConnectFailed, Failure, Failure
 from quorate.network.handshakes import explain_handshake, is_tls_refusal
 from quorate.network.hosts import Route, connect_to_host
 from quorate.network.progress import Progress
-from quorate.network.versions import common_versions, fetch_api_versions, versions_request
+from quorate.network.versions import common_versions, fetch_api_versions, load_schemas, versions_request
 
 __all__ = ["CallFailed", "ConnectFailed", "Failure", "FailureKind"]  # besides what is defined here
 
@@ -183,6 +183,7 @@ async def connect(
             raise problem.copy()
         return connection
 
+    load_schemas()
     connection, route = await connect_to_host(
         address, timeout_ms, greet, Connection.discard, lookup_ms or timeout_ms, may_be_slow=may_be_slow
     )

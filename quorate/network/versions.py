@@ -1,5 +1,7 @@
 """Negotiates API versions with ApiVersions, the first request on a client connection (shell)."""
 
+from functools import cache
+
 import trio
 
 from quorate import __version__
@@ -31,6 +33,15 @@ def common_versions(peer: ApiVersionsResponse) -> dict[int, int]:
 
 def versions_request() -> ApiVersionsRequest:
     return ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version=__version__)
+
+
+@cache
+def load_schemas() -> None:
+    """Imports the library of Kafka's schemas. Call it before a timeout starts, which would blame the server.
+
+    The import blocks the event loop, for seconds on a busy host. It also imports Hypothesis if that is installed.
+    """
+    encode_request(versions_request(), APIS[API_VERSIONS].last, 0, "")
 
 
 async def fetch_api_versions(
