@@ -191,7 +191,7 @@ class ActiveController:
     def is_settled(self) -> bool:
         """Whether this is the active controller, and leaves no change of partitions half done if it resigns now."""
         leadership = self._leadership
-        if leadership is None or not leadership.activated or leadership.sessions.unconfirmed_replacements:
+        if leadership is None or not leadership.activated or leadership.sessions.unconfirmed():
             return False
         return not leadership.has_unfinished_operation() and not self.has_jobs
 

@@ -19,10 +19,12 @@ from uuid import UUID
 
 import attrs
 
+from quorate.controller.handlers.later_successors import elected_instead
 from quorate.controller.handlers.replaced_leaders import (
     PartitionKey,
     ReplacedLeaders,
     Replacement,
+    UnconfirmedElection,
     UnconfirmedReplacement,
 )
 from quorate.controller.handlers.result import parts_of
@@ -30,6 +32,7 @@ from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 from quorate.metadata.image.layout import INDEX, NEW_LEADER, TOPIC_ID
 from quorate.metadata.image.runs import Run
+from quorate.metadata.image.topics import TopicsImage
 from quorate.metadata.records import UNCHANGED, AnyDataRecord, PartitionChangeRecord
 
 NO_METADATA_OFFSET = -1
@@ -105,6 +108,7 @@ class BrokerSessions:
         self.replaced_leaders = ReplacedLeaders()
         self.unconfirmed_replacements: tuple[UnconfirmedReplacement, ...] = ()
         """The oldest comes first."""
+        self.unconfirmed_elections: tuple[UnconfirmedElection, ...] = ()
         self.held_shrinks: dict[int, frozenset[PartitionKey]] = {}
         self.asking_to_stop: frozenset[int] = frozenset()
         """The active brokers with data that have asked for a controlled shutdown."""
@@ -122,6 +126,7 @@ class BrokerSessions:
         self._with_pending_partitions.clear()
         self._departures.clear()
         self.unconfirmed_replacements = ()
+        self.unconfirmed_elections = ()
         self.held_shrinks.clear()
         self.asking_to_stop = frozenset()
 
@@ -185,6 +190,7 @@ class BrokerSessions:
         self.unconfirmed_replacements = tuple(
             itertools.filterfalse(self._is_confirmed, self.unconfirmed_replacements)
         )
+        self.unconfirmed_elections = tuple(filter(self._is_awaited, self.unconfirmed_elections))
         return True
 
     def note_held_shrink(self, broker_id: int, partitions: frozenset[PartitionKey]) -> None:
@@ -195,14 +201,22 @@ class BrokerSessions:
         """Records a replacement whose last record has this offset. The followers get a session timeout to apply it."""
         self.replaced_leaders.add(replacement, now_ms)
         if replacement.partitions:
-            partitions, until_ms = frozenset(replacement.partitions), now_ms + self._timeout_ms
-            requested_ms = self.shutdown_requested_ms(replacement.broker_id)
-            if requested_ms is not None:
-                until_ms = min(until_ms, requested_ms + _MAX_SHUTDOWN_WAIT_SESSIONS * self._timeout_ms)
+            partitions = frozenset(replacement.partitions)
+            until_ms = self._decision_due_ms(replacement.broker_id, now_ms)
             added = UnconfirmedReplacement(
                 replacement.broker_id, partitions, replacement.followers, offset, until_ms
             )
             self.unconfirmed_replacements += (added,)
+
+    def _decision_due_ms(self, broker_id: int, now_ms: int) -> int:
+        until_ms, requested_ms = now_ms + self._timeout_ms, self.shutdown_requested_ms(broker_id)
+        if requested_ms is None:
+            return until_ms
+        return min(until_ms, requested_ms + _MAX_SHUTDOWN_WAIT_SESSIONS * self._timeout_ms)
+
+    def _is_awaited(self, election: UnconfirmedElection) -> bool:
+        behind = (id for id in election.leaders if self.loaded_offset(id) < election.offset)
+        return election.broker_id in self._active and any(map(self._may_still_lead, behind))
 
     def _is_confirmed(self, replacement: UnconfirmedReplacement) -> bool:
         awaited = [*filter(self._may_still_lead, replacement.followers.union(replacement.later_elections))]
@@ -221,6 +235,19 @@ class BrokerSessions:
                 if key in replacement.partitions:
                     replacement.later_elections[leader] = offset
 
+    def note_later_elections(
+        self, records: Iterable[AnyDataRecord], topics: TopicsImage, offset: int, now_ms: int
+    ) -> None:
+        """Records the other elections that pass over a replaced broker, if its shutdown leaves them enough time."""
+        if not self.replaced_leaders.is_any_displaced(now_ms):
+            return
+        judged = [replacement.partitions for replacement in self.unconfirmed_replacements]
+        elected = (key for key, _ in _elections_in(records) if not any(key in keys for keys in judged))
+        until_ms = now_ms + self._timeout_ms
+        for broker_id, leaders in elected_instead(elected, topics, self.replaced_leaders, now_ms).items():
+            if broker_id in self._active and self._decision_due_ms(broker_id, now_ms) == until_ms:
+                self.unconfirmed_elections += (UnconfirmedElection(broker_id, leaders, offset, until_ms),)
+
     def force_replacements(self, broker_id: int) -> None:
         """Makes the unconfirmed replacements of this broker overdue."""
         for replacement in self.unconfirmed_replacements:
@@ -232,6 +259,12 @@ class BrokerSessions:
         if broker_id in self.held_shrinks:
             return True
         return any(replacement.broker_id == broker_id for replacement in self.unconfirmed_replacements)
+
+    def awaits_successors(self, broker_id: int) -> bool:
+        """Tells whether the broker may soon have to lead instead of stuck ones, and so should stay in its ISRs."""
+        if self.is_being_replaced(broker_id):
+            return True
+        return any(election.broker_id == broker_id for election in self.unconfirmed_elections)
 
     def undecided_partitions(self) -> set[PartitionKey]:
         """Returns the partitions of all brokers that are being replaced."""
@@ -246,6 +279,16 @@ class BrokerSessions:
                 self.unconfirmed_replacements = unconfirmed[:index] + unconfirmed[index + 1 :]
                 return replacement
         return None
+
+    def take_overdue_election(self, now_ms: int) -> UnconfirmedElection | None:
+        """Removes and returns an unconfirmed election whose time is up."""
+        overdue = next((each for each in self.unconfirmed_elections if now_ms >= each.until_ms), None)
+        self.unconfirmed_elections = tuple(each for each in self.unconfirmed_elections if each is not overdue)
+        return overdue
+
+    def unconfirmed(self) -> tuple[UnconfirmedReplacement | UnconfirmedElection, ...]:
+        """Returns all elections that are undone unless their leaders take over in time."""
+        return self.unconfirmed_replacements + self.unconfirmed_elections
 
     def note_crash(self, broker_id: int) -> None:
         """Marks a broker that is about to be fenced early. Its session still protects its id (`is_alive`)."""
@@ -301,10 +344,10 @@ class BrokerSessions:
             granted_ms = self._granted_ms(pause_ms, session.extended_ms)
             session.extended_ms += granted_ms
             session.last_contact_ms += granted_ms
-        for replacement in self.unconfirmed_replacements:
-            granted_ms = self._granted_ms(pause_ms, replacement.extended_ms)
-            replacement.extended_ms += granted_ms
-            replacement.until_ms += granted_ms
+        for unconfirmed in self.unconfirmed():
+            granted_ms = self._granted_ms(pause_ms, unconfirmed.extended_ms)
+            unconfirmed.extended_ms += granted_ms
+            unconfirmed.until_ms += granted_ms
 
     def _granted_ms(self, pause_ms: int, extended_ms: int) -> int:
         remaining_ms = max(0, self._timeout_ms - extended_ms)

@@ -130,7 +130,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
 
 def must_stay_active(context: Context, broker_id: int) -> bool:
     """Tells whether a broker's shutdown has to wait, because it could lose messages now."""
-    return former_isr.delays_shutdown(context, broker_id) or context.sessions.is_being_replaced(broker_id)
+    return former_isr.delays_shutdown(context, broker_id) or context.sessions.awaits_successors(broker_id)
 
 
 def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRequest) -> bool:

@@ -261,7 +261,7 @@ def _check_incarnation(
     same_directories = bool(existing.log_dirs) and frozenset(existing.log_dirs) == frozenset(request.log_dirs)
     same_address = has_address_of(request, existing)
     is_gone = same_directories and context.sessions.is_disconnected(existing.id, same_address=same_address)
-    if (has_expired or is_gone) and not context.sessions.is_being_replaced(existing.id):
+    if (has_expired or is_gone) and not context.sessions.awaits_successors(existing.id):
         return  # Kafka always waits for the end of the session (KAFKA-19047)
     if not context.sessions.has_duplicate(existing.id, same_address=same_address):
         advice = (

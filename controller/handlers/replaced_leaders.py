@@ -61,6 +61,20 @@ class UnconfirmedReplacement:
         )
 
 
+@attrs.define
+class UnconfirmedElection:
+    """Elections that have passed over a replaced broker, and that the new leaders have yet to apply."""
+
+    broker_id: int
+    leaders: Mapping[int, Sequence[PartitionKey]]
+    """The partitions of each new leader."""
+    offset: int
+    """The offset of the last record."""
+    until_ms: int
+    extended_ms: int = 0
+    """The pauses of this process that `until_ms` includes."""
+
+
 class UsualLeader(NamedTuple):
     """The leader that a partition would have now if the broker `replaced_id` did not lead last."""
 
@@ -128,6 +142,15 @@ class ReplacedLeaders:
     def allows(self, key: PartitionKey, now_ms: int) -> bool:
         """Tells whether the partition's leader may be replaced now."""
         return self._move_within(REPLACEMENT_INTERVAL_MS, key, now_ms) is None
+
+    def was_just_replaced(self, key: PartitionKey, broker_id: int, now_ms: int) -> bool:
+        """Tells whether the followers that this broker has asked to drop may not have been dropped yet."""
+        move = self._move_within(REPLACEMENT_INTERVAL_MS, key, now_ms)
+        return move is not None and not move.is_return and move.broker_id == broker_id
+
+    def is_any_displaced(self, now_ms: int) -> bool:
+        """Tells whether `displaced` may find a broker in some partition."""
+        return bool(self._moves) and now_ms < next(reversed(self._moves.values())).at_ms + MEMORY_MS
 
     def was_just_returned(self, key: PartitionKey, now_ms: int) -> bool:
         """Tells whether the partition's leader has got it back, and may not have had the time to shrink the ISR."""

@@ -4,7 +4,7 @@ A Kafka broker reports a metadata offset in its heartbeats only after it has app
 a leader, it stops its fetcher and flushes the new leader epoch. So a successor whose disk hangs never reports the
 offset of its election. The controller then elects the old leader and writes the shrink that it had asked for, as Kafka
 would have done. The old leader has stayed in the ISR, so it has every committed message even if the successor was only
-slow.
+slow. `later_successors` does the same for the elections after a confirmed replacement.
 
 Safety rule: until that is decided, the old leader stays in its ISRs. Otherwise the hung replicas would be the last
 ones, and a reset would lose their messages. Its shutdown, an early fence and the registration of its next process wait.

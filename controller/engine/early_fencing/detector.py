@@ -350,7 +350,7 @@ class CrashDetector:
     def _try_fence(self, broker_id: int, barrier_offset: int, outcome: Outcome) -> bool:
         """Fences a broker whose ports refuse, if its ISRs allow that. Returns whether this has used up the turn."""
         suspect = self._suspects[broker_id]
-        if self._leadership.sessions.is_being_replaced(broker_id):
+        if self._leadership.sessions.awaits_successors(broker_id):
             suspect.obstacle = "it has dropped all its followers, and they have not taken over yet"
             return False
         alive = self._alive_after(barrier_offset, outcome.now_ms)

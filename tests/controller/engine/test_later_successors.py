@@ -1,0 +1,241 @@
+"""Broker 2 has taken over from broker 1. A broker that is elected after it must take over too."""
+
+import pytest
+
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.protocol import brokers, topics
+from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
+from tests.controller.probed_brokers import ports_of, with_ports
+from tests.controller.stepped_controller import directory, registration
+
+SECOND, UNDONE, OFFLINE = (3, (1, 3)), (1, (1,)), (-1, (1,))
+
+
+def taken_over(*replica_lists, stuck=(3,), delay=None):
+    cluster = Cluster(*replica_lists)
+    cluster.configure(DELAY, delay)
+    assert cluster.drop()[0] == 2
+    cluster.run(2)
+    assert cluster.node.controller.is_settled
+    cluster.stuck = set(stuck)
+    return cluster
+
+
+def crash(cluster, broker_id=2):
+    cluster.kill(broker_id)
+    cluster.run(4, round_ms=0)
+
+
+def expire(cluster):
+    cluster.responding.remove(2)
+    cluster.run(9, round_ms=1_000)
+
+
+def unregister(cluster, broker_id=2):
+    cluster.responding.remove(broker_id)
+    cluster.send(brokers.UnregisterBrokerRequest(broker_id=broker_id))
+
+
+def prefer_3(cluster):
+    cluster.send(reassignment("t", (3, 2, 1)))
+    cluster.send(topics.ElectLeadersRequest())
+
+
+def fail_directory(cluster, broker_id=2):
+    cluster.heartbeat(broker_id, offline_log_dirs=(directory(broker_id),))
+    cluster.responding.remove(broker_id)
+
+
+every_change_of_leader = pytest.mark.parametrize(
+    "change",
+    [
+        crash,
+        expire,
+        unregister,
+        prefer_3,
+        fail_directory,
+        pytest.param(lambda cluster: cluster.stop(2), id="stop"),
+        pytest.param(lambda cluster: cluster.configure(Kind.LEADS_LAST.key("2"), "true"), id="mark"),
+        pytest.param(lambda cluster: cluster.send(reassignment("t", (3, 1))), id="reassign"),
+    ],
+)
+
+
+@every_change_of_leader
+@pytest.mark.parametrize("leave", [Cluster.stop, Cluster.kill])
+def test_the_replaced_broker_stays_the_last_replica(change, leave):
+    cluster = taken_over()
+    change(cluster)
+    cluster.run(2, round_ms=1_000)
+    assert cluster.state()[0] == 3
+
+    leave(cluster, 1)
+    cluster.run(12, round_ms=1_000)
+
+    assert (cluster.state(), cluster.node.controller.counters.faults) == (OFFLINE, 0)
+
+
+@every_change_of_leader
+def test_a_second_successor_that_works_keeps_leading(change):
+    cluster = taken_over(stuck=())
+    change(cluster)
+
+    cluster.run(10, round_ms=1_000)
+
+    assert (cluster.state()[0], cluster.node.controller.is_settled) == (3, True)
+
+
+def test_the_second_successor_has_a_session_timeout():
+    cluster = taken_over()
+    unregister(cluster)
+    cluster.run(1, round_ms=5_000)
+    cluster.run(1, round_ms=3_999)
+    assert (cluster.state(), cluster.node.controller.is_settled) == (SECOND, False)
+
+    cluster.node.pass_time(1)
+
+    assert (cluster.state(), cluster.node.controller.is_settled) == (UNDONE, True)
+    assert "were elected later, and have not applied that: 3." in cluster.log_lines
+
+
+@pytest.mark.parametrize(("missing", "state"), [(0, SECOND), (1, UNDONE)])
+def test_it_must_report_the_offset_of_its_election(missing, state):
+    cluster = taken_over()
+    cluster.send(reassignment("t", (3, 1)))
+    offset = cluster.node.controller.committed_image.offset - missing
+    cluster.node.call(cluster.node.heartbeat(3, current_metadata_offset=offset))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == state
+
+
+def test_each_partition_is_judged_by_its_own_leader():
+    cluster = taken_over((1, 2, 3), (1, 2, 4))
+
+    crash(cluster)
+    cluster.run(10, round_ms=1_000)
+
+    assert [cluster.state(0), cluster.state(1)] == [UNDONE, (4, (1, 4))]
+
+
+def test_a_third_successor_has_its_own_time():
+    cluster = taken_over((1, 2, 3, 4), stuck=(3, 4))
+    crash(cluster)
+    cluster.run(8, round_ms=1_000)
+    cluster.send(reassignment("t", (4, 1)))
+    cluster.run(8, round_ms=1_000)
+    assert cluster.state() == (4, (1, 4))
+
+    cluster.run(2, round_ms=1_000)
+
+    assert cluster.state() == UNDONE
+
+
+def test_a_partition_in_which_the_replaced_broker_was_passed_over_keeps_its_isr():
+    cluster = taken_over()
+    cluster.create("u", (2, 1, 3), (2, 3, 1))
+
+    crash(cluster)
+    assert cluster.state(0, "u") == SECOND
+    cluster.run(10, round_ms=1_000)
+
+    assert [cluster.state(0, "u"), cluster.state(1, "u")] == [(1, (1, 3)), (3, (3, 1))]
+
+
+@pytest.mark.parametrize(("minutes", "state"), [(9, UNDONE), (11, (1, (1, 3))), (61, (1, (1, 3)))])
+def test_followers_that_have_stayed_in_sync_for_ten_minutes_are_not_dropped(minutes, state):
+    cluster = taken_over()
+    cluster.run(minutes * 12, round_ms=5_000)
+
+    crash(cluster)
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == state
+
+
+@pytest.mark.parametrize(
+    "leave",
+    [unregister, fail_directory, lambda cluster, _: cluster.send(reassignment("t", (3,)))],
+    ids=["unregister", "fail_directory", "reassign"],
+)
+def test_a_replaced_broker_that_cannot_wait_does_not_take_the_partition_offline(leave):
+    cluster = taken_over()
+    crash(cluster)
+
+    leave(cluster, 1)
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == (3, (3,))
+
+
+def test_the_third_replica_leads_if_two_hosts_lose_power():
+    cluster = taken_over(stuck=())
+    cluster.responding -= {1, 2}
+    cluster.node.pass_time(1)
+    cluster.heartbeat(1)
+
+    cluster.run(12, round_ms=1_000)
+
+    assert (cluster.fenced, cluster.state()) == ([1, 2], (3, (3,)))
+
+
+@pytest.mark.parametrize(("stuck", "error"), [((), "none"), ((3,), "duplicate_broker_registration")])
+def test_the_next_process_registers_once_the_successor_has_taken_over(stuck, error):
+    cluster = taken_over(stuck=stuck)
+    crash(cluster)
+    cluster.disconnect(1)
+    cluster.run(1)
+
+    response = cluster.node.call(with_ports(registration(1, life=1), ports_of(1)))
+
+    assert response.error_code is ErrorCode[error]
+
+
+def test_nothing_waits_for_an_election_in_which_the_replaced_broker_was_out_of_sync():
+    cluster = taken_over()
+    cluster.set_isr("t", (2, 3))
+    crash(cluster)
+
+    cluster.stop(1)
+
+    assert not cluster.node.controller.committed_image.cluster.is_active(1)
+
+
+def test_further_elections_delay_a_shutdown_by_two_session_timeouts_at_most():
+    cluster = taken_over()
+    cluster.create("u", *[(2, 1, 3)] * 3)
+    for index in range(3):
+        cluster.send(reassignment("u", (1, 3), index))
+        cluster.stop(1)
+        assert cluster.node.controller.committed_image.cluster.is_active(1)
+        cluster.run(5, round_ms=1_000)
+
+    cluster.stop(1)
+
+    assert not cluster.node.controller.committed_image.cluster.is_active(1)
+
+
+@pytest.mark.parametrize(("stuck", "state"), [((), SECOND), ((3,), UNDONE)])
+def test_a_pause_of_the_controller_does_not_count_against_the_successor(stuck, state):
+    cluster = taken_over()
+    crash(cluster)
+    cluster.node.now_ms += 10_000
+    cluster.node.pass_time(0)
+    cluster.stuck = set(stuck)
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == state
+
+
+def test_the_topic_may_be_deleted_meanwhile():
+    cluster = taken_over()
+    crash(cluster)
+    deleted = (topics.DeleteTopicState(name="t"),)
+    cluster.node.call(topics.DeleteTopicsRequest(topics=deleted, timeout_ms=30_000))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert (cluster.node.controller.counters.faults, cluster.node.controller.is_settled) == (0, True)
