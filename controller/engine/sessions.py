@@ -238,15 +238,17 @@ class BrokerSessions:
     def note_later_elections(
         self, records: Iterable[AnyDataRecord], topics: TopicsImage, offset: int, now_ms: int
     ) -> None:
-        """Records the other elections that pass over a replaced broker, if its shutdown leaves them enough time."""
+        """Records the other elections that pass over a replaced broker."""
         if not self.replaced_leaders.is_any_displaced(now_ms):
             return
         judged = [replacement.partitions for replacement in self.unconfirmed_replacements]
         elected = (key for key, _ in _elections_in(records) if not any(key in keys for keys in judged))
         until_ms = now_ms + self._timeout_ms
         for broker_id, leaders in elected_instead(elected, topics, self.replaced_leaders, now_ms).items():
-            if broker_id in self._active and self._decision_due_ms(broker_id, now_ms) == until_ms:
-                self.unconfirmed_elections += (UnconfirmedElection(broker_id, leaders, offset, until_ms),)
+            if broker_id in self._active:
+                is_late = self._decision_due_ms(broker_id, now_ms) < until_ms
+                added = UnconfirmedElection(broker_id, leaders, offset, until_ms, is_late)
+                self.unconfirmed_elections += (added,)
 
     def force_replacements(self, broker_id: int) -> None:
         """Makes the unconfirmed replacements of this broker overdue."""
@@ -264,7 +266,7 @@ class BrokerSessions:
         """Tells whether the broker may soon have to lead instead of stuck ones, and so should stay in its ISRs."""
         if self.is_being_replaced(broker_id):
             return True
-        return any(election.broker_id == broker_id for election in self.unconfirmed_elections)
+        return any(each.broker_id == broker_id for each in self.unconfirmed_elections if not each.is_late)
 
     def undecided_partitions(self) -> set[PartitionKey]:
         """Returns the partitions of all brokers that are being replaced."""

@@ -10,7 +10,9 @@ would take a partition offline whose new leader is healthy.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from functools import partial
+from itertools import islice
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
@@ -44,35 +46,48 @@ def elected_instead(
 
 
 def undo_election(election: UnconfirmedElection, context: Context) -> ControllerResult[None]:
-    """Elects the replaced broker instead of the stuck leaders. A leader that is leaving is left to its failover."""
-    broker_id, topics = election.broker_id, context.image.topics
+    """Elects the replaced broker instead of the stuck leaders, a slice in each step.
+
+    A leader that is leaving is left to its failover.
+    """
+    behind = [id for id in election.leaders if context.sessions.loaded_offset(id) < election.offset]
+    elected = ((key, id) for id in filter(context.is_active, behind) for key in election.leaders[id])
+    return _undo_slice(election.broker_id, elected, context)
+
+
+def _undo_slice(
+    broker_id: int, elected: Iterator[tuple[PartitionKey, int]], context: Context
+) -> ControllerResult[None]:
+    leaders = dict(islice(elected, context.partitions_per_slice))
+    if not leaders:
+        return ControllerResult((), None)
+    topics, next_step = context.image.topics, partial(_undo_slice, broker_id, elected)
     eligibility = LeaderEligibility(context)
     decisions = Decisions(eligibility)
-    changes, stuck = {}, set[int]()
-    for leader, keys in election.leaders.items():
-        if not context.is_active(leader) or context.sessions.loaded_offset(leader) >= election.offset:
+    changes = {}
+    for key, leader in leaders.items():
+        _, partition = _find(topics, key) or (None, None)
+        if partition is None or partition.leader != leader:
             continue
-        for key in keys:
-            _, partition = _find(topics, key) or (None, None)
-            if partition is None or partition.leader != leader:
-                continue
-            if broker_id not in partition.isr or not eligibility.admits(broker_id, partition):
-                continue
-            has_asked = context.sessions.replaced_leaders.was_just_replaced(key, broker_id, context.now_ms)
-            target = Target(leader=broker_id, isr=(broker_id,)) if has_asked else Target(leader=broker_id)
-            if (change := decisions.decide_for_target(*key, partition, target)) is not None:
-                changes[key] = change
-                stuck.add(leader)
+        if broker_id not in partition.isr or not eligibility.admits(broker_id, partition):
+            continue
+        has_asked = context.sessions.replaced_leaders.was_just_replaced(key, broker_id, context.now_ms)
+        target = Target(leader=broker_id, isr=(broker_id,)) if has_asked else Target(leader=broker_id)
+        if (change := decisions.decide_for_target(*key, partition, target)) is not None:
+            changes[key] = change
     if not changes:
-        return ControllerResult((), None)
+        return ControllerResult((), None, next_step=next_step)
+    stuck = sorted({leaders[key] for key in changes})
     warning = (
         f"The replacement of broker {broker_id} was undone in {len(changes)} partition(s), because these brokers "
-        f"were elected later, and have not applied that: {listed(sorted(stuck))}. Their disks may hang. Check them, "
+        f"were elected later, and have not applied that: {listed(stuck)}. Their disks may hang. Check them, "
         f"and keep the data of broker {broker_id}, which may have the only complete replicas."
     )
     returns = Replacement(broker_id, (), dict.fromkeys(changes, broker_id), topics)
     records = Records(in_runs([*changes.values()]))
-    return ControllerResult(records, None, atomic=False, warning=warning, replacement=returns)
+    return ControllerResult(
+        records, None, atomic=False, next_step=next_step, warning=warning, replacement=returns
+    )
 
 
 def _find(topics: TopicsImage, key: PartitionKey) -> tuple[TopicImage, PartitionRegistration] | None:

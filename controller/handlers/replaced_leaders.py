@@ -71,6 +71,8 @@ class UnconfirmedElection:
     offset: int
     """The offset of the last record."""
     until_ms: int
+    is_late: bool
+    """Whether the replaced broker has asked to shut down too long ago to be kept waiting for the decision."""
     extended_ms: int = 0
     """The pauses of this process that `until_ms` includes."""
 

@@ -239,3 +239,127 @@ def test_the_topic_may_be_deleted_meanwhile():
     cluster.run(10, round_ms=1_000)
 
     assert (cluster.node.controller.counters.faults, cluster.node.controller.is_settled) == (0, True)
+
+
+def test_an_election_is_checked_although_the_shutdown_of_the_replaced_broker_is_long_delayed():
+    cluster = taken_over(delay="60000")
+    cluster.create("u", (4, 1, 3))
+    cluster.set_isr("u", (4, 1))
+    cluster.stop(1)
+    cluster.run(30, round_ms=1_000)
+    crash(cluster)
+    assert cluster.state() == SECOND
+
+    cluster.run(45, round_ms=1_000)
+
+    assert cluster.state() == OFFLINE
+
+
+@pytest.mark.parametrize("together", [crash, prefer_3])
+def test_a_turn_undoes_one_slice(together):
+    cluster = taken_over(*[(1, 2, 3)] * 4)
+    for index in range(1, 4) if together is prefer_3 else ():
+        cluster.send(reassignment("t", (3, 2, 1), index))
+    cluster.node.use_slices_of(2)
+    together(cluster)
+    cluster.run(1, round_ms=5_000)
+    cluster.run(1, round_ms=3_999)
+    cluster.node.now_ms += 1
+
+    cluster.node.turn()
+    cluster.node.commit()
+    assert [cluster.state(index) for index in range(4)].count(UNDONE) == 2
+
+    cluster.node.pass_time(0)
+    assert [cluster.state(index) for index in range(4)] == [UNDONE] * 4
+
+
+def test_a_replaced_broker_that_has_left_the_isr_is_not_elected():
+    cluster = taken_over((1, 2, 3, 4))
+    crash(cluster)
+    cluster.set_isr("t", (3, 4))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == (3, (3, 4))
+
+
+def test_the_election_of_a_leader_that_has_been_succeeded_is_not_undone():
+    cluster = taken_over((1, 2, 3, 4))
+    crash(cluster)
+    cluster.send(reassignment("t", (4, 3, 1)))
+    cluster.send(topics.ElectLeadersRequest())
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == (4, (1, 3, 4))
+
+
+def test_another_broker_does_not_wait_for_the_election():
+    cluster = taken_over()
+    crash(cluster)
+
+    cluster.stop(4)
+
+    assert not cluster.node.controller.committed_image.cluster.is_active(4)
+
+
+def test_a_mark_does_not_move_the_leadership_to_the_stuck_broker_again():
+    cluster = taken_over()
+    cluster.create("u", (2, 1, 3))
+    crash(cluster)
+    cluster.run(10, round_ms=1_000)
+
+    cluster.configure(Kind.LEADS_LAST.key("1"), "true")
+    cluster.run()
+
+    assert cluster.state(0, "u") == (1, (1, 3))
+
+
+@pytest.mark.parametrize("leaving", [1, 3])
+def test_nothing_waits_once_either_broker_has_left(leaving):
+    cluster = taken_over()
+    crash(cluster)
+
+    unregister(cluster, leaving)
+    cluster.run(1)
+
+    assert cluster.node.controller.is_settled
+
+
+@pytest.mark.parametrize(("leaving", "state"), [(1, (3, (3, 4))), (3, (4, (1, 4)))])
+def test_nothing_is_undone_while_either_broker_leaves_in_slices(leaving, state):
+    cluster = taken_over(*[(1, 2, 3, 4)] * 6)
+    crash(cluster)
+    cluster.run(1, round_ms=5_000)
+    cluster.run(1, round_ms=3_999)
+    cluster.node.use_slices_of(1)
+    cluster.node.submit(brokers.UnregisterBrokerRequest(broker_id=leaving))
+    cluster.node.turn()
+    cluster.node.now_ms += 1
+
+    cluster.node.pass_time(0)
+
+    assert {cluster.state(index) for index in range(6)} == {state}
+
+
+def test_the_undo_continues_after_a_slice_without_changes():
+    cluster = taken_over((1, 2, 3, 4), (1, 2, 3, 4))
+    crash(cluster)
+    cluster.send(reassignment("t", (3, 4)))
+    cluster.node.use_slices_of(1)
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state(1) == UNDONE
+
+
+def test_nothing_waits_for_a_replaced_broker_that_was_passed_over_while_out_of_sync():
+    cluster = taken_over()
+    cluster.set_isr("t", (2, 3))
+    cluster.create("u", (2, 1, 3))
+    cluster.set_isr("u", (2, 3))
+
+    unregister(cluster)
+
+    assert (cluster.state(0, "u"), cluster.node.controller.is_settled) == ((3, (3,)), True)
