@@ -21,7 +21,7 @@ import time
 import attrs
 import trio
 
-from tests.e2e.broker_faults import planted
+from tests.e2e.broker_faults import planted, written
 from tests.e2e.broker_faults.drawing import ROUNDS, Schedule, draw
 from tests.e2e.broker_faults.report import report
 from tests.e2e.broker_faults.results import REPEATS, Result, judge_repeats
@@ -51,6 +51,7 @@ def _parser() -> argparse.ArgumentParser:
     add(
         "--planted", action="store_true", help="restore the replacement of 0.7.0; its own seed must then fail"
     )
+    add("--written", choices=written.SCHEDULES, help="run this schedule once, instead of drawn ones")
     add("--results", type=pathlib.Path, metavar="DIR", help="also store each run's result in this folder")
     add("--report", type=pathlib.Path, metavar="DIR", help="sum up the stored results, and run nothing")
     add("--list", action="store_true", help="print the schedules, and run nothing")
@@ -112,6 +113,9 @@ def main() -> int:
     if arguments.planted:
         setup = attrs.evolve(setup, launcher=planted.LAUNCHER)
     runner, end, bugs = _Runner(arguments), time.monotonic() + 60 * arguments.minutes, []
+    if arguments.written:
+        result = runner.run(written.SCHEDULES[arguments.written], setup)
+        return int(bool(result.problems or result.error))
     for seed in itertools.count(arguments.seed):
         if seed >= arguments.seed + arguments.count and time.monotonic() >= end:
             break

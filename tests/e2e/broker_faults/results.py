@@ -16,6 +16,8 @@ RULES: Final = {
     REPLACEMENT: "was replaced as the leader",
     "returned leadership": "has returned the leadership",
     "undone replacement": " was undone in ",
+    "forced undo": "it is about to leave an ISR",
+    "undone later election": "were elected later",
     "early fence": " early: its connections closed ",
     "delayed shutdown": " is delayed for up to ",
 }

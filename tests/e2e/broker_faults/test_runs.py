@@ -83,3 +83,16 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
     assert "undone replacement" in result.rounds[0].rules, output
     led = [f"orders-{index}" for index, replicas in enumerate(schedule.replicas) if replicas[0] == 2]
     assert not [problem for problem in result.problems for partition in led if partition in problem], output
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("name", "rule"), [("forced-undo", "forced undo"), ("hung-second-successor", "undone later election")]
+)
+def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str, rule: str) -> None:
+    """The hung brokers also lead partitions of the transaction log, which no controller can save."""
+    _, output, result = run_suite(tmp_path, "--written", name)
+
+    assert result.error is None, output
+    assert rule in result.rounds[0].rules, output
+    assert not [problem for problem in result.problems if "orders-" in problem], output
