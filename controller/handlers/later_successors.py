@@ -37,8 +37,8 @@ def elected_instead(
     """Returns, for each replaced broker, the leaders that these partitions have got instead of it."""
     leaders: dict[int, dict[int, list[PartitionKey]]] = defaultdict(lambda: defaultdict(list))
     for key in elected:
-        if (found := _find(topics, key)) is not None:
-            topic, partition = found
+        if (located := _find(topics, key)) is not None:
+            topic, partition = located
             for broker_id in replaced.displaced(topic, key[1], partition, now_ms):
                 if broker_id in partition.isr:
                     leaders[broker_id][partition.leader].append(key)

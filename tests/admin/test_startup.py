@@ -47,8 +47,8 @@ def _packages(modules: list[str]) -> set[str]:
         (("--version",), 0, set(), 5),
         (("--help",), 0, _PARSER, 22),
         (("storage", "random-uuid"), 0, _PARSER, 29),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 92),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 99),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 93),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 100),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

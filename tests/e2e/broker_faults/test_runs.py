@@ -90,7 +90,7 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
     ("name", "rule"), [("forced-undo", "forced undo"), ("hung-second-successor", "undone later election")]
 )
 def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str, rule: str) -> None:
-    """The transactions stall, so broker 1 drops nobody in their topic. It loses messages under Kafka's controllers too."""
+    """If the transactions stall early, broker 1 drops nobody in their topic, and no controller can save it."""
     _, output, result = run_suite(tmp_path, "--written", name)
 
     assert result.error is None, output
