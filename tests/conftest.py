@@ -32,6 +32,7 @@ from tests.rigs.sizes import FULL, size
 # The caller's variables would configure every node, and point commands at the caller's own cluster.
 for _name in [name for name in os.environ if name.startswith("QUORATE_")]:
     del os.environ[_name]
+os.environ.pop("PYTEST_ADDOPTS", None)  # they would change the runs of pytest that tests start
 with mock.patch.dict(os.environ, QUORATE_FROZEN_VALUES="1"):
     import quorate.metadata.values  # noqa: F401 - reads the variable once
 
