@@ -75,14 +75,16 @@ class KerberosCluster(Cluster):
     def credentials_at(self, node):
         return self._admin
 
-    async def create(self, topic, settings, bootstrap=None):
+    async def create(self, topic, settings, bootstrap=None, timeout=60):
         options = (
             "--bootstrap",
             bootstrap or self.bootstrap,
             "--command-config",
             self._client_file(settings),
         )
-        return await self.try_quorate("topics", "create", topic, "--debug", "--timeout", "60", *options)
+        return await self.try_quorate(
+            "topics", "create", topic, "--debug", "--timeout", str(timeout), *options
+        )
 
 
 @pytest.mark.parametrize("version", [pytest.param(VERSIONS[0], marks=pytest.mark.full), VERSIONS[-1]])
@@ -109,7 +111,7 @@ async def test_commands_authenticate_with_tokens_and_print_no_secret(tmp_path, v
             at_controller = await cluster.create("c", credentials, bootstrap=cluster.bootstrap_controllers)
             assert "does not support OAUTHBEARER" in at_controller.err
             issuer.fixed_response = response(503, "hush")
-            assert "status 503" in (await cluster.create("c", credentials)).err
+            assert "status 503" in (await cluster.create("c", credentials, timeout=30)).err  # it retries
 
     logs = (cluster.directory / "commands.log", cluster.voters[0].files.home / "server.log")
     printed = "".join(log.read_text() for log in logs)
