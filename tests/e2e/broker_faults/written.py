@@ -1,6 +1,8 @@
 """Schedules for the rules that a drawn one hardly ever reaches, because they need faults within seconds of each other.
 
 Broker 1 leads all partitions. It drops its followers 6 to 9 s after they have stopped fetching.
+It may leave before it has dropped them from `ledger`, whose transactions stall. So `forced-undo` can lose messages
+of that topic under Kafka's controllers too. A loss in `orders` is a bug.
 """
 
 from typing import Final
