@@ -25,7 +25,7 @@ from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest, RequestQueue
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task, Tasks
-from quorate.controller.handlers import isr, recovery
+from quorate.controller.handlers import isr, last_isr_member, recovery
 from quorate.controller.handlers.context import NEWEST_API_VERSION, PARTITIONS_PER_SLICE, Context
 from quorate.controller.handlers.cost import LONG_REQUEST_COST, cost_of
 from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
@@ -312,6 +312,11 @@ class Operations(abc.ABC, Generic[U]):
         if result.wrongly_replaced is not None:
             self.sessions.replaced_leaders.forget(result.wrongly_replaced)
         self.sessions.replaced_leaders.note(result.usual_leaders)
+        if result.restart is not None:
+            self.sessions.complete_replicas.note_restart(*result.restart)
+        last_isr_member.track_changes(
+            self.sessions, result.records, deltas, self.uncommitted.image, outcome.now_ms
+        )
         for delta in deltas:
             for broker_id, broker in delta.changed_brokers.items():
                 self.sessions.follow(broker_id, broker, outcome.now_ms)

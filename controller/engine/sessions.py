@@ -19,6 +19,7 @@ from uuid import UUID
 
 import attrs
 
+from quorate.controller.handlers.complete_replicas import CompleteReplicas
 from quorate.controller.handlers.later_successors import elected_instead
 from quorate.controller.handlers.replaced_leaders import (
     PartitionKey,
@@ -27,13 +28,12 @@ from quorate.controller.handlers.replaced_leaders import (
     UnconfirmedElection,
     UnconfirmedReplacement,
 )
-from quorate.controller.handlers.result import parts_of
+from quorate.controller.handlers.result import changes_in
 from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 from quorate.metadata.image.layout import INDEX, NEW_LEADER, TOPIC_ID
-from quorate.metadata.image.runs import Run
 from quorate.metadata.image.topics import TopicsImage
-from quorate.metadata.records import UNCHANGED, AnyDataRecord, PartitionChangeRecord
+from quorate.metadata.records import AnyDataRecord
 
 NO_METADATA_OFFSET = -1
 HEARTBEATS_OF_LIVE_PROCESS: Final = 2
@@ -106,6 +106,7 @@ class BrokerSessions:
         """The order in which registered brokers stopped being active."""
         self._departure_counter = itertools.count(1)
         self.replaced_leaders = ReplacedLeaders()
+        self.complete_replicas = CompleteReplicas()
         self.unconfirmed_replacements: tuple[UnconfirmedReplacement, ...] = ()
         """The oldest comes first."""
         self.unconfirmed_elections: tuple[UnconfirmedElection, ...] = ()
@@ -127,6 +128,7 @@ class BrokerSessions:
         self._departures.clear()
         self.unconfirmed_replacements = ()
         self.unconfirmed_elections = ()
+        self.complete_replicas = CompleteReplicas()
         self.held_shrinks.clear()
         self.asking_to_stop = frozenset()
 
@@ -157,6 +159,7 @@ class BrokerSessions:
             session.last_contact_ms = now_ms
             session.extended_ms = 0
             self._unfenced[broker_id] = session
+            self.complete_replicas.note_unfenced(broker_id)
         if broker.is_active:
             self._active.add(broker_id)
             session.handed_over = None
@@ -490,11 +493,7 @@ class BrokerSessions:
 
 
 def _elections_in(records: Iterable[AnyDataRecord]) -> Iterator[tuple[PartitionKey, int]]:
-    """Yields each partition that gets a leader, with that leader. Unpacking the runs would stall the event loop."""
-    for part in parts_of(records):
-        if isinstance(part, Run):
-            for change in part.changes:
-                if (leader := change[NEW_LEADER]) is not None:
-                    yield (change[TOPIC_ID], change[INDEX]), leader
-        elif isinstance(part, PartitionChangeRecord) and part.leader is not UNCHANGED:
-            yield (part.topic_id.bytes, part.partition_id), part.leader
+    """Yields each partition that gets a leader, with that leader."""
+    for change in changes_in(records):
+        if (leader := change[NEW_LEADER]) is not None:
+            yield (change[TOPIC_ID], change[INDEX]), leader

@@ -22,6 +22,7 @@ from quorate.controller.handlers.replaced_leaders import (
     ReplacedLeaders,
     Replacement,
     UnconfirmedElection,
+    find_partition,
 )
 from quorate.controller.handlers.result import ControllerResult, Records
 from quorate.controller.wording import listed
@@ -92,9 +93,5 @@ def _undo_slice(
 
 def _find(topics: TopicsImage, key: PartitionKey) -> tuple[TopicImage, PartitionRegistration] | None:
     """Returns a partition and its topic, or None if it is deleted or has no leader."""
-    topic_id, index = key
-    if (entry := topics.by_key.get(topic_id)) is None:
-        return None
-    topic = TopicImage(entry, topics.table)
-    partition = topic.partition(index)
-    return None if partition is None or partition.leader == NO_LEADER else (topic, partition)
+    located = find_partition(topics, key)
+    return None if located is None or located[1].leader == NO_LEADER else located

@@ -23,6 +23,16 @@ PartitionKey: TypeAlias = tuple[bytes, int]
 """A topic id and a partition index."""
 
 
+def find_partition(topics: TopicsImage, key: PartitionKey) -> tuple[TopicImage, PartitionRegistration] | None:
+    """Returns a partition and its topic, or None if it is deleted."""
+    topic_id, index = key
+    if (entry := topics.by_key.get(topic_id)) is None:
+        return None
+    topic = TopicImage(entry, topics.table)
+    partition = topic.partition(index)
+    return None if partition is None else (topic, partition)
+
+
 class Replacement(NamedTuple):
     """The leaderships that one request has cost its sender."""
 
@@ -172,6 +182,13 @@ class ReplacedLeaders:
         if move is not None and not move.is_return and move.broker_id in partition.isr:
             return [] if move.broker_id == partition.leader else [move.broker_id]
         return self.passed_over(topic, index, partition, now_ms)
+
+    def affecting(
+        self, topic: TopicImage, index: int, partition: PartitionRegistration, now_ms: int
+    ) -> list[int]:
+        """Returns the replaced brokers that Kafka might have left alone in this ISR, even if they have left it."""
+        move = self._move_within(MEMORY_MS, (topic.key, index), now_ms)
+        return self.passed_over(topic, index, partition, now_ms) if move is None else [move.broker_id]
 
     def passed_over(
         self, topic: TopicImage, index: int, partition: PartitionRegistration, now_ms: int

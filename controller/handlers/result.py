@@ -8,10 +8,12 @@ then replay the same records (KIP-631).
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
+from quorate.controller.handlers.complete_replicas import Shutdown
 from quorate.controller.handlers.replaced_leaders import Replacement, UsualLeader
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image.runs import Run
-from quorate.metadata.records import AnyDataRecord
+from quorate.metadata.image.layout import FlatChange
+from quorate.metadata.image.runs import Run, flat_change
+from quorate.metadata.records import AnyDataRecord, PartitionChangeRecord
 from quorate.metadata.values import value_class
 
 Response = TypeVar("Response", covariant=True)
@@ -68,6 +70,15 @@ def parts_of(records: Iterable[Part]) -> Iterable[Part]:
     return records.parts if type(records) is Records else records
 
 
+def changes_in(records: Iterable[Part]) -> Iterator[FlatChange]:
+    """Yields the partition changes among the records. Unpacking the runs would stall the event loop."""
+    for part in parts_of(records):
+        if isinstance(part, Run):
+            yield from part.changes
+        elif isinstance(part, PartitionChangeRecord):
+            yield flat_change(part)
+
+
 @value_class
 class ControllerResult(Generic[Response]):
     """The result of one operation.
@@ -95,6 +106,8 @@ class ControllerResult(Generic[Response]):
     """A replaced broker that no longer leads last."""
     usual_leaders: tuple[UsualLeader, ...] = ()
     """What the operation shows about the leaderships that may return to a replaced broker."""
+    restart: tuple[int, Shutdown] | None = None
+    """A broker whose new process the operation registers, and how the previous one has ended."""
 
 
 Step: TypeAlias = Callable[[Any], ControllerResult[Any]]

@@ -247,3 +247,61 @@ def cut_links(history) -> None:
         faults.settle()
         if rng.random() < 0.5:
             faults.reset(rng.sample(hosts, rng.choice([1, 2])))
+
+
+def lose_brokers_after_replacement(history) -> None:
+    """An unreachable leader is replaced, and writes resume. Then the brokers leave one by one, and all return.
+
+    Kafka would wait for the old leader. So no message may be lost while one of the last in-sync replicas has them all.
+    """
+    hosts, rng, deployment = prepare(history), history.rng, history.deployment
+    if len(hosts) < 3:
+        return
+    cluster, unreachable = deployment.cluster, rng.choice(hosts).id
+    if cluster.has_elr and rng.random() < 0.5:
+        history.switch_elr()
+    if len(cluster.topics) < 4:
+        history.create([*itertools.permutations([host.id for host in hosts[:3]])])
+    with _guarded(history, hosts) as faults:
+        faults.cuts = {(host.id, unreachable) for host in hosts}
+        faults.settle()
+        last_in_sync = {
+            (real.topic, real.index): [*real.isr]
+            for real, control in faults.pairs()
+            if control.isr == [unreachable] != real.isr and not cluster.allows_unclean(real.topic)
+        }
+        unclean, last_members = set(), {}
+        for host in rng.sample(hosts, len(hosts)):
+            deployment.produce()
+            unclean |= _leave(deployment, host)
+            for key in last_in_sync:
+                if len(isr := [*cluster.partitions[key].isr]) > 1:
+                    last_in_sync[key] = isr
+                elif isr:
+                    last_members.setdefault(key, isr[0])
+        for host in rng.sample(hosts, len(hosts)):
+            host.is_cut_off = False
+            if not host.is_running:
+                host.start()
+            deployment.come_to_rest()
+        for key, last_member in last_members.items():
+            partition = cluster.partitions[key]
+            assert partition.leader != NO_LEADER, f"all brokers are back, and nobody leads {partition}"
+            if last_member != unreachable and not unclean.issuperset(last_in_sync[key]):
+                assert partition.leader not in unclean, f"a replacement has cost the messages of {partition}"
+                is_saved = last_member in unclean and not cluster.has_elr
+                deployment.marks["an intact replica leads instead of the last member"] += is_saved
+
+
+def _leave(deployment: Deployment, host: Host) -> set[int]:
+    """Makes a broker leave its ISRs. Returns its id if its next registration will show an unclean shutdown."""
+    how = deployment.rng.choice(["stops", "is cut off", "loses power", "loses power"])
+    deployment.say(f"  broker {host.id} {how}")
+    host.wants_to_stop, host.is_cut_off = how == "stops", how == "is cut off"
+    if how == "loses power":
+        host.stop(cleanly=False)
+        deployment.laws.lose_messages(host.id)
+    deployment.come_to_rest()
+    while deployment.silent_brokers():
+        deployment.expire_sessions()
+    return {host.id} if how == "loses power" or (how == "stops" and host.failed) else set()

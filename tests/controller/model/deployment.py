@@ -304,10 +304,10 @@ class Deployment:
         yield
         self.is_turbulent = False
         self._proceed()
-        self._come_to_rest()
+        self.come_to_rest()
         while self.silent_brokers():
             self.expire_sessions()
-        self._come_to_rest()
+        self.come_to_rest()
         self.plain, self._compares = PlainController(self.cluster.copy()), True
 
     def produce(self) -> None:
@@ -317,7 +317,7 @@ class Deployment:
 
     def settle(self) -> None:
         """Brokers send requests until nothing changes any more. Then the laws hold, and both controllers agree."""
-        self._come_to_rest()
+        self.come_to_rest()
         self.laws.check_settled()
         self.laws.unclean_elections_requested = False
         real, plain = self.cluster, self.plain.cluster
@@ -329,7 +329,7 @@ class Deployment:
             )
         assert real == plain, f"the model has {plain}, not {real}"
 
-    def _come_to_rest(self) -> None:
+    def come_to_rest(self) -> None:
         for _ in range(_MAX_ROUNDS):
             before = self.quorum.offset
             for host in self.hosts.values():

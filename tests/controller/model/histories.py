@@ -63,6 +63,7 @@ def run(
         if has_sick_brokers:
             history.weights |= {sick_brokers.drop_followers: 12, sick_brokers.stop_brokers: 8}
             history.weights |= {broker_faults.hang_disks: 12, broker_faults.cut_links: 6}
+            history.weights[broker_faults.lose_brokers_after_replacement] = 8
             history.factor = 3
         history.run()
     return history.deployment.quorum.committed_log

@@ -17,6 +17,7 @@ from quorate.controller.handlers import (
     eligible_leaders,
     heartbeats,
     isr,
+    last_isr_member,
     missing_disks,
     partition_change,
     registration,
@@ -114,10 +115,10 @@ BUGS = {
 
 SICK_BROKER_BUGS = {
     "a follower is elected without the barrier": Bug(
-        alter_partition._replace_leader, "alive.issuperset(followers)", "True", 3
+        alter_partition._replace_leader, "alive.issuperset(followers)", "True", 5
     ),
     "a rebooted follower passes the barrier": Bug(
-        evidence.BrokerEvidence.has_fetched, " and self.owns_fetch_connection", "", 9
+        evidence.BrokerEvidence.has_fetched, " and self.owns_fetch_connection", "", 12
     ),
     "a replacement also writes the shrink": Bug(
         alter_partition._replace_leader, "reject(", "RequestRejected(", 2
@@ -125,7 +126,7 @@ SICK_BROKER_BUGS = {
     "a replacement removes the old leader from the ISR": Bug(
         alter_partition._replace_leader, "Target(leader=", "Target(isr=followers, leader=", 2
     ),
-    "the leadership never returns": Bug(alter_partition._return_leadership, "if is_too_small", "if False", 8),
+    "the leadership never returns": Bug(alter_partition._return_leadership, "if is_too_small", "if False", 0),
     "the leadership returns again and again": Bug(
         replaced_leaders.ReplacedLeaders.add,
         "id, is_return=True",
@@ -139,25 +140,31 @@ SICK_BROKER_BUGS = {
         replaced_leaders.ReplacedLeaders.passed_over,
         "broker.usual_leaders.get(key, None if old is None else old.leader) != partition.leader",
         "True",
-        181,
+        12,
     ),
     "a stuck successor stays the leader": Bug(
-        stuck_successors.undo_replacement, "if replacement.is_applied_by(", "if (", 4
+        stuck_successors.undo_replacement, "if replacement.is_applied_by(", "if (", 2
     ),
     "a replaced broker leaves before its successor has taken over": Bug(
-        sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 4
+        sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 9
+    ),
+    "the last ISR member leads after a power loss": Bug(
+        last_isr_member._safest, "if partition.isr[0] in intact", "if True", 21
+    ),
+    "a partition waits for a replica that has lost power too": Bug(
+        last_isr_member._safest, "> Shutdown.UNCLEAN", "> _NO_DATA and id != partition.isr[0]", 9
     ),
     "a failover elects a replaced broker": Bug(
-        context.Context.leads_last.fget, " | self.replaced_brokers", "", 9
+        context.Context.leads_last.fget, " | self.replaced_brokers", "", 0
     ),
     "replacements are not limited": Bug(
         alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 4
     ),
-    "balancing undoes a replacement": Bug(elections._balance, "not in avoided", "not in ()", 9),
+    "balancing undoes a replacement": Bug(elections._balance, "not in avoided", "not in ()", 0),
     "nobody waits for a broker that has just stopped": Bug(
-        shutdown_check._may_catch_up, "context.broker(replica) is None", "not context.is_active(replica)", 2
+        shutdown_check._may_catch_up, "context.broker(replica) is None", "not context.is_active(replica)", 0
     ),
     "a broker waits although writes have already stopped": Bug(
-        shutdown_check._awaited_replicas, "len(in_sync) != min_isr", "len(in_sync) > min_isr", 4
+        shutdown_check._awaited_replicas, "len(in_sync) != min_isr", "len(in_sync) > min_isr", 10
     ),
 }

@@ -119,6 +119,8 @@ def _passed_over(before: Cluster, after: Cluster) -> dict[str, int]:
 def forget_replacements(deployment: Deployment) -> None:
     deployment.quorum.node.now_ms += _HOUR_MS
     deployment.quorum.finish()
+    # These outlast the hour, and the plain controller does not know them.
+    deployment.quorum.node.controller.sessions.complete_replicas.by_topic.clear()
     deployment.cluster.replaced.clear()
     deployment.plain.cluster.replaced.clear()
 

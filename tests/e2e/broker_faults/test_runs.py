@@ -87,7 +87,13 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    ("name", "rule"), [("forced-undo", "forced undo"), ("hung-second-successor", "undone later election")]
+    ("name", "rule"),
+    [
+        ("forced-undo", "forced undo"),
+        ("hung-second-successor", "undone later election"),
+        ("both-leave", "new last ISR member"),
+        ("last-member-loses-power", "new last ISR member"),
+    ],
 )
 def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str, rule: str) -> None:
     """If the transactions stall early, broker 1 drops nobody in their topic, and no controller can save it."""

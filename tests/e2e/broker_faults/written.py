@@ -27,4 +27,17 @@ SCHEDULES: Final = {
         Fault(Kind.SIGTERM, (1,), 20, 20),
         Fault(Kind.POWER_LOSS, (3,), 35, 5),
     ),
+    "both-leave": _schedule(
+        Fault(Kind.UNREACHABLE, (1,), 0, 40),
+        Fault(Kind.HUNG_DISK, (3,), 14, 26),
+        Fault(Kind.SIGTERM, (1,), 14, 26),
+        Fault(Kind.SIGTERM, (2,), 17, 23),
+        Fault(Kind.POWER_LOSS, (3,), 35, 5),
+    ),
+    "last-member-loses-power": _schedule(
+        Fault(Kind.UNREACHABLE, (1,), 0, 40),
+        Fault(Kind.SIGTERM, (1,), 14, 41),
+        Fault(Kind.SIGTERM, (2,), 17, 38),
+        Fault(Kind.POWER_LOSS, (3,), 38, 5),
+    ),
 }
