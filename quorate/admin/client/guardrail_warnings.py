@@ -163,6 +163,12 @@ async def _check_min_isr(
     own = {name: setting.value for name, setting in settings.items() if setting.source == ConfigSource.TOPIC}
     minimums = {name: own.get(name, seen) for name in settings}
     _check_replacements(guardrails, cluster, minimums, findings)
+    inheriting = [name for name in settings if name not in own and guardrails.leader_replacement(name)]
+    if inheriting and seen > 1 and cluster_wide is None:
+        findings.warnings.append(
+            f"{MIN_ISR} of {first_names(inheriting)} is set for neither the topic nor the cluster, so after a "
+            f"replacement, the last in-sync replica leads even if it has lost data. Run {command}"
+        )
     if guardrails.shutdown_delay_ms and cluster.has_all_topics and len(minimums) == len(topics):
         spare = [name for name in topics if minimums[name] < cluster.factors[name]]
         key = Kind.SHUTDOWN_DELAY_MS.key()
