@@ -134,7 +134,7 @@ SICK_BROKER_BUGS = {
         4,
     ),
     "a broker that was passed over is dropped": Bug(
-        replaced_leaders.ReplacedLeaders.passed_over, "return passed_over", "return []", 528
+        replaced_leaders.ReplacedLeaders.passed_over, "return passed_over", "return []", 2348
     ),
     "a replaced broker gets leaderships that it would not have had": Bug(
         replaced_leaders.ReplacedLeaders.passed_over,
