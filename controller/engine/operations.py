@@ -25,7 +25,7 @@ from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest, RequestQueue
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task, Tasks
-from quorate.controller.handlers import isr, last_isr_member, recovery
+from quorate.controller.handlers import isr, isr_shrinks, recovery
 from quorate.controller.handlers.context import NEWEST_API_VERSION, PARTITIONS_PER_SLICE, Context
 from quorate.controller.handlers.cost import LONG_REQUEST_COST, cost_of
 from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
@@ -313,10 +313,7 @@ class Operations(abc.ABC, Generic[U]):
             self.sessions.replaced_leaders.forget(result.wrongly_replaced)
         self.sessions.replaced_leaders.note(result.usual_leaders)
         if result.restart is not None:
-            self.sessions.complete_replicas.note_restart(*result.restart)
-        last_isr_member.track_changes(
-            self.sessions, result.records, deltas, self.uncommitted.image, outcome.now_ms
-        )
+            self.sessions.complete_replicas.note_exit(*result.restart)
         for delta in deltas:
             for broker_id, broker in delta.changed_brokers.items():
                 self.sessions.follow(broker_id, broker, outcome.now_ms)
@@ -331,10 +328,27 @@ class Operations(abc.ABC, Generic[U]):
         self.sessions.note_later_elections(
             result.records, self.uncommitted.image.topics, self.uncommitted.next_offset - 1, outcome.now_ms
         )
+        self._follow_shrinks(result, deltas, outcome)
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
         if result.unclean_broker is not None:
             self.tasks.add_unclean_broker(result.unclean_broker)
+
+    def _follow_shrinks(
+        self, result: ControllerResult[Any], deltas: Sequence[MetadataDelta], outcome: Outcome
+    ) -> None:
+        sessions, now_ms = self.sessions, outcome.now_ms
+        is_relevant = sessions.complete_replicas.by_topic or sessions.replaced_leaders.is_any_displaced(
+            now_ms
+        )
+        if not deltas or not is_relevant:
+            return
+        effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result.records, deltas)
+        sessions.await_leaders(effects.unverified_leaders, self.uncommitted.next_offset - 1, now_ms)
+        if effects.warning is not None:
+            outcome.warnings.append(effects.warning)
+        if effects.may_end_waits:
+            self.tasks.elections_resumed(now_ms)
 
     def _follow_recovery(self, before: MetadataImage, now_ms: int) -> None:
         image = self.uncommitted.image

@@ -401,7 +401,7 @@ class Tasks:
         self._former_isrs.is_outdated = True
 
     def elections_resumed(self, now_ms: int) -> None:
-        """Elects leaders at once, because a recovery has stopped waiting for brokers."""
+        """Elects leaders at once, because partitions may have stopped waiting for brokers."""
         self._leaderless.restart(now_ms)
 
     def next_deadline_ms(self, now_ms: int) -> int:

@@ -1,10 +1,9 @@
 """Remembers the replicas that have all committed messages although only one of them is in the ISR.
 
-It serves `last_isr_member`, and is not in the log.
+`isr_shrinks` writes this state, and `last_isr_member` reads it. It is not in the log.
 """
 
-import enum
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple
 from uuid import UUID
 
@@ -13,73 +12,73 @@ import attrs
 from quorate.controller.handlers.replaced_leaders import PartitionKey
 
 
-class Shutdown(enum.IntEnum):
-    """How a broker's process has ended, as the registration of the next one shows. A higher value is safer."""
+class Exit(NamedTuple):
+    """How a broker's process has ended, as the registration of the next one shows."""
 
-    UNCLEAN = enum.auto()
-    UNKNOWN = enum.auto()
-    """The process is still running, or the next one has not registered yet."""
-    CLEAN = enum.auto()
+    is_clean: bool
+    loaded_offset: int
+    """The highest metadata offset that it has reported."""
 
 
 @attrs.define
 class Process:
     """One process of a broker. All partitions in whose ISR it was share this object."""
 
-    shutdown: Shutdown = Shutdown.UNKNOWN
+    exit: Exit | None = None
 
 
-class Replica(NamedTuple):
-    """A replica when its ISR shrank to one member. Nothing is committed later, so only that process counts."""
+class Member(NamedTuple):
+    """An ISR member at the time of the shrink. Nothing is committed later, so only that process counts."""
 
     process: Process
-    directory: UUID | None
+    log_dirs: tuple[UUID, ...]
 
 
-Replicas = Mapping[int, Replica]
-"""The complete replicas of a partition by broker id. The first is the member to which the ISR has shrunk."""
+class Shrink(NamedTuple):
+    """An ISR that has shrunk to one member."""
+
+    last_member: int
+    members: Mapping[int, Member]
+    """The members before, including the last one."""
+    offset: int
+    """The offset of the operation's first record."""
+    has_own_min_isr: bool
+    """Whether the topic overrides min.insync.replicas."""
 
 
 class CompleteReplicas:
-    """The complete replicas by partition, and the processes that hold them."""
+    """The last shrink of each partition, and the processes that were in those ISRs."""
 
     def __init__(self) -> None:
-        self.by_topic: dict[bytes, dict[int, Replicas]] = {}
+        self.by_topic: dict[bytes, dict[int, Shrink]] = {}
         self._processes: dict[int, Process] = {}
 
-    def get(self, key: PartitionKey) -> Replicas | None:
+    def get(self, key: PartitionKey) -> Shrink | None:
         topic_id, index = key
         partitions = self.by_topic.get(topic_id)
         return None if partitions is None else partitions.get(index)
 
-    def set(self, key: PartitionKey, replicas: Replicas) -> None:
-        """Stores the complete replicas of a partition, or forgets it if there is no choice."""
+    def add(self, key: PartitionKey, shrink: Shrink) -> None:
         topic_id, index = key
-        partitions = self.by_topic.setdefault(topic_id, {})
-        if len(replicas) > 1:
-            partitions[index] = replicas
-        else:
-            partitions.pop(index, None)
-        if not partitions:
-            del self.by_topic[topic_id]
+        self.by_topic.setdefault(topic_id, {})[index] = shrink
 
-    def partitions(self) -> Iterator[PartitionKey]:
-        """Yields the remembered partitions. They may change during the iteration."""
-        for topic_id in list(self.by_topic):
-            for index in list(self.by_topic.get(topic_id, ())):
-                yield topic_id, index
+    def remove(self, key: PartitionKey) -> None:
+        topic_id, index = key
+        del self.by_topic[topic_id][index]
+        if not self.by_topic[topic_id]:
+            del self.by_topic[topic_id]
 
     def process_of(self, broker_id: int) -> Process:
         """Returns the broker's last process that was unfenced. ISRs may list it after the next one has registered."""
         return self._processes.setdefault(broker_id, Process())
 
-    def note_restart(self, broker_id: int, shutdown: Shutdown) -> None:
+    def note_exit(self, broker_id: int, exit: Exit) -> None:
         """Records the registration of a new process."""
         process = self.process_of(broker_id)
-        if process.shutdown is Shutdown.UNKNOWN:
-            process.shutdown = shutdown
+        if process.exit is None:
+            process.exit = exit
 
     def note_unfenced(self, broker_id: int) -> None:
         process = self._processes.get(broker_id)
-        if process is not None and process.shutdown is not Shutdown.UNKNOWN:
+        if process is not None and process.exit is not None:
             del self._processes[broker_id]

@@ -28,6 +28,7 @@ the partition that it was made from, and a lookup tries both keys.
 
 Some decisions are never kept. A change of the assignment names directories, and brokers that have no position. And a
 partition that lists a broker twice, or names one that holds no replica, is not fully described by positions and roles.
+Nor is one whose last ISR member may have to wait for another replica (`last_isr_member`).
 
 A `Decisions` object lives for one operation, on one image, so no template can be outdated.
 """
@@ -39,7 +40,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import absence, former_isr
+from quorate.controller.handlers import absence, former_isr, last_isr_member
 from quorate.controller.handlers.context import MIN_ISR, UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.partition_change import (
     NEVER,
@@ -288,6 +289,7 @@ class Decisions:
         self._version = self._context.version_of(PartitionChangeRecord)
         self._role_numbers = _RoleNumbers(electorate, stopped_uncleanly)
         self._topics = self._context.image.topics
+        self._shrinks = self._context.sessions.complete_replicas.by_topic
         self._pages = self._topics.table.pages
         self._overrides_of = partial(self._context.image.configs.of, int(ResourceType.TOPIC))
         self._modes: dict[tuple[Election, int | None], _Mode] = {}
@@ -319,6 +321,8 @@ class Decisions:
             return self._decide_uncached(page, slot, isr)  # positions and roles do not describe it fully
 
         topic_id = page.topic_ids[slot]
+        if self._shrinks and page.indexes[slot] in self._shrinks.get(topic_id, ()):
+            return self._decide_uncached(page, slot, isr)
         mode = self._mode_by_topic.get(topic_id)
         if mode is None:
             mode = self._mode(topic_id)
@@ -356,12 +360,17 @@ class Decisions:
             return None if record is None else flat_change(record)
         mode = self._mode_of_partition(topic_id, index, partition)
         placed = with_directories(partition, target)
+        may_lead: Callable[[int], bool] = partial(self._electorate.admits, partition=placed)
+        if self._shrinks and mode.election is not Election.UNCLEAN:
+            target, may_lead = last_isr_member.restrict(
+                self._context, (topic_id, index), placed, target, may_lead
+            )
         record = change_partition(
             partition,
             topic_id=uuid_from_bytes(topic_id),
             partition_id=index,
             version=self._version,
-            may_lead=partial(self._electorate.admits, partition=placed),
+            may_lead=may_lead,
             election=mode.election,
             target=target,
             min_isr=mode.min_isr,

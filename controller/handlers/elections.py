@@ -9,7 +9,7 @@ partitions of a slice are checked again on the latest image.
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from quorate.controller.handlers import absence
+from quorate.controller.handlers import absence, last_isr_member
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility, Rule
 from quorate.controller.handlers.partition_change import (
@@ -169,6 +169,10 @@ class _RequestedElections(Decisions):
             return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
         if absence.is_suspended(self._context.image, partition):
             return ErrorCode.eligible_leaders_not_available, absence.suspension_reason(partition)
+        if self._election is Election.PREFERRED and (
+            reason := last_isr_member.wait_warning(self._context, [topic.row(index)])
+        ):
+            return ErrorCode.preferred_leader_not_available, reason
         if self._election is Election.PREFERRED:
             return ErrorCode.preferred_leader_not_available, (
                 f"The preferred leader, broker {preferred}, is fenced, shutting down or not in the ISR "
@@ -285,4 +289,5 @@ def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[No
     Clean elections are needed here if a controller failed between unfencing a broker and the elections after it.
     """
     decisions = Decisions(LeaderEligibility(context), _if_leaderless)
-    return ControllerResult(decisions.for_all(candidates), None, atomic=False)
+    warning = last_isr_member.wait_warning(context, candidates)
+    return ControllerResult(decisions.for_all(candidates), None, atomic=False, warning=warning)

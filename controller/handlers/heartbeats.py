@@ -10,13 +10,12 @@ stays fenced until its failed directories have left its registration.
 """
 
 from collections.abc import Callable
-from functools import partial
 from typing import assert_never
 from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import former_isr, isr, last_isr_member, recovery
+from quorate.controller.handlers import former_isr, isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
@@ -173,16 +172,6 @@ def broker_heartbeat(
     assessment = assess(context, request)
     if not assessment.writes:
         return ControllerResult((), assessment.response)
-    if assessment.broker.fenced and assessment.next is RegistrationState.ACTIVE:
-        return last_isr_member.before_unfencing(
-            context, request.broker_id, partial(_write, request, assessment)
-        )
-    return _write(request, assessment, context)
-
-
-def _write(
-    request: BrokerHeartbeatRequest, assessment: Assessment, context: Context
-) -> ControllerResult[BrokerHeartbeatResponse]:
     match assessment.next:
         case RegistrationState.FENCED | RegistrationState.STOPPED:
             change = isr.fence(context, assessment.broker)

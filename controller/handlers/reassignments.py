@@ -23,7 +23,7 @@ from typing import Final
 
 import attrs
 
-from quorate.controller.handlers import absence, former_isr, guardrails
+from quorate.controller.handlers import absence, former_isr, guardrails, last_isr_member
 from quorate.controller.handlers.assignments import check_manual_assignment
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import LeaderEligibility
@@ -275,12 +275,19 @@ def _change(
     partition: PartitionRegistration,
     target: Target,
 ) -> list[PartitionChangeRecord]:
+    target, may_lead = last_isr_member.restrict(
+        context,
+        (topic.key, index),
+        partition,
+        target,
+        functools.partial(_may_lead, context, partition, target),
+    )
     record = change_partition(
         partition,
         topic_id=topic.id,
         partition_id=index,
         version=context.version_of(PartitionChangeRecord),
-        may_lead=functools.partial(_may_lead, context, partition, target),
+        may_lead=may_lead,
         target=target,
         directory_of=lambda broker_id: default_directory(context.broker(broker_id)),
         min_isr=context.effective_min_isr(topic),

@@ -25,8 +25,8 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import absence, former_isr, isr, last_isr_member, recovery
-from quorate.controller.handlers.complete_replicas import Shutdown
+from quorate.controller.handlers import absence, former_isr, isr, recovery
+from quorate.controller.handlers.complete_replicas import Exit
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
 from quorate.controller.handlers.missing_disks import Restart
@@ -150,7 +150,7 @@ def _write_registration(
         log_dirs=request.log_dirs,
         cordoned_log_dirs=existing.cordoned_log_dirs if same_process and existing is not None else None,
     )
-    shutdown = Shutdown.CLEAN if _restart(request, existing).is_clean else Shutdown.UNCLEAN
+    exit = Exit(_restart(request, existing).is_clean, context.sessions.loaded_offset(request.broker_id))
     # Not atomic: any first part of the partition changes is valid by itself, and the broker registers again.
     return ControllerResult(
         Records(removal.records, [record]),
@@ -158,7 +158,7 @@ def _write_registration(
         atomic=False,
         more_partitions_of=removal.more_partitions_of,
         warning=warning,
-        restart=None if same_process else (request.broker_id, shutdown),
+        restart=None if same_process else (request.broker_id, exit),
     )
 
 
@@ -221,16 +221,11 @@ def unregister_broker(
     holds = isr.NO_CHANGE
     if context.image.former_isrs and context.broker(request.broker_id) is not None:
         holds = isr.change_all_replicas(context, request.broker_id, former_isr.before_unregistration)
-    unregister = partial(_unregister, request)
-    return isr.conclude(
-        context,
-        holds,
-        lambda later, _: last_isr_member.before_unregistration(later, request.broker_id, unregister),
-    )
+    return isr.conclude(context, holds, lambda later, _: _unregister(later, request))
 
 
 def _unregister(
-    request: UnregisterBrokerRequest, context: Context
+    context: Context, request: UnregisterBrokerRequest
 ) -> ControllerResult[UnregisterBrokerResponse]:
     existing = context.broker(request.broker_id)
     recovery_records = recovery.stop_awaiting(context.image, request.broker_id)

@@ -100,6 +100,8 @@ class _Move(NamedTuple):
     broker_id: int
     """The broker that was replaced, or to which the leadership has returned."""
     is_return: bool
+    has_converged: bool = False
+    """Whether that broker has been alone in the ISR since, as it would be under Kafka."""
 
 
 class _ReplacedBroker(NamedTuple):
@@ -188,7 +190,14 @@ class ReplacedLeaders:
     ) -> list[int]:
         """Returns the replaced brokers that Kafka might have left alone in this ISR, even if they have left it."""
         move = self._move_within(MEMORY_MS, (topic.key, index), now_ms)
-        return self.passed_over(topic, index, partition, now_ms) if move is None else [move.broker_id]
+        if move is None or move.has_converged:
+            return self.passed_over(topic, index, partition, now_ms)
+        return [move.broker_id]
+
+    def note_alone_in_isr(self, key: PartitionKey) -> None:
+        """Records that a broker of `affecting` is the partition's only ISR member."""
+        if key in self._moves:
+            self._moves[key] = self._moves[key]._replace(has_converged=True)
 
     def passed_over(
         self, topic: TopicImage, index: int, partition: PartitionRegistration, now_ms: int

@@ -8,7 +8,7 @@ then replay the same records (KIP-631).
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
-from quorate.controller.handlers.complete_replicas import Shutdown
+from quorate.controller.handlers.complete_replicas import Exit
 from quorate.controller.handlers.replaced_leaders import Replacement, UsualLeader
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.layout import FlatChange
@@ -106,7 +106,7 @@ class ControllerResult(Generic[Response]):
     """A replaced broker that no longer leads last."""
     usual_leaders: tuple[UsualLeader, ...] = ()
     """What the operation shows about the leaderships that may return to a replaced broker."""
-    restart: tuple[int, Shutdown] | None = None
+    restart: tuple[int, Exit] | None = None
     """A broker whose new process the operation registers, and how the previous one has ended."""
 
 

@@ -62,7 +62,9 @@ def cost_warnings(new: Guardrails) -> list[str]:
             "replacing an unreachable leader truncates the acks=1 and acks=0 writes that it accepted while its "
             "followers could not fetch, for replica.lag.time.max.ms or longer. For an hour, that broker can "
             "then take leaderships back in any topic, which truncates such writes too. Writes with acks=all are "
-            "kept, but see docs/broker-failover.md for followers whose disks hang"
+            "kept, but see docs/broker-failover.md for followers whose disks hang. Unless eligible leader replicas "
+            f"are enabled, give each of these topics its own {MIN_ISR}, so that a last in-sync replica does not lead "
+            "after a power loss"
         )
     if new.shutdown_delay_ms is not None:
         warnings.append(
@@ -163,12 +165,6 @@ async def _check_min_isr(
     own = {name: setting.value for name, setting in settings.items() if setting.source == ConfigSource.TOPIC}
     minimums = {name: own.get(name, seen) for name in settings}
     _check_replacements(guardrails, cluster, minimums, findings)
-    inheriting = [name for name in settings if name not in own and guardrails.leader_replacement(name)]
-    if inheriting and seen > 1 and cluster_wide is None:
-        findings.warnings.append(
-            f"{MIN_ISR} of {first_names(inheriting)} is set for neither the topic nor the cluster, so after a "
-            f"replacement, the last in-sync replica leads even if it has lost data. Run {command}"
-        )
     if guardrails.shutdown_delay_ms and cluster.has_all_topics and len(minimums) == len(topics):
         spare = [name for name in topics if minimums[name] < cluster.factors[name]]
         key = Kind.SHUTDOWN_DELAY_MS.key()

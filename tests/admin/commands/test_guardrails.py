@@ -113,27 +113,6 @@ def test_list_shows_the_rules_that_cannot_act(ask, settled):
     ask("topics delete lax.a lax.b mixed.lax thin")
 
 
-def test_set_warns_of_a_minimum_that_only_single_nodes_have(ask, settled):
-    def await_warning(text):
-        def is_shown(result):
-            warnings = [warning for warning in result["warnings"] if "neither the topic nor" in warning]
-            return [warning.partition(" is set for")[0] for warning in warnings] == text
-
-        settled("guardrails set replace.unreachable.leader.prefix.node. --dry-run", is_shown)
-
-    ask("topics create node.inherits unguarded --replication-factor 3")
-    ask("topics create node.own --replication-factor 3 --config min.insync.replicas=2")
-    await_warning([])
-    assert ask("configs alter --broker 1 --add-config min.insync.replicas=2")[0] == 0
-    await_warning(["min.insync.replicas of node.inherits"])
-    ask("configs alter --broker-defaults --add-config min.insync.replicas=2")
-    await_warning([])
-
-    ask("configs alter --broker-defaults --delete-config min.insync.replicas")
-    ask("configs alter --broker 1 --delete-config min.insync.replicas")
-    ask("topics delete node.inherits node.own unguarded")
-
-
 @pytest.mark.parametrize(
     ("names", "state"),
     [

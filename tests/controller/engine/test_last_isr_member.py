@@ -3,12 +3,15 @@
 import attrs
 import pytest
 
+from quorate.controller.handlers.context import UNCLEAN_ELECTION
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import LOST_DIRECTORY
+from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.protocol import brokers, configs, features, topics
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.controller.engine.guarded_cluster import DELAY, MIN_ISR, Cluster, reassignment
 from tests.controller.probed_brokers import ports_of, with_ports
-from tests.controller.stepped_controller import codes, directory, registration, set_config
+from tests.controller.stepped_controller import directory, registration, set_config
 
 NEW_DISK = (directory(99),)
 
@@ -17,13 +20,15 @@ def leads(broker_id):
     return broker_id, (broker_id,)
 
 
-def waits_for(broker_id):
-    return -1, (broker_id,)
+def offline(last_member):
+    return -1, (last_member,)
 
 
-def taken_over(*replica_lists, **settings):
+def taken_over(*replica_lists, own_min_isr="2", **settings):
     cluster = Cluster(*replica_lists, **settings)
     cluster.configure(DELAY, None)
+    if own_min_isr:
+        cluster.send(set_config("t", MIN_ISR, own_min_isr))
     assert cluster.drop()[0] == 2
     cluster.run(2)
     return cluster
@@ -65,103 +70,279 @@ def unregister(cluster, broker_id):
     cluster.send(brokers.UnregisterBrokerRequest(broker_id=broker_id))
 
 
-def left_to_3(*replica_lists):
-    cluster = taken_over(*replica_lists)
+def left_to_3(*replica_lists, **options):
+    cluster = taken_over(*replica_lists, **options)
     stop(cluster, 1, 2)
     assert cluster.state() == leads(3)
     return cluster
 
 
-def set_for_broker(cluster, broker_id, value):
-    change = configs.IncrementalAlterableConfig(name=MIN_ISR, config_operation=0, value=value)
-    resource = configs.IncrementalAlterConfigsResource(
-        resource_type=4, resource_name=str(broker_id), configs=(change,)
-    )
-    assert codes(cluster.node.call(configs.IncrementalAlterConfigsRequest(resources=(resource,)))) == [
-        ErrorCode.none
-    ]
+def waiting_for_2(*replica_lists):
+    cluster = left_to_3(*replica_lists)
+    lose_power(cluster, 3)
+    assert cluster.state() == offline(3)
+    return cluster
 
 
-@pytest.mark.parametrize("stuck", [set(), {3}])
+def reconnect(cluster, broker_id):
+    cluster.connect(broker_id)
+    cluster.run(2)
+
+
+def delete_own_min_isr(cluster):
+    request = set_config("t", MIN_ISR, "")
+    change = configs.IncrementalAlterableConfig(name=MIN_ISR, config_operation=1, value=None)
+    cluster.send(attrs.evolve(request, resources=(attrs.evolve(request.resources[0], configs=(change,)),)))
+
+
+def enable_elr(cluster):
+    for name, level in ((METADATA_VERSION, 25), (ELR_VERSION, 1)):
+        update = features.FeatureUpdateKey(feature=name, max_version_level=level, upgrade_type=1)
+        cluster.send(features.UpdateFeaturesRequest(feature_updates=(update,)))
+    assert cluster.node.controller.newest_image.features.level(ELR_VERSION) == 1
+
+
+def remembered(cluster):
+    return cluster.node.controller.sessions.complete_replicas.by_topic
+
+
+# ---- who leads
+
+
 @pytest.mark.parametrize(("first", "second"), [(1, 2), (2, 1)])
-def test_the_partition_waits_for_the_broker_that_has_stopped_cleanly(first, second, stuck):
+def test_the_partition_waits_for_the_broker_that_has_stopped_cleanly(first, second):
     cluster = taken_over()
-    stop(cluster, first)
-    cluster.stuck = stuck
-    stop(cluster, second)
-    cluster.stuck = set()
+    stop(cluster, first, second)
 
     lose_power(cluster, 3)
-    assert cluster.state() == waits_for(second)
+    assert cluster.state() == offline(3)
+    assert "1 partition(s), such as t-0, stay offline" in cluster.log_lines
+    assert (
+        f"broker 3. Start the brokers that were in sync until writes stopped: {second}." in cluster.log_lines
+    )
     restart(cluster, first, is_clean=True)
-    assert cluster.state() == waits_for(second)
+    cluster.run(70, round_ms=5_000)
+    assert cluster.state() == offline(3)
     restart(cluster, second, is_clean=True)
 
     assert (cluster.state(), cluster.node.controller.counters.faults) == (leads(second), 0)
-    assert "Broker 3 is no longer the last ISR member of 1 partition(s), such as t-0" in cluster.log_lines
-    assert f"offline until then: {second}." in cluster.log_lines
+    assert f"lead instead: {second}." in cluster.log_lines
+    assert (remembered(cluster), cluster.node.controller.is_settled) == ({}, True)
 
 
-def test_a_broker_that_has_returned_earlier_leads_at_once():
+def test_a_broker_that_has_returned_earlier_leads_when_the_last_member_shows_its_crash():
     cluster = left_to_3()
     expire(cluster, 3)
     restart(cluster, 2, is_clean=True)
-    assert cluster.state() == waits_for(3)
+    assert cluster.state() == offline(3)
 
     restart(cluster, 3, is_clean=False)
 
     assert cluster.state() == leads(2)
-    assert "offline until then" not in cluster.log_lines
+    assert "stay offline" not in cluster.log_lines
 
 
-def test_the_first_successor_is_replaced_too():
+def test_the_first_successor_waits_too():
     cluster = taken_over()
     stop(cluster, 1, 3)
 
     lose_power(cluster, 2)
 
-    assert cluster.state() == waits_for(3)
+    assert cluster.state() == offline(2)
 
 
-def test_a_follower_that_the_last_member_has_dropped_takes_its_place():
+def test_only_the_partitions_that_the_replacement_has_changed_wait():
+    cluster = taken_over()
+    for name, replicas in (("passed-over", (2, 1, 3)), ("as-kafka", (2, 3, 1)), ("lax", (2, 1, 3))):
+        cluster.create(name, replicas)
+        cluster.send(set_config(name, MIN_ISR, "1" if name == "lax" else "2"))
+    stop(cluster, 2, 1)
+
+    lose_power(cluster, 3)
+
+    states = [cluster.state(0, name) for name in ("passed-over", "as-kafka", "lax")]
+    assert states == [offline(3), leads(3), leads(3)]
+
+
+def test_a_partition_that_waits_shares_no_decision_with_an_equal_one():
+    cluster = taken_over((1, 2, 3))
+    stop(cluster, 1, 2)
+    cluster.create("u", (1, 2, 3))
+    cluster.send(set_config("u", MIN_ISR, "2"))
+
+    lose_power(cluster, 3)
+
+    assert [cluster.state(), cluster.state(0, "u")] == [offline(3), leads(3)]
+
+
+def test_a_broker_that_was_only_cut_off_leads_beside_the_last_member():
     cluster = taken_over()
     stop(cluster, 1)
+    expire(cluster, 2)
+    lose_power(cluster, 3)
+
+    reconnect(cluster, 2)
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == (2, (2, 3))
+
+
+def with_dropped_followers(*replica_lists):
+    cluster = taken_over(*replica_lists)
+    stop(cluster, 1)
     assert cluster.drop() == leads(2)
+    return cluster
+
+
+@pytest.mark.parametrize(("stuck", "leader"), [(set(), 3), ({3}, 2)])
+def test_a_dropped_follower_leads_only_if_it_applies_its_election(stuck, leader):
+    cluster = with_dropped_followers()
+    cluster.stuck = stuck
+    lose_power(cluster, 2)
+    assert cluster.state() == (3, (3, 2))
+
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state() == (leader, (3, 2))
+
+
+def test_a_running_replica_is_not_elected_before_the_last_member_can_stay_in_the_isr():
+    cluster = with_dropped_followers()
+    expire(cluster, 2)
+
+    cluster.node.call(register(cluster, 2, is_clean=False))
+    cluster.run(4)
+
+    assert cluster.state() == offline(2)
+
+
+def test_a_last_member_without_its_disk_does_not_stay_in_the_isr():
+    cluster = with_dropped_followers()
+
+    lose_power(cluster, 2, log_dirs=NEW_DISK)
+
+    assert cluster.state() == leads(3)
+
+
+def test_a_broker_that_is_known_to_be_clean_is_preferred():
+    cluster = with_dropped_followers((1, 2, 3, 4))
+    stop(cluster, 4)
+    restart(cluster, 4, is_clean=True)
 
     lose_power(cluster, 2)
 
+    assert cluster.state() == leads(4)
+
+
+def test_a_marked_broker_leads_last():
+    cluster = with_dropped_followers((1, 2, 3, 4))
+    cluster.configure(Kind.LEADS_LAST.key("3"), "true")
+
+    lose_power(cluster, 2)
+
+    assert cluster.state() == (4, (4, 2))
+
+
+def test_a_mark_does_not_elect_the_last_member_before_it_could_catch_up():
+    cluster = with_dropped_followers()
+    lose_power(cluster, 2)
+
+    cluster.configure(Kind.LEADS_LAST.key("3"), "true")
+    cluster.run()
+
+    assert cluster.state() == (3, (3, 2))
+
+
+def test_the_first_intact_broker_that_returns_ends_the_wait():
+    cluster = with_dropped_followers((1, 2, 3, 4))
+    stop(cluster, 3, 4)
+    lose_power(cluster, 2)
+
+    restart(cluster, 4, is_clean=True)
+
+    assert cluster.state() == leads(4)
+
+
+def test_the_replaced_broker_stays_the_last_member_as_under_kafka():
+    cluster = taken_over()
+    stop(cluster, 2, 3)
+
+    lose_power(cluster, 1)
+
+    assert cluster.state() == leads(1)
+
+
+def test_nothing_waits_after_the_replacement_was_undone():
+    cluster = Cluster()
+    cluster.configure(DELAY, None)
+    cluster.send(set_config("t", MIN_ISR, "2"))
+    cluster.stuck = {2, 3}
+    cluster.drop()
+    cluster.run(10, round_ms=1_000)
+    assert cluster.state() == leads(1)
+    cluster.stuck = set()
+    cluster.set_isr("t", (1, 2, 3))
+    stop(cluster, 1, 2)
+
+    lose_power(cluster, 3)
+
     assert cluster.state() == leads(3)
+
+
+@pytest.mark.parametrize(("before", "after", "state"), [(61, 0, leads(3)), (55, 120, offline(3))])
+def test_the_isr_must_shrink_within_the_hour_but_the_broker_may_return_later(before, after, state):
+    cluster = taken_over((1, 2, 3))
+    cluster.set_isr("t", (2, 3))
+    cluster.send(reassignment("t", (2, 3)))
+    cluster.run(before * 12, round_ms=5_000)
+    stop(cluster, 2)
+    cluster.run(after * 12, round_ms=5_000)
+
+    lose_power(cluster, 3)
+    assert cluster.state() == state
+    unregister(cluster, 2)
+    assert (cluster.state(), remembered(cluster)) == (leads(3), {})
+
+
+# ---- who has lost data
 
 
 def test_a_last_member_that_has_stopped_cleanly_leads_and_may_crash_later():
     cluster = left_to_3()
     stop(cluster, 3)
     restart(cluster, 3, is_clean=True)
-    assert cluster.state() == leads(3)
+    assert (cluster.state(), remembered(cluster)) == (leads(3), {})
 
     lose_power(cluster, 3, life=2)
 
     assert cluster.state() == leads(3)
 
 
-def test_a_last_member_that_was_only_cut_off_leads_although_another_is_known_to_be_clean():
+def test_a_last_member_that_was_only_cut_off_leads_and_may_still_lose_data():
     cluster = left_to_3()
     restart(cluster, 2, is_clean=True)
     expire(cluster, 3)
-
-    cluster.connect(3)
-    cluster.run(2)
-
+    cluster.node.call(register(cluster, 3, is_clean=False, life=0))  # the same process
+    reconnect(cluster, 3)
     assert cluster.state() == leads(3)
 
+    lose_power(cluster, 3)
 
-def test_a_last_member_without_its_disk_is_replaced_after_a_clean_shutdown():
-    cluster = left_to_3()
+    assert cluster.state() == leads(2)
+
+
+def test_a_last_member_that_has_lost_one_of_its_disks_waits_after_a_clean_shutdown():
+    cluster = taken_over()
     stop(cluster, 3)
+    cluster.run(10, round_ms=1_000)
+    restart(cluster, 3, is_clean=True, log_dirs=(directory(3), *NEW_DISK))
+    cluster.set_isr("t", (1, 2, 3))
+    stop(cluster, 1, 2, 3)
+    cluster.run(10, round_ms=1_000)
 
-    restart(cluster, 3, is_clean=True, log_dirs=NEW_DISK)
+    restart(cluster, 3, is_clean=True, life=2)
 
-    assert cluster.state() == waits_for(2)
+    assert cluster.state() == offline(3)
 
 
 @pytest.mark.parametrize("returns_first", [True, False])
@@ -177,30 +358,53 @@ def test_the_last_member_leads_if_the_other_has_lost_data_too(loss, returns_firs
     assert cluster.state() == leads(3)
 
 
-def test_an_unclean_replica_is_preferred_to_an_empty_disk():
-    cluster = left_to_3()
-    restart(cluster, 2, is_clean=False)
+def assign(cluster, broker_id, directory_id):
+    image = cluster.node.controller.newest_image
+    partition = brokers.AssignReplicasToDirsRequestPartitionData(partition_index=0)
+    topic = brokers.AssignReplicasToDirsRequestTopicData(
+        topic_id=image.topics.by_name("t").id, partitions=(partition,)
+    )
+    assigned = brokers.AssignReplicasToDirsRequestDirectoryData(id=directory_id, topics=(topic,))
+    epoch = image.cluster.broker(broker_id).epoch
+    cluster.send(
+        brokers.AssignReplicasToDirsRequest(broker_id=broker_id, broker_epoch=epoch, directories=(assigned,))
+    )
 
-    lose_power(cluster, 3, log_dirs=NEW_DISK)
+
+def test_an_empty_replica_is_not_elected_after_its_broker_has_reported_the_new_disk():
+    cluster = left_to_3()
+    restart(cluster, 2, is_clean=True, log_dirs=NEW_DISK)
+    assign(cluster, 2, NEW_DISK[0])
+
+    lose_power(cluster, 3)
+
+    assert cluster.state() == leads(3)
+
+
+def test_nothing_waits_for_a_replica_that_its_broker_has_reported_as_lost():
+    cluster = with_dropped_followers()
+    assign(cluster, 3, LOST_DIRECTORY)
+
+    lose_power(cluster, 2)
 
     assert cluster.state() == leads(2)
 
 
-def test_the_isr_stays_if_all_disks_are_gone():
-    cluster = left_to_3()
-    restart(cluster, 2, is_clean=False, log_dirs=(directory(98),))
+def test_a_replica_that_has_left_the_isr_because_it_was_lost_is_not_remembered():
+    cluster = taken_over()
+    stop(cluster, 1)
 
-    lose_power(cluster, 3, log_dirs=NEW_DISK)
+    assign(cluster, 3, LOST_DIRECTORY)
 
-    assert (cluster.state()[1], cluster.node.controller.counters.faults) == ((3,), 0)
+    assert (cluster.state(), remembered(cluster)) == (leads(2), {})
 
 
 def test_a_replica_that_was_flushed_once_is_trusted_after_a_crash():
     cluster = left_to_3()
     restart(cluster, 2, is_clean=True)
-    lose_power(cluster, 3)
-
     lose_power(cluster, 2, life=2)
+
+    lose_power(cluster, 3)
 
     assert cluster.state() == leads(2)
 
@@ -224,91 +428,30 @@ def test_a_crash_before_the_replica_has_rejoined_the_isr_does_not_count():
 
     lose_power(cluster, 2)
 
-    assert cluster.state() == waits_for(3)
+    assert cluster.state() == offline(2)
 
 
-def test_a_broker_that_is_known_to_be_clean_is_preferred():
-    cluster = taken_over((1, 2, 3, 4))
+def test_a_quick_restart_counts_in_the_partitions_that_it_leaves_after_its_registration():
+    cluster = taken_over(*[(1, 2, 3)] * 5)
     stop(cluster, 1)
-    cluster.configure(MIN_ISR, "3")
-    assert cluster.drop() == leads(2)
-    stop(cluster, 4)
-    restart(cluster, 4, is_clean=True)
+    cluster.node.use_slices_of(1)
+    cluster.disconnect(2)
+    cluster.run(1)
+    restart(cluster, 2, is_clean=False)
 
-    lose_power(cluster, 2)
-
-    assert cluster.state() == leads(4)
-
-
-def test_a_running_broker_is_preferred():
-    cluster = taken_over((1, 2, 3, 4))
-    stop(cluster, 1)
-    assert cluster.drop() == leads(2)
-    expire(cluster, 3)
-
-    lose_power(cluster, 2)
-
-    assert cluster.state() == leads(4)
-
-
-def test_unregistering_the_awaited_broker_gives_the_partition_back():
-    cluster = left_to_3()
     lose_power(cluster, 3)
 
-    unregister(cluster, 2)
-
-    assert cluster.state() == leads(3)
+    assert [cluster.state(index) for index in range(5)] == [leads(3)] * 5
 
 
-def test_unregistering_the_last_member_gives_the_partition_to_the_other():
-    cluster = left_to_3()
+def test_all_slices_wait_and_resume():
+    cluster = left_to_3(*[(1, 2, 3)] * 5)
+    cluster.node.use_slices_of(2)
+
+    lose_power(cluster, 3)
+    assert [cluster.state(index) for index in range(5)] == [offline(3)] * 5
     restart(cluster, 2, is_clean=True)
-    expire(cluster, 3)
-
-    unregister(cluster, 3)
-
-    assert cluster.state() == leads(2)
-
-
-def test_nothing_waits_for_an_unregistered_broker():
-    cluster = left_to_3()
-    unregister(cluster, 2)
-
-    lose_power(cluster, 3)
-
-    assert cluster.state() == leads(3)
-
-
-def test_the_replaced_broker_stays_the_last_member_as_under_kafka():
-    cluster = taken_over()
-    stop(cluster, 2, 3)
-
-    lose_power(cluster, 1)
-
-    assert cluster.state() == leads(1)
-
-
-def test_only_partitions_that_the_replacement_has_changed_wait():
-    cluster = taken_over()
-    cluster.create("passed-over", (2, 1, 3))
-    cluster.create("as-kafka", (2, 3, 1))
-    stop(cluster, 2, 1)
-
-    lose_power(cluster, 3)
-
-    assert [cluster.state(0, "passed-over"), cluster.state(0, "as-kafka")] == [waits_for(1), leads(3)]
-
-
-@pytest.mark.parametrize(("before", "after", "state"), [(61, 0, leads(3)), (55, 120, waits_for(2))])
-def test_the_isr_must_shrink_within_the_hour_but_the_broker_may_return_later(before, after, state):
-    cluster = taken_over()
-    cluster.run(before * 12, round_ms=5_000)
-    stop(cluster, 1, 2)
-    cluster.run(after * 12, round_ms=5_000)
-
-    lose_power(cluster, 3)
-
-    assert cluster.state() == state
+    assert [cluster.state(index) for index in range(5)] == [leads(2)] * 5
 
 
 def test_a_replica_is_forgotten_once_writes_could_resume_without_it():
@@ -316,39 +459,6 @@ def test_a_replica_is_forgotten_once_writes_could_resume_without_it():
     restart(cluster, 1, is_clean=True)
     cluster.set_isr("t", (3, 1))
     lose_power(cluster, 1, life=2)
-
-    lose_power(cluster, 3)
-
-    assert cluster.state() == leads(3)
-
-
-lower_min_isr = pytest.mark.parametrize(
-    "lower",
-    [
-        pytest.param(lambda cluster, value: cluster.configure(MIN_ISR, value), id="cluster"),
-        pytest.param(lambda cluster, value: cluster.send(set_config("t", MIN_ISR, value)), id="topic"),
-        pytest.param(lambda cluster, value: set_for_broker(cluster, 3, value), id="broker"),
-    ],
-)
-
-
-@lower_min_isr
-@pytest.mark.parametrize(("value", "state"), [("1", leads(3)), ("3", waits_for(2))])
-def test_the_last_member_keeps_its_place_if_it_could_commit_alone_for_a_while(lower, value, state):
-    cluster = left_to_3()
-    lower(cluster, value)
-    lower(cluster, "2")
-
-    lose_power(cluster, 3)
-
-    assert cluster.state() == state
-
-
-@lower_min_isr
-def test_the_last_member_keeps_its_place_if_it_could_commit_alone_from_the_start(lower):
-    cluster = taken_over()
-    lower(cluster, "1")
-    stop(cluster, 1, 2)
 
     lose_power(cluster, 3)
 
@@ -365,71 +475,165 @@ def test_a_replica_that_was_removed_and_added_again_is_empty():
     assert cluster.state() == leads(3)
 
 
-def test_an_unclean_election_is_final():
-    cluster = left_to_3()
-    expire(cluster, 3)
+# ---- whether the last member has committed messages alone
+
+
+@pytest.mark.parametrize(("missing", "state"), [(0, leads(2)), (1, (3, (3, 2)))])
+def test_with_an_inherited_minimum_the_last_member_yields_only_if_it_has_not_applied_the_shrink(
+    missing, state
+):
+    cluster = taken_over(own_min_isr=None)
+    stop(cluster, 1)
+    cluster.stuck = {2}
+    cluster.set_isr("t", (2,))
+    offset = cluster.node.controller.committed_image.offset - missing
+    cluster.node.call(cluster.node.heartbeat(2, current_metadata_offset=offset))
+    expire(cluster, 2)
+    cluster.stuck = set()
+
     restart(cluster, 2, is_clean=False)
-    cluster.send(topics.ElectLeadersRequest(election_type=1))
 
-    lose_power(cluster, 2, life=2)
-
-    assert cluster.state() == leads(2)
+    assert cluster.state() == state
 
 
-def test_a_topic_that_allows_unclean_elections_is_left_alone():
-    cluster = left_to_3()
-    cluster.send(set_config("t", "unclean.leader.election.enable", "true"))
+def test_a_later_override_proves_nothing_about_the_past():
+    cluster = left_to_3(own_min_isr=None)
+    cluster.send(set_config("t", MIN_ISR, "2"))
 
     lose_power(cluster, 3)
 
     assert cluster.state() == leads(3)
-    assert "no longer the last ISR member" not in cluster.log_lines
 
 
-def test_eligible_leader_replicas_take_over_from_the_memory():
+@pytest.mark.parametrize(
+    ("change", "state"),
+    [
+        (lambda cluster: cluster.send(set_config("t", MIN_ISR, "1")), leads(3)),
+        (delete_own_min_isr, leads(3)),
+        (lambda cluster: cluster.send(set_config("t", MIN_ISR, "3")), offline(3)),
+        (lambda cluster: cluster.send(set_config("u", MIN_ISR, "1")), offline(3)),
+        (lambda cluster: cluster.configure(MIN_ISR, "1"), offline(3)),
+    ],
+    ids=["lowered", "deleted", "raised", "other topic", "default"],
+)
+def test_the_last_member_leads_if_it_could_commit_alone_for_a_while(change, state):
     cluster = left_to_3()
-    for name, level in ((METADATA_VERSION, 25), (ELR_VERSION, 1)):
-        update = features.FeatureUpdateKey(feature=name, max_version_level=level, upgrade_type=1)
-        cluster.send(features.UpdateFeaturesRequest(feature_updates=(update,)))
-
-    assert cluster.node.controller.sessions.complete_replicas.by_topic == {}
-
-
-def test_a_deleted_topic_is_forgotten():
-    cluster = left_to_3()
-    assert cluster.node.controller.sessions.complete_replicas.by_topic
-
-    cluster.send(topics.DeleteTopicsRequest(topics=(topics.DeleteTopicState(name="t"),), timeout_ms=30_000))
-
-    assert cluster.node.controller.sessions.complete_replicas.by_topic == {}
-
-
-def test_the_broker_is_unfenced_after_the_last_slice():
-    cluster = left_to_3(*[(1, 2, 3)] * 5)
-    expire(cluster, 3)
-    cluster.node.call(register(cluster, 3, is_clean=False))
-    cluster.node.use_slices_of(2)
-    cluster.connect(3)
-
-    cluster.heartbeat(3)
-    cluster.node.turn()
-    cluster.node.commit()
-    assert [cluster.state(index) for index in range(5)].count(waits_for(2)) in (2, 4)
-    assert cluster.node.is_fenced(3)
-
-    cluster.run(2)
-    assert [cluster.state(index) for index in range(5)] == [waits_for(2)] * 5
-    assert not cluster.node.is_fenced(3)
-
-
-def test_a_quick_restart_counts_in_the_partitions_that_it_leaves_after_its_registration():
-    cluster = taken_over(*[(1, 2, 3)] * 5)
-    stop(cluster, 1)
-    cluster.node.use_slices_of(1)
-    cluster.disconnect(2)
-    cluster.run(1)
-    restart(cluster, 2, is_clean=False)
+    cluster.create("u", (3,))
+    change(cluster)
+    cluster.send(set_config("t", MIN_ISR, "2"))
 
     lose_power(cluster, 3)
 
-    assert [cluster.state(index) for index in range(5)] == [leads(3)] * 5
+    assert cluster.state() == state
+
+
+@pytest.mark.parametrize("value", ["1", None])
+def test_an_inherited_minimum_below_two_leaves_nothing_to_remember(value):
+    cluster = left_to_3(own_min_isr=None)
+    cluster.create("u", (3,))
+    cluster.send(set_config("u", MIN_ISR, "1"))
+    assert remembered(cluster)
+    cluster.configure(MIN_ISR, value)
+    assert not remembered(cluster)
+
+    cluster = taken_over(own_min_isr=None)
+    cluster.configure(MIN_ISR, value)
+    stop(cluster, 1, 2)
+    assert not remembered(cluster)
+
+
+# ---- the ways out of a wait
+
+
+@pytest.mark.parametrize(
+    "give_up",
+    [
+        pytest.param(lambda cluster: unregister(cluster, 2), id="unregister"),
+        pytest.param(
+            lambda cluster: cluster.send(topics.ElectLeadersRequest(election_type=1)), id="unclean election"
+        ),
+        pytest.param(
+            lambda cluster: cluster.send(set_config("t", UNCLEAN_ELECTION, "true")), id="allow unclean"
+        ),
+        pytest.param(lambda cluster: cluster.send(set_config("t", MIN_ISR, "1")), id="lower the minimum"),
+        pytest.param(lambda cluster: cluster.send(reassignment("t", (3,))), id="remove the replica"),
+        pytest.param(Cluster.fail_over, id="failover"),
+        enable_elr,
+    ],
+)
+def test_the_last_member_leads_when_the_wait_is_given_up(give_up):
+    cluster = waiting_for_2()
+    restart(cluster, 1, is_clean=True)
+
+    give_up(cluster)
+    cluster.run(2)
+
+    assert (cluster.state(), remembered(cluster)) == (leads(3), {})
+    assert "lead instead" not in cluster.log_lines
+
+
+def test_a_preferred_election_names_the_awaited_broker():
+    cluster = waiting_for_2()
+    cluster.send(reassignment("t", (3, 2, 1)))
+
+    (result,) = cluster.node.call(topics.ElectLeadersRequest()).replica_election_results[0].partition_result
+
+    assert (cluster.state(), result.error_code) == (offline(3), ErrorCode.preferred_leader_not_available)
+    assert "in sync until writes stopped: 2." in result.error_message
+
+
+def test_the_last_member_is_not_removed_while_the_awaited_broker_is_down():
+    cluster = left_to_3()
+    cluster.send(reassignment("t", (2,)))
+
+    lose_power(cluster, 3)
+
+    assert 3 in cluster.node.controller.committed_image.topics.by_name("t").partition(0).replicas
+
+
+def test_unregistering_the_last_member_elects_nobody():
+    cluster = left_to_3()
+    restart(cluster, 2, is_clean=False)
+
+    unregister(cluster, 3)
+
+    assert cluster.state() == offline(3)
+
+
+def test_an_unclean_election_of_another_replica_is_not_reported_as_safe():
+    cluster = left_to_3()
+    restart(cluster, 2, is_clean=False)
+    expire(cluster, 3)
+    cluster.node.call(register(cluster, 3, is_clean=False))
+
+    cluster.send(topics.ElectLeadersRequest(election_type=1))
+
+    assert (cluster.state(), remembered(cluster)) == (leads(2), {})
+    assert "lead instead" not in cluster.log_lines
+
+
+def test_a_topic_that_allows_unclean_elections_never_waits():
+    cluster = left_to_3()
+    cluster.send(set_config("t", UNCLEAN_ELECTION, "true"))
+
+    lose_power(cluster, 3)
+
+    assert cluster.state() == leads(3)
+    assert "stay offline" not in cluster.log_lines
+
+
+def test_nothing_is_remembered_with_eligible_leader_replicas():
+    cluster = taken_over()
+    enable_elr(cluster)
+
+    stop(cluster, 1, 2)
+
+    assert (cluster.state(), remembered(cluster)) == (leads(3), {})
+
+
+def test_a_deleted_topic_is_forgotten():
+    cluster = waiting_for_2()
+
+    cluster.send(topics.DeleteTopicsRequest(topics=(topics.DeleteTopicState(name="t"),), timeout_ms=30_000))
+
+    assert (remembered(cluster), cluster.node.controller.counters.faults) == ({}, 0)

@@ -11,11 +11,18 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.records import NO_LEADER
-from tests.controller.model.cluster import ALL_TOPICS, Partition
+from tests.controller.model.cluster import ALL_TOPICS, MIN_ISR, Partition
 from tests.controller.model.deployment import Deployment, Host
 from tests.controller.model.early_fencing import connected, exchange, may_fence_early
 from tests.controller.model.plain_controller import PlainController, without
-from tests.controller.model.sick_brokers import REPLACE, alter_isrs, catch_up, forget_replacements, prepare
+from tests.controller.model.sick_brokers import (
+    REPLACE,
+    alter_isrs,
+    catch_up,
+    forget_replacements,
+    forget_shrinks,
+    prepare,
+)
 
 _LAG_PERIODS = 4
 """A replacement, a return and a shrink take three. The fourth must be quiet."""
@@ -143,6 +150,7 @@ def _guarded(history, hosts: list[Host]):
         deployment.is_turbulent = False  # the plain controller is not told of the replacements
         yield _Faults(deployment, hosts, PlainController(deployment.cluster.copy()))
         history.set_config(ALL_TOPICS, REPLACE, None)
+        forget_shrinks(deployment)
     forget_replacements(deployment)
 
 
@@ -258,10 +266,13 @@ def lose_brokers_after_replacement(history) -> None:
     if len(hosts) < 3:
         return
     cluster, unreachable = deployment.cluster, rng.choice(hosts).id
-    if cluster.has_elr and rng.random() < 0.5:
+    if cluster.has_elr and rng.random() < 0.7:
         history.switch_elr()
     if len(cluster.topics) < 4:
         history.create([*itertools.permutations([host.id for host in hosts[:3]])])
+    pinned = history.some(sorted(cluster.topics.values()), 0.9)
+    for topic in pinned:
+        history.set_config(topic, MIN_ISR, "2")
     with _guarded(history, hosts) as faults:
         faults.cuts = {(host.id, unreachable) for host in hosts}
         faults.settle()
@@ -287,7 +298,8 @@ def lose_brokers_after_replacement(history) -> None:
         for key, last_member in last_members.items():
             partition = cluster.partitions[key]
             assert partition.leader != NO_LEADER, f"all brokers are back, and nobody leads {partition}"
-            if last_member != unreachable and not unclean.issuperset(last_in_sync[key]):
+            is_protected = last_member != unreachable and (cluster.has_elr or partition.topic in pinned)
+            if is_protected and not unclean.issuperset(last_in_sync[key]):
                 assert partition.leader not in unclean, f"a replacement has cost the messages of {partition}"
                 is_saved = last_member in unclean and not cluster.has_elr
                 deployment.marks["an intact replica leads instead of the last member"] += is_saved

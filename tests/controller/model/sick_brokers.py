@@ -116,11 +116,20 @@ def _passed_over(before: Cluster, after: Cluster) -> dict[str, int]:
     return passed_over
 
 
+def forget_shrinks(deployment: Deployment) -> None:
+    """Ends the waits of `last_isr_member`. They outlast the hour, and the plain controller does not know them."""
+    controller = deployment.quorum.node.controller
+    if shrinks := controller.sessions.complete_replicas.by_topic:
+        shrinks.clear()
+        controller._leadership.tasks.elections_resumed(deployment.quorum.node.now_ms)
+        controller._leadership.idle_until_ms = 0
+        deployment.quorum.finish()
+
+
 def forget_replacements(deployment: Deployment) -> None:
+    forget_shrinks(deployment)
     deployment.quorum.node.now_ms += _HOUR_MS
     deployment.quorum.finish()
-    # These outlast the hour, and the plain controller does not know them.
-    deployment.quorum.node.controller.sessions.complete_replicas.by_topic.clear()
     deployment.cluster.replaced.clear()
     deployment.plain.cluster.replaced.clear()
 
