@@ -142,6 +142,26 @@ def test_a_broker_that_has_returned_earlier_leads_when_the_last_member_shows_its
     assert "stay offline" not in cluster.log_lines
 
 
+def test_the_log_names_only_the_waits_whose_last_member_runs():
+    cluster = left_to_3()
+    expire(cluster, 3)
+
+    cluster.node.call(register(cluster, 3, is_clean=False))
+    cluster.run(2)
+
+    assert "stay offline" not in cluster.log_lines
+
+
+def test_a_second_shrink_is_remembered_too():
+    cluster = with_dropped_followers()
+    cluster.set_isr("t", (2, 3))
+    stop(cluster, 3)
+
+    lose_power(cluster, 2)
+
+    assert cluster.state() == offline(2)
+
+
 def test_the_first_successor_waits_too():
     cluster = taken_over()
     stop(cluster, 1, 3)
@@ -310,6 +330,7 @@ def test_the_isr_must_shrink_within_the_hour_but_the_broker_may_return_later(bef
 def test_a_last_member_that_has_stopped_cleanly_leads_and_may_crash_later():
     cluster = left_to_3()
     stop(cluster, 3)
+    restart(cluster, 2, is_clean=True)
     restart(cluster, 3, is_clean=True)
     assert (cluster.state(), remembered(cluster)) == (leads(3), {})
 
@@ -331,13 +352,29 @@ def test_a_last_member_that_was_only_cut_off_leads_and_may_still_lose_data():
     assert cluster.state() == leads(2)
 
 
-def test_a_last_member_that_has_lost_one_of_its_disks_waits_after_a_clean_shutdown():
+def left_to_3_with_two_disks():
     cluster = taken_over()
     stop(cluster, 3)
     cluster.run(10, round_ms=1_000)
     restart(cluster, 3, is_clean=True, log_dirs=(directory(3), *NEW_DISK))
     cluster.set_isr("t", (1, 2, 3))
-    stop(cluster, 1, 2, 3)
+    stop(cluster, 1, 2)
+    return cluster
+
+
+def test_a_running_last_member_does_not_wait_because_another_disk_has_failed():
+    cluster = left_to_3_with_two_disks()
+    cluster.heartbeat(3, offline_log_dirs=NEW_DISK)
+    expire(cluster, 3)
+
+    reconnect(cluster, 3)
+
+    assert cluster.state() == leads(3)
+
+
+def test_a_last_member_that_has_lost_one_of_its_disks_waits_after_a_clean_shutdown():
+    cluster = left_to_3_with_two_disks()
+    stop(cluster, 3)
     cluster.run(10, round_ms=1_000)
 
     restart(cluster, 3, is_clean=True, life=2)
@@ -610,6 +647,18 @@ def test_an_unclean_election_of_another_replica_is_not_reported_as_safe():
 
     assert (cluster.state(), remembered(cluster)) == (leads(2), {})
     assert "lead instead" not in cluster.log_lines
+
+
+def test_an_unclean_election_in_another_partition_is_not_remembered():
+    cluster = taken_over()
+    cluster.create("u", (4, 3))
+    cluster.set_isr("u", (4,))
+    expire(cluster, 4)
+
+    cluster.send(topics.ElectLeadersRequest(election_type=1))
+
+    assert (cluster.state(0, "u"), remembered(cluster)) == (leads(3), {})
+    assert cluster.node.controller.counters.faults == 0
 
 
 def test_a_topic_that_allows_unclean_elections_never_waits():
