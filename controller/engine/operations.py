@@ -344,7 +344,6 @@ class Operations(abc.ABC, Generic[U]):
         if not deltas or not is_relevant:
             return
         effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result.records, deltas)
-        sessions.await_leaders(effects.unverified_leaders, self.uncommitted.next_offset - 1, now_ms)
         if effects.warning is not None:
             outcome.warnings.append(effects.warning)
         if effects.may_end_waits:

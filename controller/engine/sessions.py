@@ -13,7 +13,7 @@ connection breaks only the address shows which of them sends a registration.
 
 import itertools
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 from uuid import UUID
 
@@ -246,14 +246,8 @@ class BrokerSessions:
             return
         judged = [replacement.partitions for replacement in self.unconfirmed_replacements]
         elected = (key for key, _ in _elections_in(records) if not any(key in keys for keys in judged))
-        self.await_leaders(elected_instead(elected, topics, self.replaced_leaders, now_ms), offset, now_ms)
-
-    def await_leaders(
-        self, elections: Mapping[int, Mapping[int, Sequence[PartitionKey]]], offset: int, now_ms: int
-    ) -> None:
-        """Gives the leaders that were elected instead of each broker a session timeout to report this offset."""
         until_ms = now_ms + self._timeout_ms
-        for broker_id, leaders in elections.items():
+        for broker_id, leaders in elected_instead(elected, topics, self.replaced_leaders, now_ms).items():
             if broker_id in self._active:
                 is_late = self._decision_due_ms(broker_id, now_ms) < until_ms
                 added = UnconfirmedElection(broker_id, leaders, offset, until_ms, is_late)

@@ -16,8 +16,8 @@ class Exit(NamedTuple):
     """How a broker's process has ended, as the registration of the next one shows."""
 
     is_clean: bool
-    loaded_offset: int
-    """The highest metadata offset that it has reported."""
+    loaded_offset: int | None
+    """The highest metadata offset that it has reported, or None if an unregistration has erased that."""
 
 
 @attrs.define

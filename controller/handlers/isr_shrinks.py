@@ -4,14 +4,13 @@ A shrink is remembered until the ISR changes again or the last member's next pro
 min.insync.replicas keeps that member from committing messages alone.
 """
 
-from collections import defaultdict
 from collections.abc import Sequence
 
 import attrs
 
 from quorate.controller.handlers.complete_replicas import Member, Shrink
 from quorate.controller.handlers.context import MIN_ISR, Context
-from quorate.controller.handlers.replaced_leaders import PartitionKey, Replacement, find_partition
+from quorate.controller.handlers.replaced_leaders import PartitionKey, find_partition
 from quorate.controller.handlers.result import changes_in
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
@@ -28,10 +27,6 @@ class Effects:
     may_end_waits: bool = False
     """Whether the partitions without a leader need another look."""
     warning: str | None = None
-    unverified_leaders: dict[int, dict[int, list[PartitionKey]]] = attrs.Factory(
-        lambda: defaultdict(lambda: defaultdict(list))
-    )
-    """For each former last member, the leaders beside which it has stayed in the ISR, with their partitions."""
 
 
 def track(context: Context, records: Sequence[AnyDataRecord], deltas: Sequence[MetadataDelta]) -> Effects:
@@ -57,18 +52,13 @@ def track(context: Context, records: Sequence[AnyDataRecord], deltas: Sequence[M
         if (leader := _leader_instead(context, key, shrink, change)) is not None:
             yielded.append(key)
             leaders.add(leader)
-            if shrink.last_member in (isr or ()):
-                effects.unverified_leaders[shrink.last_member][leader].append(key)
-                # Marks and balancing must not elect the last member before it has caught up.
-                returned = Replacement(shrink.last_member, (), {key: leader}, before.topics)
-                context.sessions.replaced_leaders.add(returned, context.now_ms)
         _update(context, key, shrink, change)
     if yielded:
         topic_id, index = yielded[0]
         effects.warning = (
             f"{len(yielded)} partition(s), such as {context.image.topics.by_key[topic_id].name}-{index}, did not "
             "elect their last ISR member, because it has stopped uncleanly or lost a disk after the replacement of an "
-            f"unreachable leader. These brokers were in sync until writes stopped, and lead instead: "
+            f"unreachable leader. These brokers have shut down cleanly, and lead instead: "
             f"{listed(sorted(leaders))}. Messages that the last member acknowledged with acks=1 may be lost."
         )
     return effects
@@ -124,8 +114,11 @@ def _remember(
         if not broker.is_lightweight and (directory := after.directory(broker.id)) is not None
         if context.is_online(broker.id, directory)
     }
-    if last_member in members and len(members) > 1:
-        complete.add(key, Shrink(last_member, members, offset, _has_own_min_isr(context, topic.name)))
+    has_own_min_isr = _has_own_min_isr(context, topic.name)
+    # A leader that drops active followers learns of the shrink from the response, whatever offset it reports.
+    is_requested = all(map(context.is_active, partition.isr))
+    if last_member in members and len(members) > 1 and (has_own_min_isr or not is_requested):
+        complete.add(key, Shrink(last_member, members, offset, has_own_min_isr))
 
 
 def _leader_instead(context: Context, key: PartitionKey, shrink: Shrink, change: FlatChange) -> int | None:

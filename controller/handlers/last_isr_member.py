@@ -3,19 +3,18 @@
 Kafka would have left the replaced broker alone in the ISR, and the partition would wait for that broker. After a
 replacement, any follower can become the last member, and would be elected even after a power loss. Eligible leader
 replicas (KIP-966) prevent that. While they are disabled, the controller remembers the members that left last
-(`isr_shrinks`), and elects one of them instead, as soon as it runs.
+(`isr_shrinks`), and waits for one that has shut down cleanly.
 
-Safety rule: the log names no replica whose data is in doubt in place of the last member. The wait is only in memory, so
-forgetting it elects the last member, as a Kafka controller would. And a replica that has not shown a clean shutdown may
-have a hung disk, so the last member stays in the ISR beside it.
+Safety rule: only a replica whose registration proves a clean shutdown takes the last member's place. Any other may have
+a hung disk, or may have lost power too, while the last member was only killed. Until then the ISR stays as it is, so a
+controller that forgets the wait elects the last member, as Kafka's would.
 
 Safety rule: the last member must have committed nothing alone. A topic's own min.insync.replicas proves that. An
 inherited one does not, because a restarting broker can reject all dynamic defaults. The last member then yields only if
-it has never applied the shrink.
+it has never reported the offset of the shrink.
 """
 
 from collections.abc import Callable, Iterable
-from typing import NamedTuple
 
 from quorate.controller.handlers.complete_replicas import Shrink
 from quorate.controller.handlers.context import Context
@@ -27,26 +26,6 @@ from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records import NO_LEADER
 
 
-class _Wait(NamedTuple):
-    """A partition whose last ISR member must not lead."""
-
-    shrink: Shrink
-    intact: list[int]
-    """The replicas that still have all committed messages, as far as the controller knows."""
-
-    def election(self, context: Context, may_lead: Callable[[int], bool]) -> Target | None:
-        """Returns the election of an intact replica, or None if the partition has to wait."""
-        last_member, members = self.shrink.last_member, self.shrink.members
-        running = ranked([*filter(may_lead, self.intact)], context.leads_last)
-        flushed = [id for id in running if members[id].process.exit is not None]
-        if flushed or (running and not _has_directories(context, self.shrink, last_member)):
-            leader = (flushed or running)[0]
-            return Target(leader=leader, isr=(leader,))
-        if running and may_lead(last_member):
-            return Target(leader=running[0], isr=(running[0], last_member))
-        return None
-
-
 def restrict(
     context: Context,
     key: PartitionKey,
@@ -55,63 +34,64 @@ def restrict(
     may_lead: Callable[[int], bool],
 ) -> tuple[Target, Callable[[int], bool]]:
     """Returns the target and the possible leaders of a clean election, so that it spares the committed messages."""
-    wait = _wait_of(context, key, partition)
-    if wait is None:
-        return target, may_lead
-    if target == UNCHANGED_TARGET and (election := wait.election(context, may_lead)) is not None:
-        return election, may_lead
-    return target, lambda replica: replica != wait.shrink.last_member and may_lead(replica)
-
-
-def _wait_of(context: Context, key: PartitionKey, partition: PartitionRegistration) -> _Wait | None:
-    """Returns what a partition waits for, or None if its last ISR member may lead."""
     shrink = context.sessions.complete_replicas.get(key)
-    if shrink is None or partition.leader != NO_LEADER:
-        return None
+    if shrink is None or not (awaited := _awaited(context, shrink, partition)):
+        return target, may_lead
+    returned = [id for id in awaited if shrink.members[id].process.exit is not None and may_lead(id)]
+    if returned and target == UNCHANGED_TARGET:
+        return Target(isr=(ranked(returned, context.leads_last)[0],)), may_lead
+    return target, lambda replica: replica != shrink.last_member and may_lead(replica)
+
+
+def _awaited(context: Context, shrink: Shrink, partition: PartitionRegistration) -> list[int]:
+    """Returns the replicas that are safer than the last ISR member, or may turn out to be when they register."""
     exit = shrink.members[shrink.last_member].process.exit
-    if exit is None or _is_intact(context, shrink, shrink.last_member, partition):
-        return None
-    if not shrink.has_own_min_isr and exit.loaded_offset >= shrink.offset:
-        return None
-    intact = [id for id in partition.replicas if _is_intact(context, shrink, id, partition)]
-    return _Wait(shrink, intact) if intact else None
+    if (
+        partition.leader != NO_LEADER
+        or exit is None
+        or _is_flushed(context, shrink, shrink.last_member, partition)
+    ):
+        return []
+    if not shrink.has_own_min_isr and (exit.loaded_offset is None or exit.loaded_offset >= shrink.offset):
+        return []
+    return [id for id in partition.replicas if _is_flushed(context, shrink, id, partition)]
 
 
-def _is_intact(context: Context, shrink: Shrink, broker_id: int, partition: PartitionRegistration) -> bool:
-    member, directory = shrink.members.get(broker_id), partition.directory(broker_id)
-    if member is None or directory is None or not _has_directories(context, shrink, broker_id):
+def _is_flushed(context: Context, shrink: Shrink, broker_id: int, partition: PartitionRegistration) -> bool:
+    """Tells whether a member has shut down cleanly, or has begun to, and still has all its directories."""
+    member, broker, directory = (
+        shrink.members.get(broker_id),
+        context.broker(broker_id),
+        partition.directory(broker_id),
+    )
+    if member is None or broker is None or directory is None:
+        return False
+    # The replica may have moved between the directories.
+    if not set(member.log_dirs) <= set(broker.log_dirs) or not broker.has_online_directory(directory):
         return False
     exit = member.process.exit
-    return (exit is None or exit.is_clean) and context.is_online(broker_id, directory)
-
-
-def _has_directories(context: Context, shrink: Shrink, broker_id: int) -> bool:
-    """Tells whether the broker still has all its directories. The replica may have moved between them."""
-    broker = context.broker(broker_id)
-    return broker is not None and set(shrink.members[broker_id].log_dirs) <= set(broker.log_dirs)
+    return context.sessions.shutdown_requested_ms(broker_id) is not None if exit is None else exit.is_clean
 
 
 def wait_warning(context: Context, rows: Iterable[int]) -> str | None:
     """Explains which of these partitions are offline although their last ISR member runs."""
-    if not context.sessions.complete_replicas.by_topic:
-        return None
-    waits: dict[str, _Wait] = {}
-    for topic_id, index, partition in partitions_in(context.image, rows):
-        wait = _wait_of(context, (topic_id.bytes, index), partition)
-        if wait is None or any(map(context.is_active, wait.intact)):
+    complete = context.sessions.complete_replicas
+    names, last_members, brokers = list[str](), set[int](), set[int]()
+    for topic_id, index, partition in partitions_in(context.image, rows if complete.by_topic else ()):
+        shrink = complete.get((topic_id.bytes, index))
+        if shrink is None or not context.is_active(shrink.last_member):
             continue
-        if context.is_active(wait.shrink.last_member):
-            name = context.image.topics.by_key[topic_id.bytes].name
-            if not context.unclean_election_allowed(name):
-                waits[f"{name}-{index}"] = wait
-    if not waits:
+        name, awaited = context.image.topics.by_key[topic_id.bytes].name, _awaited(context, shrink, partition)
+        if awaited and not context.unclean_election_allowed(name):
+            names.append(f"{name}-{index}")
+            last_members.add(shrink.last_member)
+            brokers.update(awaited)
+    if not names:
         return None
-    last_members = sorted({wait.shrink.last_member for wait in waits.values()})
-    awaited = sorted({id for wait in waits.values() for id in wait.intact})
     return (
-        f"{len(waits)} partition(s), such as {next(iter(waits))}, stay offline after the replacement of an unreachable "
-        f"leader, because their last ISR member has stopped uncleanly or lost a disk: broker {listed(last_members)}. "
-        f"Start the brokers that were in sync until writes stopped: {listed(awaited)}. If they cannot return, "
-        "`quorate partitions elect-leaders --election-type unclean` elects the last member, which may lack "
-        "messages."
+        f"{len(names)} partition(s), such as {names[0]}, stay offline after the replacement of an unreachable leader, "
+        f"because their last ISR member has stopped uncleanly or lost a disk: broker {listed(sorted(last_members))}. "
+        f"Start the stopped brokers that were in sync until writes stopped: {listed(sorted(brokers))}. If they cannot "
+        "return, unregister them, or run `quorate partitions elect-leaders --election-type unclean`. Either elects the "
+        "last member, which may lack messages."
     )

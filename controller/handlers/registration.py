@@ -150,7 +150,8 @@ def _write_registration(
         log_dirs=request.log_dirs,
         cordoned_log_dirs=existing.cordoned_log_dirs if same_process and existing is not None else None,
     )
-    exit = Exit(_restart(request, existing).is_clean, context.sessions.loaded_offset(request.broker_id))
+    loaded_offset = None if existing is None else context.sessions.loaded_offset(request.broker_id)
+    exit = Exit(_restart(request, existing).is_clean, loaded_offset)
     # Not atomic: any first part of the partition changes is valid by itself, and the broker registers again.
     return ControllerResult(
         Records(removal.records, [record]),

@@ -63,8 +63,8 @@ def cost_warnings(new: Guardrails) -> list[str]:
             "followers could not fetch, for replica.lag.time.max.ms or longer. For an hour, that broker can "
             "then take leaderships back in any topic, which truncates such writes too. Writes with acks=all are "
             "kept, but see docs/broker-failover.md for followers whose disks hang. Unless eligible leader replicas "
-            f"are enabled, give each of these topics its own {MIN_ISR}, so that a last in-sync replica does not lead "
-            "after a power loss"
+            f"are enabled, give each of these topics its own {MIN_ISR}, so that a cleanly stopped replica is "
+            "preferred to one that has lost power"
         )
     if new.shutdown_delay_ms is not None:
         warnings.append(

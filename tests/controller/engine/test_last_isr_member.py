@@ -118,7 +118,8 @@ def test_the_partition_waits_for_the_broker_that_has_stopped_cleanly(first, seco
     assert cluster.state() == offline(3)
     assert "1 partition(s), such as t-0, stay offline" in cluster.log_lines
     assert (
-        f"broker 3. Start the brokers that were in sync until writes stopped: {second}." in cluster.log_lines
+        f"broker 3. Start the stopped brokers that were in sync until writes stopped: {second}."
+        in cluster.log_lines
     )
     restart(cluster, first, is_clean=True)
     cluster.run(70, round_ms=5_000)
@@ -195,16 +196,17 @@ def test_a_partition_that_waits_shares_no_decision_with_an_equal_one():
     assert [cluster.state(), cluster.state(0, "u")] == [offline(3), leads(3)]
 
 
-def test_a_broker_that_was_only_cut_off_leads_beside_the_last_member():
+@pytest.mark.parametrize("returns", [True, False])
+def test_nothing_waits_for_a_broker_whose_session_has_expired(returns):
     cluster = taken_over()
     stop(cluster, 1)
     expire(cluster, 2)
+    if returns:
+        reconnect(cluster, 2)
+
     lose_power(cluster, 3)
 
-    reconnect(cluster, 2)
-    cluster.run(10, round_ms=1_000)
-
-    assert cluster.state() == (2, (2, 3))
+    assert cluster.state() == leads(3)
 
 
 def with_dropped_followers(*replica_lists):
@@ -214,34 +216,24 @@ def with_dropped_followers(*replica_lists):
     return cluster
 
 
-@pytest.mark.parametrize(("stuck", "leader"), [(set(), 3), ({3}, 2)])
-def test_a_dropped_follower_leads_only_if_it_applies_its_election(stuck, leader):
+@pytest.mark.parametrize("changes", [{}, {"log_dirs": NEW_DISK}])
+def test_a_dropped_follower_is_not_elected_because_its_disk_may_hang(changes):
     cluster = with_dropped_followers()
-    cluster.stuck = stuck
+
+    lose_power(cluster, 2, **changes)
+
+    assert cluster.state()[1] == (2,)
+
+
+def test_a_broker_whose_shutdown_has_not_ended_is_not_elected():
+    cluster = with_dropped_followers()
+    cluster.configure(DELAY, "60000")
+    cluster.create("u", (4, 3, 1))
+    cluster.stop(3)
+
     lose_power(cluster, 2)
-    assert cluster.state() == (3, (3, 2))
 
-    cluster.run(10, round_ms=1_000)
-
-    assert cluster.state() == (leader, (3, 2))
-
-
-def test_a_running_replica_is_not_elected_before_the_last_member_can_stay_in_the_isr():
-    cluster = with_dropped_followers()
-    expire(cluster, 2)
-
-    cluster.node.call(register(cluster, 2, is_clean=False))
-    cluster.run(4)
-
-    assert cluster.state() == offline(2)
-
-
-def test_a_last_member_without_its_disk_does_not_stay_in_the_isr():
-    cluster = with_dropped_followers()
-
-    lose_power(cluster, 2, log_dirs=NEW_DISK)
-
-    assert cluster.state() == leads(3)
+    assert (cluster.node.is_fenced(3), cluster.state()) == (False, offline(2))
 
 
 def test_a_broker_that_is_known_to_be_clean_is_preferred():
@@ -257,20 +249,13 @@ def test_a_broker_that_is_known_to_be_clean_is_preferred():
 def test_a_marked_broker_leads_last():
     cluster = with_dropped_followers((1, 2, 3, 4))
     cluster.configure(Kind.LEADS_LAST.key("3"), "true")
+    for broker_id in (3, 4):
+        stop(cluster, broker_id)
+        restart(cluster, broker_id, is_clean=True)
 
     lose_power(cluster, 2)
 
-    assert cluster.state() == (4, (4, 2))
-
-
-def test_a_mark_does_not_elect_the_last_member_before_it_could_catch_up():
-    cluster = with_dropped_followers()
-    lose_power(cluster, 2)
-
-    cluster.configure(Kind.LEADS_LAST.key("3"), "true")
-    cluster.run()
-
-    assert cluster.state() == (3, (3, 2))
+    assert cluster.state() == leads(4)
 
 
 def test_the_first_intact_broker_that_returns_ends_the_wait():
@@ -421,6 +406,7 @@ def test_an_empty_replica_is_not_elected_after_its_broker_has_reported_the_new_d
 def test_nothing_waits_for_a_replica_that_its_broker_has_reported_as_lost():
     cluster = with_dropped_followers()
     assign(cluster, 3, LOST_DIRECTORY)
+    stop(cluster, 3)
 
     lose_power(cluster, 2)
 
@@ -515,22 +501,38 @@ def test_a_replica_that_was_removed_and_added_again_is_empty():
 # ---- whether the last member has committed messages alone
 
 
-@pytest.mark.parametrize(("missing", "state"), [(0, leads(2)), (1, (3, (3, 2)))])
+@pytest.mark.parametrize(("missing", "state"), [(0, leads(3)), (1, offline(3))])
 def test_with_an_inherited_minimum_the_last_member_yields_only_if_it_has_not_applied_the_shrink(
     missing, state
 ):
     cluster = taken_over(own_min_isr=None)
     stop(cluster, 1)
-    cluster.stuck = {2}
-    cluster.set_isr("t", (2,))
-    offset = cluster.node.controller.committed_image.offset - missing
-    cluster.node.call(cluster.node.heartbeat(2, current_metadata_offset=offset))
-    expire(cluster, 2)
+    cluster.stuck = {3}
+    offset = cluster.node.controller.committed_image.offset + 1 - missing
+    stop(cluster, 2)
+    cluster.node.call(cluster.node.heartbeat(3, current_metadata_offset=offset))
+    expire(cluster, 3)
     cluster.stuck = set()
 
-    restart(cluster, 2, is_clean=False)
+    restart(cluster, 3, is_clean=False)
 
     assert cluster.state() == state
+
+
+def test_with_an_inherited_minimum_a_shrink_that_the_leader_has_requested_is_not_remembered():
+    cluster = taken_over(own_min_isr=None)
+    stop(cluster, 1)
+
+    assert (cluster.drop(), remembered(cluster)) == (leads(2), {})
+
+
+def test_with_an_inherited_minimum_an_unregistered_last_member_may_have_applied_the_shrink():
+    cluster = left_to_3(own_min_isr=None)
+    unregister(cluster, 3)
+
+    restart(cluster, 3, is_clean=False)
+
+    assert cluster.state() == leads(3)
 
 
 def test_a_later_override_proves_nothing_about_the_past():

@@ -260,7 +260,7 @@ def cut_links(history) -> None:
 def lose_brokers_after_replacement(history) -> None:
     """An unreachable leader is replaced, and writes resume. Then the brokers leave one by one, and all return.
 
-    Kafka would wait for the old leader. So no message may be lost while one of the last in-sync replicas has them all.
+    Kafka would wait for the old leader. So no message may be lost if one of the last in-sync replicas stops cleanly.
     """
     hosts, rng, deployment = prepare(history), history.rng, history.deployment
     if len(hosts) < 3:
@@ -281,10 +281,10 @@ def lose_brokers_after_replacement(history) -> None:
             for real, control in faults.pairs()
             if control.isr == [unreachable] != real.isr and not cluster.allows_unclean(real.topic)
         }
-        unclean, last_members = set(), {}
+        fates, last_members = {}, {}
         for host in rng.sample(hosts, len(hosts)):
             deployment.produce()
-            unclean |= _leave(deployment, host)
+            fates[host.id] = _leave(deployment, host)
             for key in last_in_sync:
                 if len(isr := [*cluster.partitions[key].isr]) > 1:
                     last_in_sync[key] = isr
@@ -299,21 +299,24 @@ def lose_brokers_after_replacement(history) -> None:
             partition = cluster.partitions[key]
             assert partition.leader != NO_LEADER, f"all brokers are back, and nobody leads {partition}"
             is_protected = last_member != unreachable and (cluster.has_elr or partition.topic in pinned)
-            if is_protected and not unclean.issuperset(last_in_sync[key]):
-                assert partition.leader not in unclean, f"a replacement has cost the messages of {partition}"
-                is_saved = last_member in unclean and not cluster.has_elr
+            in_sync = {fates[id] for id in last_in_sync[key]}
+            if is_protected and ("stops" in in_sync or (cluster.has_elr and "is cut off" in in_sync)):
+                assert fates[partition.leader] != "crashes", (
+                    f"a replacement has cost the messages of {partition}"
+                )
+                is_saved = fates[last_member] == "crashes" and not cluster.has_elr
                 deployment.marks["an intact replica leads instead of the last member"] += is_saved
 
 
-def _leave(deployment: Deployment, host: Host) -> set[int]:
-    """Makes a broker leave its ISRs. Returns its id if its next registration will show an unclean shutdown."""
-    how = deployment.rng.choice(["stops", "is cut off", "loses power", "loses power"])
+def _leave(deployment: Deployment, host: Host) -> str:
+    """Makes a broker leave its ISRs, and returns how."""
+    how = deployment.rng.choice(["stops", "stops", "is cut off", "crashes", "crashes"])
     deployment.say(f"  broker {host.id} {how}")
     host.wants_to_stop, host.is_cut_off = how == "stops", how == "is cut off"
-    if how == "loses power":
+    if how == "crashes":
         host.stop(cleanly=False)
         deployment.laws.lose_messages(host.id)
     deployment.come_to_rest()
     while deployment.silent_brokers():
         deployment.expire_sessions()
-    return {host.id} if how == "loses power" or (how == "stops" and host.failed) else set()
+    return "crashes" if how == "stops" and host.failed else how  # a failed directory spoils a clean shutdown

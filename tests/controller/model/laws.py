@@ -156,8 +156,6 @@ class Laws:
         elif self.cluster.marked(LEADS_LAST, [one.leader]) and not self.unclean_elections_requested:
             others = [id for id in self.cluster.unmarked(one.isr) if self.cluster.may_lead(one, id)]
             others = without(others, *self.asked_to_stop, *self.cluster.replaced)
-            if one.leader not in before.isr:  # the last member has yielded, because it may have lost messages
-                others = without(others, *before.isr)
             assert not others, f"a marked broker was elected instead of {others}: {one}"
             self._marks["a marked broker leads as the last resort"] += 1
 

@@ -149,10 +149,10 @@ SICK_BROKER_BUGS = {
         sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 9
     ),
     "the last ISR member leads after a power loss": Bug(
-        last_isr_member.restrict, "replica != wait.shrink.last_member and ", "", 0
+        last_isr_member.restrict, "replica != shrink.last_member and ", "", 0
     ),
-    "a replica that has lost power too is elected instead": Bug(
-        last_isr_member._is_intact, "exit is None or exit.is_clean", "broker_id != shrink.last_member", 0
+    "the last ISR member leads after a power loss if the other broker is back": Bug(
+        last_isr_member._is_flushed, "else exit.is_clean", "else False", 0
     ),
     "a failover elects a replaced broker": Bug(
         context.Context.leads_last.fget, " | self.replaced_brokers", "", 0

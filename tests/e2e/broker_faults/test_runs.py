@@ -93,7 +93,6 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
         ("hung-second-successor", "undone later election"),
         ("both-leave", "last ISR member passed over"),
         ("last-member-loses-power", "last ISR member passed over"),
-        ("successor-is-cut-off", "last ISR member passed over"),
     ],
 )
 def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str, rule: str) -> None:

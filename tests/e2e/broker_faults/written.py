@@ -40,10 +40,4 @@ SCHEDULES: Final = {
         Fault(Kind.SIGTERM, (2,), 17, 38),
         Fault(Kind.POWER_LOSS, (3,), 38, 5),
     ),
-    "successor-is-cut-off": _schedule(
-        Fault(Kind.UNREACHABLE, (1,), 0, 40),
-        Fault(Kind.SIGTERM, (1,), 14, 41),
-        Fault(Kind.CUT_FROM_CONTROLLERS, (2,), 17, 33),
-        Fault(Kind.POWER_LOSS, (3,), 30, 5),
-    ),
 }
