@@ -61,6 +61,18 @@ async def test_the_longest_log_leads_on_a_marked_broker(cluster):
     assert await elect(cluster) == 3
 
 
+@pytest.mark.parametrize("dry_run", [True, False])
+async def test_a_running_isr_member_with_a_shorter_log_prevents_the_election(cluster, dry_run):
+    cluster.state.add_topic("b", [2, 3, 4], isr=(2,), leader=-1)
+    cluster.state.add_topic("c", [2, 3, 4], isr=(3,), leader=-1)
+
+    with pytest.raises(Refused, match="broker 2 is in the ISR, and would be elected instead of broker 3"):
+        await elect(cluster, dry_run=dry_run)
+
+    expected = -1 if dry_run else 3
+    assert [cluster.state.partition(name).leader for name in "abc"] == [expected, -1, expected]
+
+
 async def test_the_later_epoch_breaks_a_tie(cluster):
     cluster.logs[4] = (200, 1)
     assert await elect(cluster) == 4

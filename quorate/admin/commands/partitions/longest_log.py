@@ -53,8 +53,12 @@ async def elect_longest_logs(
     comparisons = await compare_logs(session, leaderless)
     warnings += election_warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)
+    for topic_partition, comparison in comparisons.items():
+        if reason := _why_isr_wins(comparison, partitions[topic_partition].isr_nodes):
+            outcomes[topic_partition] = (ErrorCode.eligible_leaders_not_available, reason)
+    electable = {key: comparison for key, comparison in comparisons.items() if key not in outcomes}
     election = LongestLogElection(
-        session=session, assignments=leaderless, comparisons=comparisons, allows_uncertain=allows_uncertain
+        session=session, assignments=leaderless, comparisons=electable, allows_uncertain=allows_uncertain
     )
     result = await (election.preview() if dry_run else election.run())
     result = ElectionResult(outcomes=outcomes | result.outcomes, leaders={**leaders, **result.leaders})
@@ -64,6 +68,17 @@ async def elect_longest_logs(
             f"check that --bootstrap and --command-config are for a listener of the brokers, and {remedy}"
         )
     show_result(session.printer, result, comparisons, warnings, remedy=remedy, dry_run=dry_run)
+
+
+def _why_isr_wins(comparison: LogComparison, isr: Collection[int]) -> str | None:
+    """Explains why the best log cannot win: even an unclean election prefers a running ISR member."""
+    best, running = (
+        comparison.best,
+        [log.broker for log in comparison.logs if log.is_online and log.broker in isr],
+    )
+    if best is None or best.broker in isr or not running:
+        return None
+    return f"broker {running[0]} is in the ISR, and would be elected instead of broker {best.broker}: stop it first"
 
 
 def show_result(
