@@ -59,11 +59,8 @@ def _awaited(context: Context, shrink: Shrink, partition: PartitionRegistration)
 
 def _is_flushed(context: Context, shrink: Shrink, broker_id: int, partition: PartitionRegistration) -> bool:
     """Tells whether a member has shut down cleanly, or has begun to, and still has all its directories."""
-    member, broker, directory = (
-        shrink.members.get(broker_id),
-        context.broker(broker_id),
-        partition.directory(broker_id),
-    )
+    member, broker = shrink.members.get(broker_id), context.broker(broker_id)
+    directory = partition.directory(broker_id)
     if member is None or broker is None or directory is None:
         return False
     # The replica may have moved between the directories.

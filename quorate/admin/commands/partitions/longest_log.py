@@ -1,7 +1,7 @@
 """`quorate partitions elect-leaders --longest-log`: elects the replica with the longest log, uncleanly."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from quorate.admin.cli.command import CommandSession
@@ -72,10 +72,8 @@ async def elect_longest_logs(
 
 def _why_isr_wins(comparison: LogComparison, isr: Collection[int]) -> str | None:
     """Explains why the best log cannot win: even an unclean election prefers a running ISR member."""
-    best, running = (
-        comparison.best,
-        [log.broker for log in comparison.logs if log.is_online and log.broker in isr],
-    )
+    best = comparison.best
+    running = [log.broker for log in comparison.logs if log.is_online and log.broker in isr]
     if best is None or best.broker in isr or not running:
         return None
     return f"broker {running[0]} is in the ISR, and would be elected instead of broker {best.broker}: stop it first"
