@@ -18,6 +18,8 @@ class Exit(NamedTuple):
     is_clean: bool
     loaded_offset: int | None
     """The highest metadata offset that it has reported, or None if an unregistration has erased that."""
+    next_epoch: int
+    """The broker epoch of the next process."""
 
 
 @attrs.define

@@ -83,8 +83,9 @@ def _forget_topics(context: Context, deltas: Sequence[MetadataDelta]) -> None:
     has_new_default = any(type_ != ResourceType.TOPIC for type_, _ in changed)
     for topic_id in list(by_topic):
         name = topics.by_key[topic_id].name
-        is_affected = has_new_default or (ResourceType.TOPIC, name) in changed
-        if is_affected and not (_has_own_min_isr(context, name) and context.min_isr(name) > 1):
+        has_own_change = (ResourceType.TOPIC, name) in changed
+        is_too_low = (has_own_change or has_new_default) and context.min_isr(name) < 2
+        if is_too_low or (has_own_change and not _has_own_min_isr(context, name)):
             del by_topic[topic_id]
 
 
@@ -108,12 +109,12 @@ def _remember(
     if not replaced or last_member in replaced or context.min_isr(topic.name) < 2:
         return
     _, after = find_partition(context.image.topics, key) or located
-    members: dict[int, Member] = {
-        broker.id: Member(complete.process_of(broker.id), broker.log_dirs)
-        for broker in filter(None, map(before.cluster.broker, partition.isr))
-        if not broker.is_lightweight and (directory := after.directory(broker.id)) is not None
-        if context.is_online(broker.id, directory)
-    }
+    members: dict[int, Member] = {}
+    for broker in filter(None, map(context.broker, partition.isr)):
+        # An unassigned replica may be in a directory that has failed.
+        is_located = broker.id == last_member or after.directory(broker.id) in broker.log_dirs
+        if is_located and not broker.is_lightweight:
+            members[broker.id] = Member(complete.process_of(broker.id), broker.log_dirs)
     has_own_min_isr = _has_own_min_isr(context, topic.name)
     # A leader that drops active followers learns of the shrink from the response, whatever offset it reports.
     is_requested = all(map(context.is_active, partition.isr))

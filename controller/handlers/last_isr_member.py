@@ -16,13 +16,16 @@ it has never reported the offset of the shrink.
 
 from collections.abc import Callable, Iterable
 
+from quorate.controller.handlers import recovery
 from quorate.controller.handlers.complete_replicas import Shrink
-from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, ranked
 from quorate.controller.handlers.replaced_leaders import PartitionKey
 from quorate.controller.handlers.scans import partitions_in
 from quorate.controller.wording import listed
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.records import NO_LEADER
 
 
@@ -46,15 +49,28 @@ def restrict(
 def _awaited(context: Context, shrink: Shrink, partition: PartitionRegistration) -> list[int]:
     """Returns the replicas that are safer than the last ISR member, or may turn out to be when they register."""
     exit = shrink.members[shrink.last_member].process.exit
-    if (
-        partition.leader != NO_LEADER
-        or exit is None
-        or _is_flushed(context, shrink, shrink.last_member, partition)
-    ):
+    if partition.leader != NO_LEADER or exit is None or exit.loaded_offset is None:
         return []
-    if not shrink.has_own_min_isr and (exit.loaded_offset is None or exit.loaded_offset >= shrink.offset):
+    if _is_flushed(context, shrink, shrink.last_member, partition):
         return []
-    return [id for id in partition.replicas if _is_flushed(context, shrink, id, partition)]
+    if not shrink.has_own_min_isr and _may_have_committed(context, shrink, exit.loaded_offset):
+        return []
+    flushed = [id for id in partition.replicas if _is_flushed(context, shrink, id, partition)]
+    return [id for id in flushed if not _has_failed_to_rejoin(context, shrink, id, exit.loaded_offset)]
+
+
+def _may_have_committed(context: Context, shrink: Shrink, loaded_offset: int) -> bool:
+    """Tells whether a last member that inherits min.insync.replicas may have committed messages alone."""
+    own_default = context.image.configs.of(ResourceType.BROKER, str(shrink.last_member)).get(MIN_ISR)
+    return loaded_offset >= shrink.offset or parse_min_isr(own_default, default=2) < 2
+
+
+def _has_failed_to_rejoin(context: Context, shrink: Shrink, broker_id: int, loaded_offset: int) -> bool:
+    """Tells whether a broker has restarted while the last member still worked. It may be the sick one then."""
+    broker = context.broker(broker_id)
+    if broker is None or shrink.members[broker_id].process.exit is None:
+        return False
+    return recovery.registration_offset(context, broker) <= loaded_offset
 
 
 def _is_flushed(context: Context, shrink: Shrink, broker_id: int, partition: PartitionRegistration) -> bool:
@@ -66,8 +82,9 @@ def _is_flushed(context: Context, shrink: Shrink, broker_id: int, partition: Par
     # The replica may have moved between the directories.
     if not set(member.log_dirs) <= set(broker.log_dirs) or not broker.has_online_directory(directory):
         return False
-    exit = member.process.exit
-    return context.sessions.shutdown_requested_ms(broker_id) is not None if exit is None else exit.is_clean
+    if (exit := member.process.exit) is None:
+        return context.sessions.shutdown_requested_ms(broker_id) is not None
+    return exit.is_clean and exit.next_epoch == broker.epoch  # a further restart may have followed any loss
 
 
 def wait_warning(context: Context, rows: Iterable[int]) -> str | None:
@@ -86,9 +103,9 @@ def wait_warning(context: Context, rows: Iterable[int]) -> str | None:
     if not names:
         return None
     return (
-        f"{len(names)} partition(s), such as {names[0]}, stay offline after the replacement of an unreachable leader, "
-        f"because their last ISR member has stopped uncleanly or lost a disk: broker {listed(sorted(last_members))}. "
-        f"Start the stopped brokers that were in sync until writes stopped: {listed(sorted(brokers))}. If they cannot "
-        "return, unregister them, or run `quorate partitions elect-leaders --election-type unclean`. Either elects the "
-        "last member, which may lack messages."
+        f"At least {len(names)} partition(s), such as {names[0]}, stay offline after the replacement of an "
+        "unreachable leader, because their last ISR member has stopped uncleanly or lost a disk: broker "
+        f"{listed(sorted(last_members))}. Start the stopped brokers that were in sync until writes stopped, with all "
+        f"their data: {listed(sorted(brokers))}. If they cannot return, unregister them, or run an unclean election "
+        "for these partitions. Either elects the last member, which may lack messages."
     )

@@ -61,10 +61,10 @@ def cost_warnings(new: Guardrails) -> list[str]:
         warnings.append(
             "replacing an unreachable leader truncates the acks=1 and acks=0 writes that it accepted while its "
             "followers could not fetch, for replica.lag.time.max.ms or longer. For an hour, that broker can "
-            "then take leaderships back in any topic, which truncates such writes too. Writes with acks=all are "
-            "kept, but see docs/broker-failover.md for followers whose disks hang. Unless eligible leader replicas "
-            f"are enabled, give each of these topics its own {MIN_ISR}, so that a cleanly stopped replica is "
-            "preferred to one that has lost power"
+            "then take leaderships back in any topic, which truncates such writes too. See docs/broker-failover.md for "
+            "the faults that can cost acks=all writes. If the last in-sync replica of such a partition crashes, the "
+            "partition can stay offline until a stopped broker returns with its data. Give these topics their own "
+            f"{MIN_ISR}, unless eligible leader replicas are enabled"
         )
     if new.shutdown_delay_ms is not None:
         warnings.append(

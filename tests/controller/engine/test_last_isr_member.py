@@ -5,7 +5,7 @@ import pytest
 
 from quorate.controller.handlers.context import UNCLEAN_ELECTION
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import LOST_DIRECTORY
+from quorate.metadata.ids import LOST_DIRECTORY, UNASSIGNED_DIRECTORY
 from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.protocol import brokers, configs, features, topics
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
@@ -118,7 +118,7 @@ def test_the_partition_waits_for_the_broker_that_has_stopped_cleanly(first, seco
     assert cluster.state() == offline(3)
     assert "1 partition(s), such as t-0, stay offline" in cluster.log_lines
     assert (
-        f"broker 3. Start the stopped brokers that were in sync until writes stopped: {second}."
+        f"broker 3. Start the stopped brokers that were in sync until writes stopped, with all their data: {second}."
         in cluster.log_lines
     )
     restart(cluster, first, is_clean=True)
@@ -238,10 +238,11 @@ def test_a_broker_whose_shutdown_has_not_ended_is_not_elected():
 
 def test_a_broker_that_is_known_to_be_clean_is_preferred():
     cluster = with_dropped_followers((1, 2, 3, 4))
-    stop(cluster, 4)
+    stop(cluster, 3, 4)
+    expire(cluster, 2)
     restart(cluster, 4, is_clean=True)
 
-    lose_power(cluster, 2)
+    restart(cluster, 2, is_clean=False)
 
     assert cluster.state() == leads(4)
 
@@ -249,11 +250,12 @@ def test_a_broker_that_is_known_to_be_clean_is_preferred():
 def test_a_marked_broker_leads_last():
     cluster = with_dropped_followers((1, 2, 3, 4))
     cluster.configure(Kind.LEADS_LAST.key("3"), "true")
+    stop(cluster, 3, 4)
+    expire(cluster, 2)
     for broker_id in (3, 4):
-        stop(cluster, broker_id)
         restart(cluster, broker_id, is_clean=True)
 
-    lose_power(cluster, 2)
+    restart(cluster, 2, is_clean=False)
 
     assert cluster.state() == leads(4)
 
@@ -326,7 +328,6 @@ def test_a_last_member_that_has_stopped_cleanly_leads_and_may_crash_later():
 
 def test_a_last_member_that_was_only_cut_off_leads_and_may_still_lose_data():
     cluster = left_to_3()
-    restart(cluster, 2, is_clean=True)
     expire(cluster, 3)
     cluster.node.call(register(cluster, 3, is_clean=False, life=0))  # the same process
     reconnect(cluster, 3)
@@ -334,7 +335,7 @@ def test_a_last_member_that_was_only_cut_off_leads_and_may_still_lose_data():
 
     lose_power(cluster, 3)
 
-    assert cluster.state() == leads(2)
+    assert cluster.state() == offline(3)
 
 
 def left_to_3_with_two_disks():
@@ -422,14 +423,36 @@ def test_a_replica_that_has_left_the_isr_because_it_was_lost_is_not_remembered()
     assert (cluster.state(), remembered(cluster)) == (leads(2), {})
 
 
-def test_a_replica_that_was_flushed_once_is_trusted_after_a_crash():
+def test_a_replica_is_not_trusted_after_a_further_restart():
     cluster = left_to_3()
+    expire(cluster, 3)
     restart(cluster, 2, is_clean=True)
     lose_power(cluster, 2, life=2)
 
-    lose_power(cluster, 3)
+    restart(cluster, 3, is_clean=False)
 
-    assert cluster.state() == leads(2)
+    assert cluster.state() == leads(3)
+
+
+@pytest.mark.parametrize(("stuck", "leader"), [(set(), 3), ({3}, 2)])
+def test_a_broker_that_has_not_rejoined_a_working_leader_is_not_trusted(stuck, leader):
+    cluster = left_to_3()
+    cluster.stuck = stuck
+    restart(cluster, 2, is_clean=True)
+    expire(cluster, 3)
+    cluster.stuck = set()
+
+    restart(cluster, 3, is_clean=False)
+
+    assert cluster.state() == leads(leader)
+
+
+def test_a_replica_in_an_unknown_directory_is_not_remembered():
+    cluster = taken_over()
+    stop(cluster, 1)
+    assign(cluster, 3, UNASSIGNED_DIRECTORY)
+
+    assert (cluster.drop(), remembered(cluster)) == (leads(2), {})
 
 
 def test_a_clean_restart_does_not_make_up_for_an_earlier_crash():
@@ -511,6 +534,24 @@ def test_with_an_inherited_minimum_the_last_member_yields_only_if_it_has_not_app
     offset = cluster.node.controller.committed_image.offset + 1 - missing
     stop(cluster, 2)
     cluster.node.call(cluster.node.heartbeat(3, current_metadata_offset=offset))
+    expire(cluster, 3)
+    cluster.stuck = set()
+
+    restart(cluster, 3, is_clean=False)
+
+    assert cluster.state() == state
+
+
+@pytest.mark.parametrize(
+    ("broker", "value", "state"), [("", "3", offline(3)), ("4", "1", offline(3)), ("3", "1", leads(3))]
+)
+def test_with_an_inherited_minimum_only_the_last_members_default_counts(broker, value, state):
+    cluster = taken_over(own_min_isr=None)
+    stop(cluster, 1)
+    cluster.stuck = {3}
+    stop(cluster, 2)
+    request = set_config(broker, MIN_ISR, value)
+    cluster.send(attrs.evolve(request, resources=(attrs.evolve(request.resources[0], resource_type=4),)))
     expire(cluster, 3)
     cluster.stuck = set()
 
@@ -618,7 +659,7 @@ def test_a_preferred_election_names_the_awaited_broker():
     (result,) = cluster.node.call(topics.ElectLeadersRequest()).replica_election_results[0].partition_result
 
     assert (cluster.state(), result.error_code) == (offline(3), ErrorCode.preferred_leader_not_available)
-    assert "in sync until writes stopped: 2." in result.error_message
+    assert "with all their data: 2." in result.error_message
 
 
 def test_the_last_member_is_not_removed_while_the_awaited_broker_is_down():

@@ -118,7 +118,7 @@ SICK_BROKER_BUGS = {
         alter_partition._replace_leader, "alive.issuperset(followers)", "True", 5
     ),
     "a rebooted follower passes the barrier": Bug(
-        evidence.BrokerEvidence.has_fetched, " and self.owns_fetch_connection", "", 12
+        evidence.BrokerEvidence.has_fetched, " and self.owns_fetch_connection", "", 15
     ),
     "a replacement also writes the shrink": Bug(
         alter_partition._replace_leader, "reject(", "RequestRejected(", 2
@@ -140,7 +140,7 @@ SICK_BROKER_BUGS = {
         replaced_leaders.ReplacedLeaders.passed_over,
         "broker.usual_leaders.get(key, None if old is None else old.leader) != partition.leader",
         "True",
-        12,
+        9,
     ),
     "a stuck successor stays the leader": Bug(
         stuck_successors.undo_replacement, "if replacement.is_applied_by(", "if (", 2
@@ -149,16 +149,16 @@ SICK_BROKER_BUGS = {
         sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 9
     ),
     "the last ISR member leads after a power loss": Bug(
-        last_isr_member.restrict, "replica != shrink.last_member and ", "", 0
+        last_isr_member.restrict, "replica != shrink.last_member and ", "", 25
     ),
     "the last ISR member leads after a power loss if the other broker is back": Bug(
-        last_isr_member._is_flushed, "else exit.is_clean", "else False", 0
+        last_isr_member._is_flushed, "return exit.is_clean and", "return False and", 25
     ),
     "a failover elects a replaced broker": Bug(
         context.Context.leads_last.fget, " | self.replaced_brokers", "", 0
     ),
     "replacements are not limited": Bug(
-        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 4
+        alter_partition._is_leader_replaceable, "(topic.key, index)", "None", 15
     ),
     "balancing undoes a replacement": Bug(elections._balance, "not in avoided", "not in ()", 0),
     "nobody waits for a broker that has just stopped": Bug(
