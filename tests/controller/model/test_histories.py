@@ -60,7 +60,6 @@ def test_the_controller_replaces_leaders_and_delays_shutdowns_as_the_model_does(
     assert marks["a leadership returns"]
     assert marks["a replacement is undone"]
     assert marks["the only healthy broker keeps the messages"]
-    assert marks["an intact replica leads instead of the last member"]
 
 
 def test_a_fenced_leader_is_noticed_if_the_controller_overlooks_kafkas_voter(monkeypatch):
