@@ -282,6 +282,7 @@ def lose_brokers_after_replacement(history) -> None:
             if control.isr == [unreachable] != real.isr and not cluster.allows_unclean(real.topic)
         }
         fates, last_members = {}, {}
+        deployment.laws.may_return = {unreachable}  # a successor may crash before it has applied its election
         for host in rng.sample(hosts, len(hosts)):
             deployment.produce()
             fates[host.id] = _leave(deployment, host)
@@ -290,6 +291,7 @@ def lose_brokers_after_replacement(history) -> None:
                     last_in_sync[key] = isr
                 elif isr:
                     last_members.setdefault(key, isr[0])
+        deployment.laws.may_return = set()
         for host in rng.sample(hosts, len(hosts)):
             host.is_cut_off = False
             if not host.is_running:

@@ -28,9 +28,11 @@ def needs(cluster: Cluster, partition: Partition, broker_id: int, stuck: list[in
     return stops_writes and has_enough_replicas and bool(may_join)
 
 
-def check_only_the_leader_changed(before: Partition, after: Partition, cause: str) -> None:
+def check_only_the_leader_changed(cluster: Cluster, before: Partition, after: Partition, cause: str) -> None:
     """Quorate moves leaderships where Kafka would wait. Every replica must keep what entitles it to lead."""
-    kept = ("replicas", "isr", "eligible", "removing", "adding", "is_recovering")
+    kept = ["replicas", "isr", "removing", "adding", "is_recovering"]
+    if cluster.has_elr:  # otherwise the first change under a leader clears the list
+        kept.append("eligible")
     assert all(getattr(before, name) == getattr(after, name) for name in kept), (
         f"{cause} has changed more than the leader: {before} became {after}"
     )
@@ -150,9 +152,10 @@ class Laws:
         assert self.cluster.may_lead(one, one.leader), f"a replica that cannot lead was elected: {one}"
         self._marks["an eligible replica is elected"] += not before.isr and one.leader in before.eligible
         if before.leader in self.dropping and before.leader in one.replicas:
-            check_only_the_leader_changed(before, one, "a replacement")
+            check_only_the_leader_changed(self.cluster, before, one, "a replacement")
         elif one.leader in self.may_return:
-            assert one.leader in before.candidates or one.is_recovering, f"an outsider was elected: {one}"
+            complete = before.candidates + before.eligible
+            assert one.leader in complete or one.is_recovering, f"an outsider was elected: {one}"
         elif self.cluster.marked(LEADS_LAST, [one.leader]) and not self.unclean_elections_requested:
             others = [id for id in self.cluster.unmarked(one.isr) if self.cluster.may_lead(one, id)]
             others = without(others, *self.asked_to_stop, *self.cluster.replaced)

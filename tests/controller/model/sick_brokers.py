@@ -278,7 +278,7 @@ def stop_brokers(history) -> None:
 
 def check_only_leaders_changed(before: Cluster, after: Cluster, cause: str) -> None:
     for key, partition in before.partitions.items():
-        check_only_the_leader_changed(partition, after.partitions[key], cause)
+        check_only_the_leader_changed(after, partition, after.partitions[key], cause)
 
 
 def _check_waiting(deployment: Deployment, host: Host, *, has_just_asked: bool) -> None:
