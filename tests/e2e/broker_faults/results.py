@@ -18,7 +18,7 @@ RULES: Final = {
     "undone replacement": " was undone in ",
     "forced undo": "it is about to leave an ISR",
     "undone later election": "were elected later",
-    "last ISR member passed over": " did not elect their last ISR member",
+    "last ISR member passed over": "elect their last ISR member",
     "early fence": " early: its connections closed ",
     "delayed shutdown": " is delayed for up to ",
 }
