@@ -31,7 +31,8 @@ def needs(cluster: Cluster, partition: Partition, broker_id: int, stuck: list[in
 def check_only_the_leader_changed(cluster: Cluster, before: Partition, after: Partition, cause: str) -> None:
     """Quorate moves leaderships where Kafka would wait. Every replica must keep what entitles it to lead."""
     kept = ["replicas", "isr", "removing", "adding", "is_recovering"]
-    if cluster.has_elr:  # otherwise the first change under a leader clears the list
+    # Once the feature is disabled, the first change under a leader clears the whole list.
+    if cluster.has_elr or after.eligible or not before.isr:
         kept.append("eligible")
     assert all(getattr(before, name) == getattr(after, name) for name in kept), (
         f"{cause} has changed more than the leader: {before} became {after}"
@@ -154,7 +155,9 @@ class Laws:
         if before.leader in self.dropping and before.leader in one.replicas:
             check_only_the_leader_changed(self.cluster, before, one, "a replacement")
         elif one.leader in self.may_return:
-            complete = before.candidates + before.eligible
+            # A replica that became eligible before the feature was disabled succeeds the last member.
+            succeeds = not self.cluster.has_elr and len(before.isr) == 1 and before.isr[0] not in one.isr
+            complete = before.candidates + (before.eligible if succeeds else [])
             assert one.leader in complete or one.is_recovering, f"an outsider was elected: {one}"
         elif self.cluster.marked(LEADS_LAST, [one.leader]) and not self.unclean_elections_requested:
             others = [id for id in self.cluster.unmarked(one.isr) if self.cluster.may_lead(one, id)]
