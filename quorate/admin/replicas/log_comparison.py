@@ -53,13 +53,16 @@ class LogComparison:
     logs: Sequence[ReplicaLog]
     former_isr: Sequence[int] | None = None
     """The brokers that must answer, if a recovery holds the partition. The last epoch then outranks the end offset."""
+    preferred: Collection[int] = ()
+    """The brokers that the controller elects in any order of the replicas, while they run."""
 
     @property
     def ranking(self) -> list[ReplicaLog]:
-        """The online replicas that answered, best first. Membership in the former ISR breaks a tie, then the order."""
+        """The online replicas that answered, best first. A tie goes to the (former) ISR, then by the order."""
+        favored = self.former_isr or self.preferred
         return sorted(
             (log for log in self._answered if log.is_online),
-            key=lambda log: (self._rank(log), log.epoch is not None, log.broker in (self.former_isr or ())),
+            key=lambda log: (self._rank(log), log.epoch is not None, log.broker in favored),
             reverse=True,
         )
 

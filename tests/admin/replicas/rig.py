@@ -192,7 +192,9 @@ class LaggingCluster:
         )
         return cluster.DescribeClusterResponse(cluster_id="cluster", brokers=listed), self.lists_fenced
 
-    async def read(self, request: cluster.DescribeClusterRequest) -> Any:
+    async def read(self, request: Any) -> Any:
+        if isinstance(request, topics.DescribeTopicPartitionsRequest):
+            return _described_partitions(self.state.image, request)
         if request.include_cluster_authorized_operations:
             return cluster.DescribeClusterResponse(
                 cluster_id="cluster", cluster_authorized_operations=self.cluster_operations
@@ -324,3 +326,20 @@ def _described(image: MetadataImage, resource: configs.DescribeConfigsResource) 
     return configs.DescribeConfigsResult(
         error_code=error, resource_type=kind, resource_name=name, configs=tuple(found.values())
     )
+
+
+def _described_partitions(image: MetadataImage, request: topics.DescribeTopicPartitionsRequest) -> Any:
+    """Returns the fields that Metadata lacks."""
+    described = []
+    for name in (topic.name for topic in request.topics):
+        partitions = tuple(
+            topics.DescribeTopicPartitionsResponsePartition(
+                partition_index=index,
+                leader_id=partition.leader,
+                eligible_leader_replicas=partition.eligible_leader_replicas,
+                last_known_elr=partition.last_known_elr,
+            )
+            for index, partition in image.topics.by_name(name).partitions()
+        )
+        described.append(topics.DescribeTopicPartitionsResponseTopic(name=name, partitions=partitions))
+    return topics.DescribeTopicPartitionsResponse(topics=tuple(described))

@@ -15,6 +15,8 @@ from quorate.admin.replicas.requests import reassign
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.topics import ElectLeadersRequest
+from quorate.metadata.records import FeatureLevelRecord
+from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.replicas.partition_logs import PartitionLog
 from tests.admin.replicas.rig import Killed, LaggingCluster
@@ -71,6 +73,30 @@ async def test_a_running_isr_member_with_a_shorter_log_prevents_the_election(clu
 
     expected = -1 if dry_run else 3
     assert [cluster.state.partition(name).leader for name in "abc"] == [expected, -1, expected]
+
+
+async def test_a_running_last_leader_with_a_shorter_log_prevents_the_election(cluster):
+    levels = {METADATA_VERSION: 25, ELR_VERSION: 1}
+    cluster.state.replay(FeatureLevelRecord(name=name, feature_level=level) for name, level in levels.items())
+    for name, last_leader, eligible in (("b", 2, ()), ("c", 3, ()), ("d", 2, (1,))):
+        state = {"last_known_elr": (last_leader,), "eligible_leader_replicas": eligible}
+        cluster.state.add_topic(name, [1, 2, 3, 4], isr=(), leader=-1, **state)
+
+    with pytest.raises(
+        Refused, match="broker 2 was the last leader, and would be elected instead of broker 3"
+    ):
+        await elect(cluster)
+
+    assert [cluster.state.partition(name).leader for name in "bcd"] == [-1, 3, 3]
+
+
+async def test_a_running_isr_member_wins_a_tie(cluster):
+    cluster.state.add_topic("b", [2, 3, 4], isr=(4,), leader=-1)
+    cluster.logs[4] = cluster.logs[3]
+
+    await elect(cluster)
+
+    assert [cluster.state.partition(name).leader for name in "ab"] == [3, 4]
 
 
 async def test_the_later_epoch_breaks_a_tie(cluster):

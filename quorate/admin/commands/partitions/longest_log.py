@@ -4,9 +4,12 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
+import attrs
+
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.output import Printer
 from quorate.admin.client import elections, impact
+from quorate.admin.client.described_topics import read_described_topics
 from quorate.admin.client.partitions import has_leader, has_unlisted_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.replicas.checks import broker_names
@@ -50,11 +53,16 @@ async def elect_longest_logs(
             outcomes[topic_partition] = (ErrorCode.election_not_needed, None)
             if not has_unlisted_leader(partition):
                 leaders[topic_partition] = partition.leader_id
-    comparisons = await compare_logs(session, leaderless)
+    isrs = {topic_partition: partitions[topic_partition].isr_nodes for topic_partition in leaderless}
+    last_leaders = await _read_last_leaders(session, {topic for (topic, _), isr in isrs.items() if not isr})
+    comparisons = {
+        key: attrs.evolve(comparison, preferred=isrs[key] or last_leaders.get(key, ()))
+        for key, comparison in (await compare_logs(session, leaderless)).items()
+    }
     warnings += election_warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)
     for topic_partition, comparison in comparisons.items():
-        if reason := _why_isr_wins(comparison, partitions[topic_partition].isr_nodes):
+        if reason := _why_another_wins(comparison, has_isr=bool(isrs[topic_partition])):
             outcomes[topic_partition] = (ErrorCode.eligible_leaders_not_available, reason)
     electable = {key: comparison for key, comparison in comparisons.items() if key not in outcomes}
     election = LongestLogElection(
@@ -70,13 +78,27 @@ async def elect_longest_logs(
     show_result(session.printer, result, comparisons, warnings, remedy=remedy, dry_run=dry_run)
 
 
-def _why_isr_wins(comparison: LogComparison, isr: Collection[int]) -> str | None:
-    """Explains why the best log cannot win: even an unclean election prefers a running ISR member."""
-    best = comparison.best
-    running = [log.broker for log in comparison.logs if log.is_online and log.broker in isr]
-    if best is None or best.broker in isr or not running:
+async def _read_last_leaders(
+    session: CommandSession, names: Collection[str]
+) -> dict[TopicPartition, Sequence[int]]:
+    """Returns the last known leader of each partition that has no eligible leader replica."""
+    topics = await read_described_topics(session, sorted(names)) if names else {}
+    return {
+        (name, partition.partition_index): (partition.last_known_elr or ())[:1]
+        for name, topic in topics.items()
+        for partition in topic.partitions
+        if not partition.eligible_leader_replicas
+    }
+
+
+def _why_another_wins(comparison: LogComparison, *, has_isr: bool) -> str | None:
+    """Explains why the best log cannot win: even an unclean election prefers the ISR, or else the last leader."""
+    best, preferred = comparison.best, comparison.preferred
+    running = [log.broker for log in comparison.logs if log.is_online and log.broker in preferred]
+    if best is None or best.broker in preferred or not running:
         return None
-    return f"broker {running[0]} is in the ISR, and would be elected instead of broker {best.broker}: stop it first"
+    role = "is in the ISR" if has_isr else "was the last leader"
+    return f"broker {running[0]} {role}, and would be elected instead of broker {best.broker}: stop it first"
 
 
 def show_result(

@@ -13,11 +13,12 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expand_patterns
 from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
 from quorate.admin.client.configs import describe_request
+from quorate.admin.client.described_topics import read_described_topics
 from quorate.admin.client.min_isr import UNKNOWN_MIN_ISR, BrokerDefaults, Setting, read_defaults, settings_in
 from quorate.admin.client.partitions import topics_request
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.client.topic_health import read_topic_names, try_read_brokers, try_read_page
+from quorate.admin.client.topic_health import read_topic_names, try_read_brokers
 from quorate.admin.errors import Refused, option_value
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
@@ -26,11 +27,8 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.isr_conditions import is_under_replicated
 from quorate.metadata.protocol.topics import (
-    DescribeTopicPartitionsRequest,
-    DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
-    TopicRequest,
 )
 
 _UnderReplicated = Annotated[
@@ -179,22 +177,8 @@ def _id(text: str) -> uuid.UUID:
 async def _describe(
     session: CommandSession, names: Sequence[str], candidates: "_PartitionFilter | None"
 ) -> list[_TopicDescription]:
-    """Describes the topics page by page, as the API requires. A topic may span two pages.
-
-    Topics without one of the `candidates` are dropped before their configs are read, which is most of the work.
-    """
-    request = DescribeTopicPartitionsRequest(topics=tuple(TopicRequest(name=name) for name in names))
-    topics: dict[str, DescribeTopicPartitionsResponseTopic] = {}
-    while True:
-        page = await try_read_page(session, request) or await _page_from_metadata(session, names)
-        for topic in page.topics:
-            name = topic.name or ""
-            before = topics.get(name)
-            partitions = (*before.partitions, *topic.partitions) if before else topic.partitions
-            topics[name] = attrs.evolve(topic, partitions=partitions)
-        if page.next_cursor is None:
-            break
-        request = attrs.evolve(request, cursor=page.next_cursor)
+    """Topics without one of the `candidates` are dropped before their configs are read, which is most of the work."""
+    topics = await read_described_topics(session, names)
     described = {
         name: _TopicDescription(name=name, topic=topic, configs={}, min_isr=None, partitions=topic.partitions)
         for name, topic in topics.items()
@@ -204,22 +188,6 @@ async def _describe(
         described[name] = attrs.evolve(described[name], configs=configs, min_isr=min_isr)
     kept = {*shown, *(name for name, topic in topics.items() if topic.error_code is not ErrorCode.none)}
     return [described[name] for name in names if name in kept]
-
-
-async def _page_from_metadata(
-    session: CommandSession, names: Sequence[str]
-) -> DescribeTopicPartitionsResponse:
-    """Describes the topics without eligible leader replicas, which a broker in ZooKeeper mode does not have."""
-    response = await session.read(topics_request(names))
-    topics = []
-    for topic in response.topics:
-        partitions = tuple(
-            DescribeTopicPartitionsResponsePartition(**attrs.asdict(part, recurse=False))
-            for part in sorted(topic.partitions, key=lambda part: part.partition_index)
-        )
-        fields: dict[str, Any] = attrs.asdict(topic, recurse=False) | {"partitions": partitions}
-        topics.append(DescribeTopicPartitionsResponseTopic(**fields))
-    return DescribeTopicPartitionsResponse(topics=tuple(topics))
 
 
 def _has_any(topic: _TopicDescription, partition_filter: "_PartitionFilter | None") -> bool:
