@@ -262,6 +262,8 @@ class ActiveController:
             case Committed():
                 return self._on_committed(event)
             case BrokerFetched() | ConnectionClosed() | PortsProbed():
+                if isinstance(event, ConnectionClosed) and self.sessions is not None:
+                    self.sessions.note_closed_connections(now_ms)
                 if self.crash_detector is not None:
                     self.crash_detector.observe(event, now_ms)
                 return NOTHING
@@ -333,6 +335,7 @@ class ActiveController:
         )
         if has_session:
             leadership.sessions.note_failed_directories(broker_id, request.offline_log_dirs)
+            leadership.sessions.note_progress(broker_id, self._committed.image.offset, now_ms)
             if request.want_shut_down:
                 leadership.note_shutdown_request(broker_id, now_ms)
         registered = leadership.uncommitted.image.cluster.broker(broker_id)

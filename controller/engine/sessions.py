@@ -43,6 +43,10 @@ _INHERITED_WAIT_SHARE: Final = 0.25
 """The share of `shutdown.delay.ms` that is left after a controller failover. The log does not say how much was used."""
 _MAX_SHUTDOWN_WAIT_SESSIONS: Final = 2
 """All replacements of a broker are decided this many session timeouts after it has asked to shut down."""
+_MAX_SILENCE_MS: Final = 15_000
+"""A connection that closes later after a heartbeat says nothing about the process: TCP keepalive may have closed it."""
+_MAX_STALL_MS: Final = 3_000
+"""A broker that is behind, and applies no record for so long, may have a hung disk."""
 _GAPS_KEPT: Final = 3
 _MIN_LONG_GAPS: Final = 2
 """How many of the recent heartbeat gaps must outlast the session to show a long heartbeat interval. A single gap
@@ -80,6 +84,10 @@ class _Session:
     """Pauses of this process since the last contact."""
     connected: Callable[[], bool] | None = None
     """Whether the connection of the last contact is open. None: no contact with this controller yet."""
+    closed_after_ms: int | None = None
+    """The time from the last contact until its connection closed."""
+    stall: tuple[int, int] | None = None
+    """The offset at which the broker is behind, and since when."""
     heartbeats_since_duplicate: dict[bool, int] = attrs.Factory(dict)
     """Heartbeats since another process first tried to register the id: with the same address (True), or another."""
     gaps_ms: tuple[int, ...] = ()
@@ -181,7 +189,7 @@ class BrokerSessions:
         session.last_contact_ms = now_ms
         session.extended_ms = 0
         session.heard_ms = now_ms
-        session.connected = connected
+        session.connected, session.closed_after_ms = connected, None
         session.has_crashed = session.has_crashed and not connected()
         for duplicate in session.heartbeats_since_duplicate:
             session.heartbeats_since_duplicate[duplicate] += 1
@@ -303,6 +311,31 @@ class BrokerSessions:
         """Tells whether the broker was fenced early, and no request has arrived on an open connection since."""
         session = self._sessions.get(broker_id)
         return session is not None and session.has_crashed
+
+    def note_closed_connections(self, now_ms: int) -> None:
+        for session in self._sessions.values():
+            if session.closed_after_ms is None and session.connected is not None and not session.connected():
+                session.closed_after_ms = now_ms - session.last_contact_ms
+
+    def note_progress(self, broker_id: int, committed_offset: int, now_ms: int) -> None:
+        """Compares the offset of a heartbeat that `touch` has accepted with the log."""
+        session = self._sessions[broker_id]
+        if session.metadata_offset >= committed_offset:
+            session.stall = None
+        elif session.stall is None or session.stall[0] < session.metadata_offset:
+            session.stall = (session.metadata_offset, now_ms)
+
+    def has_hung(self, broker_id: int) -> bool:
+        """Tells whether the registered process has stopped applying metadata, or fell silent on an open connection.
+
+        Those are the signs of a hung disk and of a power loss. A crash closes the connection at once.
+        """
+        session = self._sessions.get(broker_id)
+        if session is None or session.connected is None:
+            return False
+        is_stalled = session.stall is not None and session.heard_ms - session.stall[1] >= _MAX_STALL_MS
+        was_silent = (session.closed_after_ms or 0) >= min(self._timeout_ms, _MAX_SILENCE_MS)
+        return is_stalled or was_silent or session.connected()
 
     def note_failed_directories(self, broker_id: int, failed: Iterable[UUID]) -> None:
         """Takes the failed directories of a heartbeat that `touch` has accepted."""

@@ -20,6 +20,8 @@ class Exit(NamedTuple):
     """The highest metadata offset that it has reported, or None if an unregistration has erased that."""
     next_epoch: int
     """The broker epoch of the next process."""
+    has_hung: bool
+    """Whether its host or its disk had stopped responding. A process that only crashes loses no written data."""
 
 
 @attrs.define
@@ -41,11 +43,11 @@ class Shrink(NamedTuple):
 
     last_member: int
     members: Mapping[int, Member]
-    """The members before, including the last one."""
-    offset: int
-    """The offset of the operation's first record."""
-    has_own_min_isr: bool
-    """Whether the topic overrides min.insync.replicas."""
+    """The last member, and the former ones that have every committed message."""
+
+    def alone(self) -> "Shrink":
+        """Returns it without the former members."""
+        return Shrink(self.last_member, {self.last_member: self.members[self.last_member]})
 
 
 class CompleteReplicas:

@@ -1,7 +1,9 @@
 """Follows the ISRs that shrink to one member after a replacement, for `last_isr_member`.
 
-A shrink is remembered until the ISR changes again or the last member's next process leads, and only while
-min.insync.replicas keeps that member from committing messages alone.
+A shrink is remembered until the ISR has several members again, and only while min.insync.replicas is at least 2.
+
+Safety rule: a former member counts as complete only under a topic's own min.insync.replicas. A restarting broker can
+reject all dynamic defaults, and then commits messages alone.
 """
 
 from collections.abc import Sequence
@@ -14,6 +16,7 @@ from quorate.controller.handlers.replaced_leaders import PartitionKey, find_part
 from quorate.controller.handlers.result import changes_in
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.layout import INDEX, NEW_ISR, NEW_LEADER, NEW_REPLICAS, TOPIC_ID, FlatChange
@@ -32,21 +35,16 @@ class Effects:
 def track(context: Context, records: Sequence[AnyDataRecord], deltas: Sequence[MetadataDelta]) -> Effects:
     """Updates the remembered shrinks after an operation. The context's image has its records."""
     complete, before = context.sessions.complete_replicas, deltas[0].image
-    topic_count, offset = len(complete.by_topic), context.next_offset - len(records)
-    _forget_topics(context, deltas)
     has_changed_brokers = any(delta.changed_brokers for delta in deltas)
-    effects = Effects(
-        may_end_waits=topic_count > 0 and (has_changed_brokers or len(complete.by_topic) < topic_count)
-    )
-    if context.keeps_eligible_leaders:
-        return effects
+    effects = Effects(may_end_waits=bool(complete.by_topic) and has_changed_brokers)
+    effects.may_end_waits |= _follow_settings(context, deltas)
     yielded: list[PartitionKey] = []
     leaders: set[int] = set()
     for change in changes_in(records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
         if (shrink := complete.get(key)) is None:
-            if isr is not None and len(isr) == 1:
-                _remember(context, before, key, isr[0], offset)
+            if isr is not None and len(isr) <= 1:
+                _remember(context, before, key, isr)
             continue
         effects.may_end_waits |= change[NEW_REPLICAS] is not None
         if (leader := _leader_instead(context, key, shrink, change)) is not None:
@@ -64,44 +62,49 @@ def track(context: Context, records: Sequence[AnyDataRecord], deltas: Sequence[M
     return effects
 
 
-def _forget_topics(context: Context, deltas: Sequence[MetadataDelta]) -> None:
-    """Forgets the deleted topics, and those in which a single member may commit now.
-
-    Eligible leader replicas supersede all of this.
-    """
+def _follow_settings(context: Context, deltas: Sequence[MetadataDelta]) -> bool:
+    """Forgets the deleted topics, and what a new setting makes untrue. Tells whether that may end a wait."""
     by_topic, topics = context.sessions.complete_replicas.by_topic, context.image.topics
-    if context.keeps_eligible_leaders:
-        by_topic.clear()
     for delta in deltas:
         for deleted_id in delta.deleted_topics:
             by_topic.pop(deleted_id.bytes, None)
     changed = {
         resource for delta in deltas for resource, keys in delta.changed_configs.items() if MIN_ISR in keys
     }
-    if not changed:
-        return
-    has_new_default = any(type_ != ResourceType.TOPIC for type_, _ in changed)
-    for topic_id in list(by_topic):
+    affects_all = deltas[0].image.features != context.image.features
+    affects_all |= any(type_ != ResourceType.TOPIC for type_, _ in changed)
+    if not changed and not affects_all:
+        return False
+    affected = [
+        id for id in by_topic if affects_all or (ResourceType.TOPIC, topics.by_key[id].name) in changed
+    ]
+    for topic_id in affected:
         name = topics.by_key[topic_id].name
-        has_own_change = (ResourceType.TOPIC, name) in changed
-        is_too_low = (has_own_change or has_new_default) and context.min_isr(name) < 2
-        if is_too_low or (has_own_change and not _has_own_min_isr(context, name)):
+        if context.min_isr(name) < 2:
             del by_topic[topic_id]
+        elif not _trusts_former_members(context, name):
+            by_topic[topic_id] = {index: shrink.alone() for index, shrink in by_topic[topic_id].items()}
+    return bool(affected)
 
 
-def _has_own_min_isr(context: Context, topic: str) -> bool:
-    return MIN_ISR in context.image.configs.of(ResourceType.TOPIC, topic)
+def _trusts_former_members(context: Context, topic: str) -> bool:
+    """Tells whether former members stay complete. With eligible leader replicas, the log lists them instead."""
+    has_own_min_isr = MIN_ISR in context.image.configs.of(ResourceType.TOPIC, topic)
+    return has_own_min_isr and not context.keeps_eligible_leaders
 
 
-def _remember(
-    context: Context, before: MetadataImage, key: PartitionKey, last_member: int, offset: int
-) -> None:
-    """Remembers the members of an ISR that has shrunk to one, unless that one could be the last under Kafka too."""
-    replaced_leaders, complete = context.sessions.replaced_leaders, context.sessions.complete_replicas
+def _member(context: Context, broker: BrokerRegistration) -> Member:
+    return Member(context.sessions.complete_replicas.process_of(broker.id), broker.log_dirs)
+
+
+def _remember(context: Context, before: MetadataImage, key: PartitionKey, isr: Sequence[int]) -> None:
+    """Remembers an ISR that has shrunk to one member or none, unless Kafka could have the same last member."""
+    replaced_leaders = context.sessions.replaced_leaders
     if (located := find_partition(before.topics, key)) is None:
         return
     topic, partition = located
-    if partition.leader == NO_LEADER or last_member not in partition.isr:
+    last_member = isr[0] if isr else partition.leader
+    if partition.leader == NO_LEADER or last_member not in partition.isr or len(partition.isr) == 1:
         return
     replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
     if last_member in replaced:
@@ -110,16 +113,14 @@ def _remember(
         return
     _, after = find_partition(context.image.topics, key) or located
     members: dict[int, Member] = {}
-    for broker in filter(None, map(context.broker, partition.isr)):
+    trusted = partition.isr if _trusts_former_members(context, topic.name) else (last_member,)
+    for broker in filter(None, map(context.broker, trusted)):
         # An unassigned replica may be in a directory that has failed.
         is_located = broker.id == last_member or after.directory(broker.id) in broker.log_dirs
         if is_located and not broker.is_lightweight:
-            members[broker.id] = Member(complete.process_of(broker.id), broker.log_dirs)
-    has_own_min_isr = _has_own_min_isr(context, topic.name)
-    # A leader that drops active followers learns of the shrink from the response, whatever offset it reports.
-    is_requested = all(map(context.is_active, partition.isr))
-    if last_member in members and len(members) > 1 and (has_own_min_isr or not is_requested):
-        complete.add(key, Shrink(last_member, members, offset, has_own_min_isr))
+            members[broker.id] = _member(context, broker)
+    if last_member in members:
+        context.sessions.complete_replicas.add(key, Shrink(last_member, members))
 
 
 def _leader_instead(context: Context, key: PartitionKey, shrink: Shrink, change: FlatChange) -> int | None:
@@ -133,11 +134,15 @@ def _leader_instead(context: Context, key: PartitionKey, shrink: Shrink, change:
 
 
 def _update(context: Context, key: PartitionKey, shrink: Shrink, change: FlatChange) -> None:
-    """Forgets a shrink that no longer matters, and the members that are no longer replicas."""
+    """Forgets a shrink once the ISR has grown. Until then, it follows the process that leads, and the replicas."""
     complete, replicas = context.sessions.complete_replicas, change[NEW_REPLICAS]
+    isr, leader = change[NEW_ISR] or (shrink.last_member,), change[NEW_LEADER]
     has_exited = shrink.members[shrink.last_member].process.exit is not None
-    if change[NEW_ISR] is not None or (has_exited and change[NEW_LEADER] == shrink.last_member):
+    if isr != (shrink.last_member,) or (has_exited and leader == shrink.last_member):
         complete.remove(key)
+        broker = context.broker(isr[0])
+        if len(isr) == 1 and broker is not None and not broker.is_lightweight:
+            complete.add(key, Shrink(broker.id, {broker.id: _member(context, broker)}))
     elif replicas is not None:
         staying = {id: each for id, each in shrink.members.items() if id in (*replicas, shrink.last_member)}
         complete.add(key, shrink._replace(members=staying))

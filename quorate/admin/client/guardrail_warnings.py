@@ -63,8 +63,8 @@ def cost_warnings(new: Guardrails) -> list[str]:
             "followers could not fetch, for replica.lag.time.max.ms or longer. For an hour, that broker can "
             "then take leaderships back in any topic, which truncates such writes too. See docs/broker-failover.md for "
             "the faults that can cost acks=all writes. If the last in-sync replica of such a partition crashes, the "
-            "partition can stay offline until a stopped broker returns with its data. Give these topics their own "
-            f"{MIN_ISR}, unless eligible leader replicas are enabled"
+            "partition can stay offline until a stopped broker returns with its data, or until you elect the longest "
+            f"log. Give these topics their own {MIN_ISR}, unless eligible leader replicas are enabled"
         )
     if new.shutdown_delay_ms is not None:
         warnings.append(

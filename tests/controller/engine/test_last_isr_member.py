@@ -1,110 +1,36 @@
-"""Broker 2 has taken over from broker 1. Whoever is the last ISR member must not lead after it has lost data."""
+"""After a replacement, a last ISR member that has crashed waits for a former member that has stopped cleanly."""
 
-import attrs
 import pytest
 
 from quorate.controller.handlers.context import UNCLEAN_ELECTION
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import LOST_DIRECTORY, UNASSIGNED_DIRECTORY
 from quorate.metadata.image.guardrails import Kind
-from quorate.metadata.protocol import brokers, configs, features, topics
-from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
+from quorate.metadata.protocol import topics
+from tests.controller.engine.after_replacement import (
+    NEW_DISK,
+    assign,
+    crash,
+    cut_off,
+    delete_own_min_isr,
+    enable_elr,
+    former_members,
+    kill,
+    leads,
+    left_to_3,
+    offline,
+    reconnect,
+    register,
+    remembered,
+    restart,
+    stop,
+    taken_over,
+    unregister,
+    waiting_for_2,
+    with_dropped_followers,
+)
 from tests.controller.engine.guarded_cluster import DELAY, MIN_ISR, Cluster, reassignment
-from tests.controller.probed_brokers import ports_of, with_ports
-from tests.controller.stepped_controller import directory, registration, set_config
-
-NEW_DISK = (directory(99),)
-
-
-def leads(broker_id):
-    return broker_id, (broker_id,)
-
-
-def offline(last_member):
-    return -1, (last_member,)
-
-
-def taken_over(*replica_lists, own_min_isr="2", **settings):
-    cluster = Cluster(*replica_lists, **settings)
-    cluster.configure(DELAY, None)
-    if own_min_isr:
-        cluster.send(set_config("t", MIN_ISR, own_min_isr))
-    assert cluster.drop()[0] == 2
-    cluster.run(2)
-    return cluster
-
-
-def stop(cluster, *broker_ids):
-    for broker_id in broker_ids:
-        cluster.stop(broker_id)
-        cluster.run(10, round_ms=1_000)
-        cluster.stopping.remove(broker_id)
-        cluster.kill(broker_id)
-
-
-def expire(cluster, broker_id):
-    cluster.responding.remove(broker_id)
-    cluster.run(10, round_ms=1_000)
-
-
-def register(cluster, broker_id, *, is_clean, life=1, **changes):
-    epoch = cluster.node.controller.newest_image.cluster.broker(broker_id).epoch if is_clean else -1
-    request = with_ports(registration(broker_id, life), ports_of(broker_id))
-    return attrs.evolve(request, previous_broker_epoch=epoch, **changes)
-
-
-def restart(cluster, broker_id, **options):
-    assert cluster.node.call(register(cluster, broker_id, **options)).error_code is ErrorCode.none
-    cluster.connect(broker_id)
-    cluster.run(2)
-    assert not cluster.node.is_fenced(broker_id)
-
-
-def lose_power(cluster, broker_id, **options):
-    expire(cluster, broker_id)
-    restart(cluster, broker_id, is_clean=False, **options)
-
-
-def unregister(cluster, broker_id):
-    cluster.responding.discard(broker_id)
-    cluster.send(brokers.UnregisterBrokerRequest(broker_id=broker_id))
-
-
-def left_to_3(*replica_lists, **options):
-    cluster = taken_over(*replica_lists, **options)
-    stop(cluster, 1, 2)
-    assert cluster.state() == leads(3)
-    return cluster
-
-
-def waiting_for_2(*replica_lists):
-    cluster = left_to_3(*replica_lists)
-    lose_power(cluster, 3)
-    assert cluster.state() == offline(3)
-    return cluster
-
-
-def reconnect(cluster, broker_id):
-    cluster.connect(broker_id)
-    cluster.run(2)
-
-
-def delete_own_min_isr(cluster):
-    request = set_config("t", MIN_ISR, "")
-    change = configs.IncrementalAlterableConfig(name=MIN_ISR, config_operation=1, value=None)
-    cluster.send(attrs.evolve(request, resources=(attrs.evolve(request.resources[0], configs=(change,)),)))
-
-
-def enable_elr(cluster):
-    for name, level in ((METADATA_VERSION, 25), (ELR_VERSION, 1)):
-        update = features.FeatureUpdateKey(feature=name, max_version_level=level, upgrade_type=1)
-        cluster.send(features.UpdateFeaturesRequest(feature_updates=(update,)))
-    assert cluster.node.controller.newest_image.features.level(ELR_VERSION) == 1
-
-
-def remembered(cluster):
-    return cluster.node.controller.sessions.complete_replicas.by_topic
-
+from tests.controller.stepped_controller import directory, set_config
 
 # ---- who leads
 
@@ -114,7 +40,7 @@ def test_the_partition_waits_for_the_broker_that_has_stopped_cleanly(first, seco
     cluster = taken_over()
     stop(cluster, first, second)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
     assert cluster.state() == offline(3)
     assert "1 partition(s), such as t-0, stay offline" in cluster.log_lines
     assert (
@@ -128,12 +54,12 @@ def test_the_partition_waits_for_the_broker_that_has_stopped_cleanly(first, seco
 
     assert (cluster.state(), cluster.node.controller.counters.faults) == (leads(second), 0)
     assert f"lead instead: {second}." in cluster.log_lines
-    assert (remembered(cluster), cluster.node.controller.is_settled) == ({}, True)
+    assert (former_members(cluster), cluster.node.controller.is_settled) == (set(), True)
 
 
 def test_a_broker_that_has_returned_earlier_leads_when_the_last_member_shows_its_crash():
     cluster = left_to_3()
-    expire(cluster, 3)
+    kill(cluster, 3)
     restart(cluster, 2, is_clean=True)
     assert cluster.state() == offline(3)
 
@@ -145,7 +71,7 @@ def test_a_broker_that_has_returned_earlier_leads_when_the_last_member_shows_its
 
 def test_the_log_names_only_the_waits_whose_last_member_runs():
     cluster = left_to_3()
-    expire(cluster, 3)
+    kill(cluster, 3)
 
     cluster.node.call(register(cluster, 3, is_clean=False))
     cluster.run(2)
@@ -158,7 +84,7 @@ def test_a_second_shrink_is_remembered_too():
     cluster.set_isr("t", (2, 3))
     stop(cluster, 3)
 
-    lose_power(cluster, 2)
+    crash(cluster, 2)
 
     assert cluster.state() == offline(2)
 
@@ -167,7 +93,7 @@ def test_the_first_successor_waits_too():
     cluster = taken_over()
     stop(cluster, 1, 3)
 
-    lose_power(cluster, 2)
+    crash(cluster, 2)
 
     assert cluster.state() == offline(2)
 
@@ -179,7 +105,7 @@ def test_only_the_partitions_that_the_replacement_has_changed_wait():
         cluster.send(set_config(name, MIN_ISR, "1" if name == "lax" else "2"))
     stop(cluster, 2, 1)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     states = [cluster.state(0, name) for name in ("passed-over", "as-kafka", "lax")]
     assert states == [offline(3), leads(3), leads(3)]
@@ -191,7 +117,7 @@ def test_a_partition_that_waits_shares_no_decision_with_an_equal_one():
     cluster.create("u", (1, 2, 3))
     cluster.send(set_config("u", MIN_ISR, "2"))
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert [cluster.state(), cluster.state(0, "u")] == [offline(3), leads(3)]
 
@@ -200,27 +126,20 @@ def test_a_partition_that_waits_shares_no_decision_with_an_equal_one():
 def test_nothing_waits_for_a_broker_whose_session_has_expired(returns):
     cluster = taken_over()
     stop(cluster, 1)
-    expire(cluster, 2)
+    cut_off(cluster, 2)
     if returns:
         reconnect(cluster, 2)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
-
-
-def with_dropped_followers(*replica_lists):
-    cluster = taken_over(*replica_lists)
-    stop(cluster, 1)
-    assert cluster.drop() == leads(2)
-    return cluster
 
 
 @pytest.mark.parametrize("changes", [{}, {"log_dirs": NEW_DISK}])
 def test_a_dropped_follower_is_not_elected_because_its_disk_may_hang(changes):
     cluster = with_dropped_followers()
 
-    lose_power(cluster, 2, **changes)
+    crash(cluster, 2, **changes)
 
     assert cluster.state()[1] == (2,)
 
@@ -231,7 +150,7 @@ def test_a_broker_whose_shutdown_has_not_ended_is_not_elected():
     cluster.create("u", (4, 3, 1))
     cluster.stop(3)
 
-    lose_power(cluster, 2)
+    crash(cluster, 2)
 
     assert (cluster.node.is_fenced(3), cluster.state()) == (False, offline(2))
 
@@ -239,7 +158,7 @@ def test_a_broker_whose_shutdown_has_not_ended_is_not_elected():
 def test_a_broker_that_is_known_to_be_clean_is_preferred():
     cluster = with_dropped_followers((1, 2, 3, 4))
     stop(cluster, 3, 4)
-    expire(cluster, 2)
+    kill(cluster, 2)
     restart(cluster, 4, is_clean=True)
 
     restart(cluster, 2, is_clean=False)
@@ -251,7 +170,7 @@ def test_a_marked_broker_leads_last():
     cluster = with_dropped_followers((1, 2, 3, 4))
     cluster.configure(Kind.LEADS_LAST.key("3"), "true")
     stop(cluster, 3, 4)
-    expire(cluster, 2)
+    kill(cluster, 2)
     for broker_id in (3, 4):
         restart(cluster, broker_id, is_clean=True)
 
@@ -263,7 +182,7 @@ def test_a_marked_broker_leads_last():
 def test_the_first_intact_broker_that_returns_ends_the_wait():
     cluster = with_dropped_followers((1, 2, 3, 4))
     stop(cluster, 3, 4)
-    lose_power(cluster, 2)
+    crash(cluster, 2)
 
     restart(cluster, 4, is_clean=True)
 
@@ -274,7 +193,7 @@ def test_the_replaced_broker_stays_the_last_member_as_under_kafka():
     cluster = taken_over()
     stop(cluster, 2, 3)
 
-    lose_power(cluster, 1)
+    crash(cluster, 1)
 
     assert cluster.state() == leads(1)
 
@@ -291,7 +210,7 @@ def test_nothing_waits_after_the_replacement_was_undone():
     cluster.set_isr("t", (1, 2, 3))
     stop(cluster, 1, 2)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
 
@@ -305,10 +224,10 @@ def test_the_isr_must_shrink_within_the_hour_but_the_broker_may_return_later(bef
     stop(cluster, 2)
     cluster.run(after * 12, round_ms=5_000)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
     assert cluster.state() == state
     unregister(cluster, 2)
-    assert (cluster.state(), remembered(cluster)) == (leads(3), {})
+    assert (cluster.state(), former_members(cluster)) == (leads(3), set())
 
 
 # ---- who has lost data
@@ -319,21 +238,21 @@ def test_a_last_member_that_has_stopped_cleanly_leads_and_may_crash_later():
     stop(cluster, 3)
     restart(cluster, 2, is_clean=True)
     restart(cluster, 3, is_clean=True)
-    assert (cluster.state(), remembered(cluster)) == (leads(3), {})
+    assert (cluster.state(), former_members(cluster)) == (leads(3), set())
 
-    lose_power(cluster, 3, life=2)
+    crash(cluster, 3, life=2)
 
     assert cluster.state() == leads(3)
 
 
 def test_a_last_member_that_was_only_cut_off_leads_and_may_still_lose_data():
     cluster = left_to_3()
-    expire(cluster, 3)
+    cut_off(cluster, 3)
     cluster.node.call(register(cluster, 3, is_clean=False, life=0))  # the same process
     reconnect(cluster, 3)
     assert cluster.state() == leads(3)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == offline(3)
 
@@ -351,7 +270,7 @@ def left_to_3_with_two_disks():
 def test_a_running_last_member_does_not_wait_because_another_disk_has_failed():
     cluster = left_to_3_with_two_disks()
     cluster.heartbeat(3, offline_log_dirs=NEW_DISK)
-    expire(cluster, 3)
+    cut_off(cluster, 3)
 
     reconnect(cluster, 3)
 
@@ -374,24 +293,11 @@ def test_the_last_member_leads_if_the_other_has_lost_data_too(loss, returns_firs
     cluster = left_to_3()
     if returns_first:
         restart(cluster, 2, **loss)
-    lose_power(cluster, 3)
+    crash(cluster, 3)
     if not returns_first:
         restart(cluster, 2, **loss)
 
     assert cluster.state() == leads(3)
-
-
-def assign(cluster, broker_id, directory_id):
-    image = cluster.node.controller.newest_image
-    partition = brokers.AssignReplicasToDirsRequestPartitionData(partition_index=0)
-    topic = brokers.AssignReplicasToDirsRequestTopicData(
-        topic_id=image.topics.by_name("t").id, partitions=(partition,)
-    )
-    assigned = brokers.AssignReplicasToDirsRequestDirectoryData(id=directory_id, topics=(topic,))
-    epoch = image.cluster.broker(broker_id).epoch
-    cluster.send(
-        brokers.AssignReplicasToDirsRequest(broker_id=broker_id, broker_epoch=epoch, directories=(assigned,))
-    )
 
 
 def test_an_empty_replica_is_not_elected_after_its_broker_has_reported_the_new_disk():
@@ -399,7 +305,7 @@ def test_an_empty_replica_is_not_elected_after_its_broker_has_reported_the_new_d
     restart(cluster, 2, is_clean=True, log_dirs=NEW_DISK)
     assign(cluster, 2, NEW_DISK[0])
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
 
@@ -409,7 +315,7 @@ def test_nothing_waits_for_a_replica_that_its_broker_has_reported_as_lost():
     assign(cluster, 3, LOST_DIRECTORY)
     stop(cluster, 3)
 
-    lose_power(cluster, 2)
+    crash(cluster, 2)
 
     assert cluster.state() == leads(2)
 
@@ -420,14 +326,14 @@ def test_a_replica_that_has_left_the_isr_because_it_was_lost_is_not_remembered()
 
     assign(cluster, 3, LOST_DIRECTORY)
 
-    assert (cluster.state(), remembered(cluster)) == (leads(2), {})
+    assert (cluster.state(), former_members(cluster)) == (leads(2), set())
 
 
 def test_a_replica_is_not_trusted_after_a_further_restart():
     cluster = left_to_3()
-    expire(cluster, 3)
+    kill(cluster, 3)
     restart(cluster, 2, is_clean=True)
-    lose_power(cluster, 2, life=2)
+    crash(cluster, 2, life=2)
 
     restart(cluster, 3, is_clean=False)
 
@@ -439,7 +345,7 @@ def test_a_broker_that_has_not_rejoined_a_working_leader_is_not_trusted(stuck, l
     cluster = left_to_3()
     cluster.stuck = stuck
     restart(cluster, 2, is_clean=True)
-    expire(cluster, 3)
+    kill(cluster, 3)
     cluster.stuck = set()
 
     restart(cluster, 3, is_clean=False)
@@ -452,7 +358,7 @@ def test_a_replica_in_an_unknown_directory_is_not_remembered():
     stop(cluster, 1)
     assign(cluster, 3, UNASSIGNED_DIRECTORY)
 
-    assert (cluster.drop(), remembered(cluster)) == (leads(2), {})
+    assert (cluster.drop(), former_members(cluster)) == (leads(2), set())
 
 
 def test_a_clean_restart_does_not_make_up_for_an_earlier_crash():
@@ -461,18 +367,18 @@ def test_a_clean_restart_does_not_make_up_for_an_earlier_crash():
     cluster.run(10, round_ms=1_000)
     restart(cluster, 2, is_clean=True, life=2)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
 
 
 def test_a_crash_before_the_replica_has_rejoined_the_isr_does_not_count():
     cluster = taken_over()
-    lose_power(cluster, 3)
+    crash(cluster, 3)
     cluster.set_isr("t", (1, 2, 3))
     stop(cluster, 1, 3)
 
-    lose_power(cluster, 2)
+    crash(cluster, 2)
 
     assert cluster.state() == offline(2)
 
@@ -485,7 +391,7 @@ def test_a_quick_restart_counts_in_the_partitions_that_it_leaves_after_its_regis
     cluster.run(1)
     restart(cluster, 2, is_clean=False)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert [cluster.state(index) for index in range(5)] == [leads(3)] * 5
 
@@ -494,7 +400,7 @@ def test_all_slices_wait_and_resume():
     cluster = left_to_3(*[(1, 2, 3)] * 5)
     cluster.node.use_slices_of(2)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
     assert [cluster.state(index) for index in range(5)] == [offline(3)] * 5
     restart(cluster, 2, is_clean=True)
     assert [cluster.state(index) for index in range(5)] == [leads(2)] * 5
@@ -504,9 +410,9 @@ def test_a_replica_is_forgotten_once_writes_could_resume_without_it():
     cluster = left_to_3()
     restart(cluster, 1, is_clean=True)
     cluster.set_isr("t", (3, 1))
-    lose_power(cluster, 1, life=2)
+    crash(cluster, 1, life=2)
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
 
@@ -516,7 +422,7 @@ def test_a_replica_that_was_removed_and_added_again_is_empty():
     cluster.send(reassignment("t", (3,)))
     cluster.send(reassignment("t", (3, 2)))
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
 
@@ -524,54 +430,10 @@ def test_a_replica_that_was_removed_and_added_again_is_empty():
 # ---- whether the last member has committed messages alone
 
 
-@pytest.mark.parametrize(("missing", "state"), [(0, leads(3)), (1, offline(3))])
-def test_with_an_inherited_minimum_the_last_member_yields_only_if_it_has_not_applied_the_shrink(
-    missing, state
-):
-    cluster = taken_over(own_min_isr=None)
-    stop(cluster, 1)
-    cluster.stuck = {3}
-    offset = cluster.node.controller.committed_image.offset + 1 - missing
-    stop(cluster, 2)
-    cluster.node.call(cluster.node.heartbeat(3, current_metadata_offset=offset))
-    expire(cluster, 3)
-    cluster.stuck = set()
-
-    restart(cluster, 3, is_clean=False)
-
-    assert cluster.state() == state
-
-
-@pytest.mark.parametrize(
-    ("broker", "value", "state"), [("", "3", offline(3)), ("4", "1", offline(3)), ("3", "1", leads(3))]
-)
-def test_with_an_inherited_minimum_only_the_last_members_default_counts(broker, value, state):
-    cluster = taken_over(own_min_isr=None)
-    stop(cluster, 1)
-    cluster.stuck = {3}
-    stop(cluster, 2)
-    request = set_config(broker, MIN_ISR, value)
-    cluster.send(attrs.evolve(request, resources=(attrs.evolve(request.resources[0], resource_type=4),)))
-    expire(cluster, 3)
-    cluster.stuck = set()
-
-    restart(cluster, 3, is_clean=False)
-
-    assert cluster.state() == state
-
-
-def test_with_an_inherited_minimum_a_shrink_that_the_leader_has_requested_is_not_remembered():
-    cluster = taken_over(own_min_isr=None)
-    stop(cluster, 1)
-
-    assert (cluster.drop(), remembered(cluster)) == (leads(2), {})
-
-
-def test_with_an_inherited_minimum_an_unregistered_last_member_may_have_applied_the_shrink():
+def test_with_an_inherited_minimum_no_former_member_is_trusted():
     cluster = left_to_3(own_min_isr=None)
-    unregister(cluster, 3)
 
-    restart(cluster, 3, is_clean=False)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
 
@@ -580,7 +442,7 @@ def test_a_later_override_proves_nothing_about_the_past():
     cluster = left_to_3(own_min_isr=None)
     cluster.send(set_config("t", MIN_ISR, "2"))
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
 
@@ -602,7 +464,7 @@ def test_the_last_member_leads_if_it_could_commit_alone_for_a_while(change, stat
     change(cluster)
     cluster.send(set_config("t", MIN_ISR, "2"))
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == state
 
@@ -648,7 +510,7 @@ def test_the_last_member_leads_when_the_wait_is_given_up(give_up):
     give_up(cluster)
     cluster.run(2)
 
-    assert (cluster.state(), remembered(cluster)) == (leads(3), {})
+    assert (cluster.state(), former_members(cluster)) == (leads(3), set())
     assert "lead instead" not in cluster.log_lines
 
 
@@ -666,7 +528,7 @@ def test_the_last_member_is_not_removed_while_the_awaited_broker_is_down():
     cluster = left_to_3()
     cluster.send(reassignment("t", (2,)))
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert 3 in cluster.node.controller.committed_image.topics.by_name("t").partition(0).replicas
 
@@ -683,12 +545,12 @@ def test_unregistering_the_last_member_elects_nobody():
 def test_an_unclean_election_of_another_replica_is_not_reported_as_safe():
     cluster = left_to_3()
     restart(cluster, 2, is_clean=False)
-    expire(cluster, 3)
+    kill(cluster, 3)
     cluster.node.call(register(cluster, 3, is_clean=False))
 
     cluster.send(topics.ElectLeadersRequest(election_type=1))
 
-    assert (cluster.state(), remembered(cluster)) == (leads(2), {})
+    assert (cluster.state(), former_members(cluster)) == (leads(2), set())
     assert "lead instead" not in cluster.log_lines
 
 
@@ -696,7 +558,7 @@ def test_an_unclean_election_in_another_partition_is_not_remembered():
     cluster = taken_over()
     cluster.create("u", (4, 3))
     cluster.set_isr("u", (4,))
-    expire(cluster, 4)
+    kill(cluster, 4)
 
     cluster.send(topics.ElectLeadersRequest(election_type=1))
 
@@ -708,19 +570,19 @@ def test_a_topic_that_allows_unclean_elections_never_waits():
     cluster = left_to_3()
     cluster.send(set_config("t", UNCLEAN_ELECTION, "true"))
 
-    lose_power(cluster, 3)
+    crash(cluster, 3)
 
     assert cluster.state() == leads(3)
     assert "stay offline" not in cluster.log_lines
 
 
-def test_nothing_is_remembered_with_eligible_leader_replicas():
+def test_no_former_member_is_remembered_with_eligible_leader_replicas():
     cluster = taken_over()
     enable_elr(cluster)
 
     stop(cluster, 1, 2)
 
-    assert (cluster.state(), remembered(cluster)) == (leads(3), {})
+    assert (cluster.state(), former_members(cluster)) == (leads(3), set())
 
 
 def test_a_deleted_topic_is_forgotten():

@@ -260,7 +260,8 @@ def cut_links(history) -> None:
 def lose_brokers_after_replacement(history) -> None:
     """An unreachable leader is replaced, and writes resume. Then the brokers leave one by one, and all return.
 
-    Kafka would wait for the old leader. So no message may be lost if one of the last in-sync replicas stops cleanly.
+    Kafka would wait for the old leader. So no message may be lost if one of the last in-sync replicas stops cleanly,
+    and a last member that has lost power must not lead.
     """
     hosts, rng, deployment = prepare(history), history.rng, history.deployment
     if len(hosts) < 3:
@@ -282,6 +283,7 @@ def lose_brokers_after_replacement(history) -> None:
             if control.isr == [unreachable] != real.isr and not cluster.allows_unclean(real.topic)
         }
         fates, last_members = {}, {}
+        with_failed_disk = {host.id for host in hosts if host.failed}
         deployment.laws.may_return = {unreachable}  # a successor may crash before it has applied its election
         for host in rng.sample(hosts, len(hosts)):
             deployment.produce()
@@ -299,23 +301,33 @@ def lose_brokers_after_replacement(history) -> None:
             deployment.come_to_rest()
         for key, last_member in last_members.items():
             partition = cluster.partitions[key]
-            assert partition.leader != NO_LEADER, f"all brokers are back, and nobody leads {partition}"
+            has_lost_power = last_member != unreachable and fates[last_member] == "loses power"
+            if partition.leader == NO_LEADER:
+                may_wait = has_lost_power or last_member in with_failed_disk
+                assert may_wait, f"all brokers are back, and nobody leads {partition}"
+                deployment.marks["a last member that has lost power waits for the operator"] += has_lost_power
+            elif has_lost_power and cluster.min_isr(partition.topic) >= 2:
+                assert partition.leader != last_member, f"a truncated log leads {partition}"
             is_protected = last_member != unreachable and (cluster.has_elr or partition.topic in pinned)
             in_sync = {fates[id] for id in last_in_sync[key]}
             if is_protected and ("stops" in in_sync or (cluster.has_elr and "is cut off" in in_sync)):
-                assert fates[partition.leader] != "crashes", (
+                assert fates.get(partition.leader) in ("stops", "is cut off"), (
                     f"a replacement has cost the messages of {partition}"
                 )
-                is_saved = fates[last_member] == "crashes" and not cluster.has_elr
+                is_saved = fates[last_member] in ("crashes", "loses power") and not cluster.has_elr
                 deployment.marks["an intact replica leads instead of the last member"] += is_saved
 
 
 def _leave(deployment: Deployment, host: Host) -> str:
     """Makes a broker leave its ISRs, and returns how."""
-    how = deployment.rng.choice(["stops", "stops", "is cut off", "crashes", "crashes"])
+    how = deployment.rng.choice(["stops", "stops", "is cut off", "crashes", "loses power"])
+    deployment.come_to_rest()
+    if how == "loses power":
+        deployment.send_heartbeats()  # on connections that never close
+        deployment.quorum.finish()
     deployment.say(f"  broker {host.id} {how}")
     host.wants_to_stop, host.is_cut_off = how == "stops", how == "is cut off"
-    if how == "crashes":
+    if how in ("crashes", "loses power"):
         host.stop(cleanly=False)
         deployment.laws.lose_messages(host.id)
     deployment.come_to_rest()

@@ -1,0 +1,369 @@
+"""After a replacement, a last ISR member that has hung or lost a disk waits until an operator has compared the logs."""
+
+import pytest
+
+from quorate.controller.handlers.context import UNCLEAN_ELECTION
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol import topics
+from tests.controller.engine.after_replacement import (
+    NEW_DISK,
+    assign,
+    crash,
+    cut_off,
+    delete_own_min_isr,
+    enable_elr,
+    kill,
+    leads,
+    lose_power,
+    reconnect,
+    remembered,
+    restart,
+    stop,
+    taken_over,
+    unregister,
+)
+from tests.controller.engine.guarded_cluster import MIN_ISR, Cluster, reassignment
+from tests.controller.stepped_controller import set_config
+
+UNCLEAN = topics.ElectLeadersRequest(election_type=1)
+
+
+@pytest.fixture(params=["own minimum", "inherited minimum", "eligible leader replicas"])
+def new_cluster(request):
+    def create(*replica_lists, **settings):
+        own_min_isr = None if request.param == "inherited minimum" else "2"
+        cluster = taken_over(*replica_lists, own_min_isr=own_min_isr, **settings)
+        if request.param == "eligible leader replicas":
+            enable_elr(cluster)
+        return cluster
+
+    return create
+
+
+@pytest.fixture
+def alone(new_cluster):
+    """Returns a cluster in which broker 3 is the last ISR member. Broker 2 has crashed, and is back."""
+
+    def create(*replica_lists, **settings):
+        cluster = new_cluster(*replica_lists, **settings)
+        stop(cluster, 1)
+        cluster.kill(2)
+        cluster.run(70, round_ms=1_000)
+        restart(cluster, 2, is_clean=False)
+        assert cluster.state() == leads(3)
+        return cluster
+
+    return create
+
+
+def leader(cluster, index=0):
+    return cluster.state(index)[0]
+
+
+def stall(cluster, seconds):
+    """Broker 3 sends heartbeats for so long after the first one that is behind."""
+    cluster.stuck = {3}
+    cluster.send(set_config("t", "retention.ms", "7"))
+    cluster.run(seconds + 1, round_ms=1_000)
+    cluster.stuck = set()
+
+
+# ---- the signs of a loss
+
+
+def test_a_last_member_that_has_lost_power_does_not_lead(alone):
+    cluster = alone()
+
+    lose_power(cluster, 3)
+    restart(cluster, 1, is_clean=True)
+    cluster.run(800, round_ms=5_000)
+
+    assert (leader(cluster), cluster.node.controller.counters.faults) == (-1, 0)
+    assert "1 partition(s), such as t-0, stay offline" in cluster.log_lines
+    assert (
+        "broker 3. Start all their replicas, and run `quorate partitions elect-leaders" in cluster.log_lines
+    )
+
+
+def test_it_does_not_lead_when_the_crashed_broker_returns_later(new_cluster):
+    cluster = new_cluster()
+    stop(cluster, 1)
+    kill(cluster, 2)
+    lose_power(cluster, 3)
+
+    restart(cluster, 2, is_clean=False)
+
+    assert leader(cluster) == -1
+    assert "stay offline" in cluster.log_lines
+
+
+def test_a_last_member_that_has_only_crashed_leads(alone):
+    cluster = alone()
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == 3
+    assert "stay offline" not in cluster.log_lines
+
+
+@pytest.mark.parametrize(
+    ("timeout_ms", "silence_s", "expected"),
+    [(9_000, 8, 3), (9_000, 9, -1), (60_000, 14, 3), (60_000, 15, -1)],
+)
+def test_a_connection_that_closes_late_does_not_show_a_crash(alone, timeout_ms, silence_s, expected):
+    cluster = alone(broker_session_timeout_ms=timeout_ms)
+    cluster.run(1, round_ms=0)
+    cluster.responding.remove(3)
+    cluster.run(silence_s, round_ms=1_000)
+
+    cluster.kill(3)
+    cluster.run(70, round_ms=1_000)
+    cluster.disconnect(4)  # any closed connection is reported
+    restart(cluster, 3, is_clean=False)
+
+    assert leader(cluster) == expected
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(2, 3), (3, -1)])
+def test_a_last_member_that_is_killed_while_it_applies_no_metadata_does_not_lead(alone, seconds, expected):
+    cluster = alone()
+    stall(cluster, seconds)
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == expected
+
+
+def test_a_stall_that_has_ended_does_not_count(alone):
+    cluster = alone()
+    stall(cluster, 5)
+    cluster.run(5, round_ms=1_000)
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == 3
+
+
+def test_a_broker_that_is_always_a_little_behind_has_not_stalled(alone):
+    cluster = alone()
+    cluster.responding.remove(3)
+    for value in range(1, 7):
+        offset = cluster.node.controller.committed_image.offset
+        cluster.send(set_config("t", "retention.ms", str(value)))
+        cluster.heartbeat(3, current_metadata_offset=offset)
+        cluster.run(1, round_ms=1_000)
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == 3
+
+
+def test_a_silence_that_has_ended_does_not_count(alone):
+    cluster = alone()
+    cut_off(cluster, 3)
+    cluster.disconnect(3)
+    reconnect(cluster, 3)
+    assert leader(cluster) == 3
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == 3
+
+
+def test_a_last_member_that_has_hung_leads_after_a_clean_shutdown(alone):
+    cluster = alone()
+    cut_off(cluster, 3)
+
+    restart(cluster, 3, is_clean=True)
+
+    assert leader(cluster) == 3
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_a_last_member_that_has_lost_its_disk_does_not_lead(alone, is_clean):
+    cluster = alone()
+    kill(cluster, 3)
+
+    restart(cluster, 3, is_clean=is_clean, log_dirs=NEW_DISK)
+    assign(cluster, 3, NEW_DISK[0])
+    cluster.run(2)
+
+    assert leader(cluster) == -1
+
+
+def test_a_last_member_that_was_unregistered_does_not_lead(alone):
+    cluster = alone()
+    kill(cluster, 3)
+    unregister(cluster, 3)
+
+    restart(cluster, 3, is_clean=False)
+
+    assert leader(cluster) == -1
+
+
+@pytest.mark.parametrize("first", [crash, lambda cluster, id: (cut_off(cluster, id), reconnect(cluster, id))])
+def test_a_last_member_that_leads_again_may_lose_power_later(alone, first):
+    cluster = alone()
+    first(cluster, 3)
+    assert leader(cluster) == 3
+
+    lose_power(cluster, 3, life=2)
+
+    assert leader(cluster) == -1
+
+
+# ---- which partitions wait
+
+
+def test_the_replaced_broker_leads_after_a_power_loss_as_under_kafka(new_cluster):
+    cluster = new_cluster()
+    for broker_id in (2, 3):
+        crash(cluster, broker_id)
+
+    lose_power(cluster, 1)
+
+    assert cluster.state() == leads(1)
+
+
+def test_other_partitions_do_not_wait(new_cluster):
+    cluster = new_cluster()
+    cluster.create("u", (2, 3, 1))
+    stop(cluster, 1)
+    crash(cluster, 2)
+
+    lose_power(cluster, 3)
+
+    assert [leader(cluster), cluster.state(0, "u")] == [-1, leads(3)]
+
+
+def test_two_members_that_lose_power_together_wait(new_cluster):
+    cluster = new_cluster(*[(1, 2, 3)] * 5)
+    stop(cluster, 1)
+    cluster.node.use_slices_of(2)
+    cluster.responding -= {2, 3}
+    cluster.run(10, round_ms=1_000)
+    cluster.node.use_slices_of(100)
+
+    for broker_id in (2, 3):
+        restart(cluster, broker_id, is_clean=False)
+
+    assert [leader(cluster, index) for index in range(5)] == [-1] * 5
+
+
+def test_nothing_waits_once_the_isr_has_grown_and_the_hour_is_over(alone):
+    cluster = alone()
+    cluster.set_isr("t", (3, 2))
+    cluster.run(730, round_ms=5_000)
+    crash(cluster, 2, life=2)
+
+    lose_power(cluster, 3)
+
+    assert (leader(cluster), remembered(cluster)) == (3, {})
+
+
+def test_an_eligible_replica_leads_without_an_operator_and_may_lose_power_too():
+    cluster = taken_over()
+    enable_elr(cluster)
+    stop(cluster, 1)
+    cut_off(cluster, 2)
+    lose_power(cluster, 3)
+    assert "stay offline" not in cluster.log_lines
+    reconnect(cluster, 2)
+    assert cluster.state() == leads(2)
+
+    lose_power(cluster, 2)
+
+    assert leader(cluster) == -1
+
+
+def test_a_cleanly_stopped_replica_leads_without_an_operator():
+    cluster = taken_over()
+    stop(cluster, 1, 2)
+    lose_power(cluster, 3)
+
+    restart(cluster, 2, is_clean=True)
+
+    assert cluster.state() == leads(2)
+
+
+# ---- the ways out
+
+
+def test_the_operator_elects_another_replica_while_the_last_member_is_stopped(alone):
+    cluster = alone()
+    lose_power(cluster, 3)
+    restart(cluster, 1, is_clean=True)
+    stop(cluster, 3)
+
+    cluster.send(reassignment("t", (2, 1, 3)))
+    assert leader(cluster) == -1
+    cluster.send(UNCLEAN)
+
+    assert cluster.state() == leads(2)
+
+
+@pytest.mark.parametrize(
+    "give_up",
+    [
+        pytest.param(lambda cluster: cluster.send(UNCLEAN), id="unclean election"),
+        pytest.param(
+            lambda cluster: cluster.send(set_config("t", UNCLEAN_ELECTION, "true")), id="allow unclean"
+        ),
+        pytest.param(lambda cluster: [unregister(cluster, id) for id in (1, 2)], id="no other replica"),
+        pytest.param(Cluster.fail_over, id="failover"),
+    ],
+)
+def test_the_last_member_leads_when_the_wait_is_given_up(alone, give_up):
+    cluster = alone()
+    lose_power(cluster, 3)
+    restart(cluster, 1, is_clean=True)
+
+    give_up(cluster)
+    cluster.run(2)
+
+    assert cluster.state() == leads(3)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        pytest.param(lambda cluster: unregister(cluster, 2), id="unregister one"),
+        pytest.param(lambda cluster: cluster.send(reassignment("t", (3, 2, 1))), id="reorder"),
+        pytest.param(lambda cluster: cluster.send(reassignment("t", (3, 2, 4))), id="move a replica"),
+        pytest.param(
+            lambda cluster: (stop(cluster, 3), restart(cluster, 3, is_clean=True, life=2)), id="restart"
+        ),
+        delete_own_min_isr,
+        enable_elr,
+    ],
+)
+def test_the_wait_goes_on(alone, change):
+    cluster = alone()
+    lose_power(cluster, 3)
+
+    change(cluster)
+    cluster.run(2)
+
+    assert (leader(cluster), cluster.node.controller.counters.faults) == (-1, 0)
+
+
+def test_lowering_the_minimum_ends_the_wait_unless_it_clears_the_last_known_leader(alone):
+    cluster = alone()
+    lose_power(cluster, 3)
+    has_isr = bool(cluster.state()[1])
+
+    cluster.send(set_config("t", MIN_ISR, "1"))
+    cluster.run(2)
+
+    assert leader(cluster) == (3 if has_isr else -1)
+
+
+def test_a_preferred_election_names_the_command(alone):
+    cluster = alone()
+    lose_power(cluster, 3)
+    cluster.send(reassignment("t", (3, 2, 1)))
+
+    (result,) = cluster.node.call(topics.ElectLeadersRequest()).replica_election_results[0].partition_result
+
+    assert (leader(cluster), result.error_code) == (-1, ErrorCode.preferred_leader_not_available)
+    assert "--longest-log" in result.error_message
