@@ -94,6 +94,10 @@ class Schedule:
     replicas: tuple[tuple[int, ...], ...]
     """The first assignment of `ORDERS`."""
     rounds: tuple[Round, ...]
+    inherits_min_isr: bool = False
+    """Whether the topics lack their own min.insync.replicas."""
+    flushes: bool = False
+    """Whether every message is flushed, as with flush.messages=1."""
 
     def text(self) -> str:
         cluster = f"{len(self.brokers)} brokers, eligible leader replicas {'on' if self.has_elr else 'off'}"

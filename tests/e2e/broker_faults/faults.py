@@ -37,6 +37,7 @@ class Injector:
         self._servers, self._firewall = servers, firewall
         self._flushed = {broker.id: segment_sizes(broker.files.home) for broker in servers.brokers}
         self._spans: dict[int, Span] = {}
+        self._killed: set[int] = set()
         self.moves: list[int] = []
         """The exit code of each `quorum move-leader`."""
 
@@ -127,23 +128,34 @@ class Injector:
         self._servers.with_failed_directory.remove(broker.id)
 
     async def _cut_power(self, brokers: list[Node], end: float) -> None:
+        """A broker that another fault has killed only loses its unflushed messages."""
+        running = [broker for broker in brokers if broker.id not in self._killed]
         with contextlib.ExitStack() as silences:
-            for broker in brokers:
+            for broker in running:
                 assert broker.pid is not None, f"{broker} has exited:\n{broker.last_output()}"
                 broker.suspend()  # so that it opens no connection that the firewall would miss
                 silences.enter_context(self._firewall.silencing(broker.pid))
-            for broker in brokers:
+            for broker in running:
                 await broker.crash()
-                for segment, size in segment_sizes(broker.files.home).items():
-                    os.truncate(segment, min(size, self._flushed[broker.id].get(segment, 0)))
+            for broker in brokers:
+                self._drop_unflushed(broker)
             await trio.sleep_until(end)
-        for broker in brokers:
+        for broker in running:
             await broker.start()
 
+    def _drop_unflushed(self, broker: Node) -> None:
+        flushed = self._flushed[broker.id]
+        if self._servers.schedule.flushes:
+            flushed = self._servers.hosts[broker.id].flushed_sizes()
+        for segment, size in segment_sizes(broker.files.home).items():
+            os.truncate(segment, min(size, flushed.get(segment, 0)))
+
     async def _kill(self, node: Node, end: float) -> None:
+        self._killed.add(node.id)
         await node.crash()
         await trio.sleep_until(end)
         await node.start()
+        self._killed.remove(node.id)
 
     async def _terminate(self, broker: Node, end: float) -> None:
         await broker.stop(_STOP_WITHIN_S)

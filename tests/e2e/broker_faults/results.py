@@ -12,6 +12,8 @@ REPEATS: Final = 3
 _PARTITION: Final = re.compile(r"\b[a-z_]+-\d+\b")
 REPLACEMENT: Final = "replacement"
 MARK: Final = "mark"
+WAIT: Final = "last ISR member waits"
+OPERATOR: Final = "operator elected the longest log"
 RULES: Final = {
     REPLACEMENT: "was replaced as the leader",
     "returned leadership": "has returned the leadership",
@@ -19,6 +21,7 @@ RULES: Final = {
     "forced undo": "it is about to leave an ISR",
     "undone later election": "were elected later",
     "last ISR member passed over": "elect their last ISR member",
+    WAIT: "stay offline after the replacement",
     "early fence": " early: its connections closed ",
     "delayed shutdown": " is delayed for up to ",
 }

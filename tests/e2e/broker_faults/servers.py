@@ -3,6 +3,7 @@
 import enum
 import pathlib
 import random
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -24,6 +25,8 @@ from tests.rigs.nodes import Kind, Node
 LEDGER_PARTITIONS: Final = 2
 _SET, _DELETE = 0, 1
 _ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+_LONGEST_LOG: Final = "partitions elect-leaders --election-type unclean --longest-log --all-topic-partitions"
+_PREFERRED: Final = re.compile(r"broker (\d+) (?:is in the ISR|was the last leader), and would be elected")
 _GUARDRAILS: Final = {
     guardrails.Kind.PROTECT_TOPIC.key(LEDGER): guardrails.ON,
     guardrails.Kind.PROTECT_PREFIX.key(ORDERS): guardrails.ON,
@@ -105,7 +108,7 @@ class Servers(Cluster):
         self.quorate_launcher = setup.launcher
         self.hosts: dict[int, FaultyHost] = {}
         self.with_failed_directory: set[int] = set()
-        self._schedule, self._setup = schedule, setup
+        self.schedule, self._setup = schedule, setup
 
     def settings(self, node: Node) -> dict[str, str]:
         settings = super().settings(node)
@@ -122,17 +125,19 @@ class Servers(Cluster):
         options = ["--initial-controllers", self.new_voter_list()]
         options += ["--release-version", self.layout.version.rpartition(".")[0]]
         if self._setup.supports_elr:
-            options += ["--feature", f"eligible.leader.replicas.version={int(self._schedule.has_elr)}"]
+            options += ["--feature", f"eligible.leader.replicas.version={int(self.schedule.has_elr)}"]
         for kind, place in zip(_VOTERS[self._setup.side], self.places.values(), strict=True):
             await self.launch(self.new_node(kind, place), *options)
         library = build_library(self.directory)
         await self.leader()  # a Kafka broker that starts during the first elections may never register
-        for id in self._schedule.brokers:
+        for id in self.schedule.brokers:
             await self._launch_broker(id, library)
-        await self.until(self._are_brokers_unfenced, "all brokers are unfenced")
+        await self.until(self.are_all_listed, "all brokers are unfenced")
         await self.set_configs({"min.insync.replicas": "2", **_GUARDRAILS})
-        await self._create(ORDERS, self._schedule.replicas)
-        await self._create(LEDGER, self._schedule.replicas[:LEDGER_PARTITIONS])
+        if self.schedule.flushes:
+            await self.set_configs({"log.flush.interval.messages": "1"})
+        await self._create(ORDERS, self.schedule.replicas)
+        await self._create(LEDGER, self.schedule.replicas[:LEDGER_PARTITIONS])
 
     async def _launch_broker(self, id: int, library: pathlib.Path) -> None:
         broker = self.nodes[id] = self.new_node(Kind.BROKER, self.new_place(id))
@@ -143,9 +148,14 @@ class Servers(Cluster):
         broker.command = [*self.hosts[id].launcher, *broker.command]
         await broker.start()
 
-    async def _are_brokers_unfenced(self) -> bool:
+    async def are_all_listed(self) -> bool:
         metadata = await self.ask(self.brokers[0], _ALL_TOPICS, 10.0)
         return metadata is not None and len(metadata.brokers) == len(self.brokers)
+
+    async def has_offline_partitions(self) -> bool:
+        metadata = await self.ask(self.brokers[0], _ALL_TOPICS, 10.0)
+        described = metadata.topics if metadata else ()
+        return any(partition.leader_id < 0 for topic in described for partition in topic.partitions)
 
     # The operator
 
@@ -178,7 +188,8 @@ class Servers(Cluster):
             for index, ids in enumerate(replicas)
         )
         config = topics.CreatableTopicConfig(name="min.insync.replicas", value="2")
-        topic = topics.CreatableTopic(name=name, assignments=assignments, configs=(config,))
+        overrides = () if self.schedule.inherits_min_isr else (config,)
+        topic = topics.CreatableTopic(name=name, assignments=assignments, configs=overrides)
         await self._write(
             topics.CreateTopicsRequest(topics=(topic,)),
             lambda response: (
@@ -196,6 +207,17 @@ class Servers(Cluster):
                 and response.responses[0].partitions[0].error_code is ErrorCode.none
             ),
         )
+
+    async def elect_longest_logs(self, say: Callable[[str], None]) -> None:
+        """Follows docs/broker-failover.md: elects, stops each broker that the command names, and repeats it."""
+        command = (*_LONGEST_LOG.split(), "--bootstrap", self.bootstrap)
+        ran = await self.try_quorate(*command)
+        say(ran.output)
+        for id in sorted(set(map(int, _PREFERRED.findall(ran.output)))):
+            await self.nodes[id].stop()
+            say((await self.try_quorate(*command)).output)
+            await self.nodes[id].start()
+            await self.until(self.are_all_listed, f"broker {id} is back")
 
     async def irregularities(self, *, wants_preferred: bool = False) -> list[str]:
         """Returns the partitions that lack a leader or a full ISR of three, in the view of any broker."""

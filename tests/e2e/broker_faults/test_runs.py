@@ -11,7 +11,7 @@ import pytest
 from tests import ROOT
 from tests.e2e.broker_faults import planted
 from tests.e2e.broker_faults.drawing import draw, round_text
-from tests.e2e.broker_faults.results import Result
+from tests.e2e.broker_faults.results import OPERATOR, REPLACEMENT, Result
 from tests.e2e.conftest import needs, skip
 from tests.rigs.namespaces import NoNamespaceError, namespace_prefix
 
@@ -93,6 +93,13 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
         ("hung-second-successor", "undone later election"),
         ("both-leave", "last ISR member passed over"),
         ("last-member-loses-power", "last ISR member passed over"),
+        ("both-leave-inherited", OPERATOR),
+        ("successor-crashes", OPERATOR),
+        ("successor-crashes-elr", OPERATOR),
+        ("successor-is-cut-off", OPERATOR),
+        ("successor-loses-power", OPERATOR),
+        ("successor-crashes-twice", REPLACEMENT),
+        ("crash-then-power-loss-flushed", REPLACEMENT),
     ],
 )
 def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str, rule: str) -> None:
@@ -101,4 +108,5 @@ def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str
 
     assert result.error is None, output
     assert rule in result.rounds[0].rules, output
+    assert bool(re.search(r"\borders-\d .* longest", output)) == (rule == OPERATOR), output
     assert not [problem for problem in result.problems if "orders-" in problem], output

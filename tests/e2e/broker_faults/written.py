@@ -7,6 +7,8 @@ of that topic under Kafka's controllers too. A loss in `orders` is a bug.
 
 from typing import Final
 
+import attrs
+
 from tests.e2e.broker_faults.drawing import Fault, Kind, Schedule
 
 
@@ -14,7 +16,32 @@ def _schedule(*faults: Fault) -> Schedule:
     return Schedule(seed=0, brokers=(1, 2, 3), has_elr=False, replicas=((1, 2, 3),) * 6, rounds=(faults,))
 
 
+_BOTH_LEAVE: Final = _schedule(
+    Fault(Kind.UNREACHABLE, (1,), 0, 40),
+    Fault(Kind.HUNG_DISK, (3,), 14, 26),
+    Fault(Kind.SIGTERM, (1,), 14, 26),
+    Fault(Kind.SIGTERM, (2,), 17, 23),
+    Fault(Kind.POWER_LOSS, (3,), 35, 5),
+)
+_SUCCESSOR_CRASHES: Final = _schedule(
+    Fault(Kind.UNREACHABLE, (1,), 0, 40),
+    Fault(Kind.HUNG_DISK, (3,), 14, 26),
+    Fault(Kind.SIGTERM, (1,), 14, 26),
+    Fault(Kind.SIGKILL, (2,), 17, 23),
+    Fault(Kind.POWER_LOSS, (3,), 35, 5),
+)
+_BOTH_CRASH: Final = (
+    Fault(Kind.SIGTERM, (1,), 14, 26),
+    Fault(Kind.SIGKILL, (2,), 22, 18),
+    Fault(Kind.SIGKILL, (3,), 35, 5),
+    Fault(Kind.POWER_LOSS, (3,), 37, 1),
+)
+_BOTH_CRASH_AFTER_REPLACEMENT: Final = _schedule(Fault(Kind.UNREACHABLE, (1,), 0, 40), *_BOTH_CRASH)
 SCHEDULES: Final = {
+    # These two lose messages. The second has no replacement, and shows that Kafka's controllers do too.
+    "crash-then-power-loss": _BOTH_CRASH_AFTER_REPLACEMENT,
+    "crash-then-power-loss-control": _schedule(*_BOTH_CRASH),
+    "crash-then-power-loss-flushed": attrs.evolve(_BOTH_CRASH_AFTER_REPLACEMENT, flushes=True),
     "forced-undo": _schedule(
         Fault(Kind.HUNG_DISK, (2, 3), 0, 30),
         Fault(Kind.FAILED_DIRECTORY, (1,), 10, 16),
@@ -27,12 +54,30 @@ SCHEDULES: Final = {
         Fault(Kind.SIGTERM, (1,), 20, 20),
         Fault(Kind.POWER_LOSS, (3,), 35, 5),
     ),
-    "both-leave": _schedule(
-        Fault(Kind.UNREACHABLE, (1,), 0, 40),
+    "both-leave": _BOTH_LEAVE,
+    "both-leave-inherited": attrs.evolve(_BOTH_LEAVE, inherits_min_isr=True),
+    "successor-crashes": _SUCCESSOR_CRASHES,
+    "successor-crashes-elr": attrs.evolve(_SUCCESSOR_CRASHES, has_elr=True),
+    "successor-is-cut-off": _schedule(
+        Fault(Kind.UNREACHABLE, (1,), 0, 45),
+        Fault(Kind.SIGTERM, (1,), 14, 31),
+        Fault(Kind.CUT_FROM_CONTROLLERS, (2,), 17, 28),
+        Fault(Kind.POWER_LOSS, (3,), 33, 12),
+    ),
+    "successor-loses-power": _schedule(
+        Fault(Kind.UNREACHABLE, (1,), 0, 45),
         Fault(Kind.HUNG_DISK, (3,), 14, 26),
-        Fault(Kind.SIGTERM, (1,), 14, 26),
-        Fault(Kind.SIGTERM, (2,), 17, 23),
-        Fault(Kind.POWER_LOSS, (3,), 35, 5),
+        Fault(Kind.SIGTERM, (1,), 14, 31),
+        Fault(Kind.POWER_LOSS, (2,), 17, 28),
+        Fault(Kind.SIGKILL, (3,), 38, 7),
+    ),
+    "successor-crashes-twice": _schedule(
+        Fault(Kind.UNREACHABLE, (1,), 0, 40),
+        Fault(Kind.SIGTERM, (1,), 14, 56),
+        Fault(Kind.HUNG_DISK, (3,), 18, 49),
+        Fault(Kind.SIGKILL, (2,), 30, 1),
+        Fault(Kind.SIGKILL, (2,), 45, 25),
+        Fault(Kind.POWER_LOSS, (3,), 62, 5),
     ),
     "last-member-loses-power": _schedule(
         Fault(Kind.UNREACHABLE, (1,), 0, 40),
