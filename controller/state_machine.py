@@ -18,7 +18,6 @@ from quorate.controller.engine.events import (
     BecameActive,
     BrokerFetched,
     Committed,
-    ConnectionClosed,
     ControllerEffects,
     ControllerEvent,
     LeaderChanged,
@@ -205,15 +204,13 @@ class ControllerMachine(ImageMachine):
             self.observe(event)
 
     def observe(self, event: Observation) -> None:
-        """Passes evidence about brokers to the active controller, and requests a turn if early fencing has new work."""
+        """Passes evidence to early fencing, and requests a turn if that has new work."""
         detector = self.active.crash_detector
         if detector is not None:
             deadline_ms = detector.next_deadline_ms()
             self._step(event, self.node.now_ms())
             if detector.next_deadline_ms() != deadline_ms:
                 self.node.request_turn()
-        elif isinstance(event, ConnectionClosed) and self.active.sessions is not None:
-            self._step(event, self.node.now_ms())
 
     # ---- StateMachine --------------------------------------------------------------------------------
 

@@ -262,8 +262,6 @@ class ActiveController:
             case Committed():
                 return self._on_committed(event)
             case BrokerFetched() | ConnectionClosed() | PortsProbed():
-                if isinstance(event, ConnectionClosed) and self.sessions is not None:
-                    self.sessions.note_closed_connections(now_ms)
                 if self.crash_detector is not None:
                     self.crash_detector.observe(event, now_ms)
                 return NOTHING

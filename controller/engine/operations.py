@@ -329,6 +329,8 @@ class Operations(abc.ABC, Generic[U]):
             result.records, self.uncommitted.image.topics, self.uncommitted.next_offset - 1, outcome.now_ms
         )
         self._follow_shrinks(result, deltas, outcome)
+        for key in result.ordered:
+            self.sessions.complete_replicas.note_ordered(key)
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
         if result.unclean_broker is not None:
@@ -338,10 +340,7 @@ class Operations(abc.ABC, Generic[U]):
         self, result: ControllerResult[Any], deltas: Sequence[MetadataDelta], outcome: Outcome
     ) -> None:
         sessions, now_ms = self.sessions, outcome.now_ms
-        is_relevant = sessions.complete_replicas.by_topic or sessions.replaced_leaders.is_any_displaced(
-            now_ms
-        )
-        if not deltas or not is_relevant:
+        if not deltas or not sessions.follows_shrinks(now_ms):
             return
         effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result.records, deltas)
         if effects.warning is not None:

@@ -13,7 +13,7 @@ connection breaks only the address shows which of them sends a registration.
 
 import itertools
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final
 from uuid import UUID
 
@@ -43,8 +43,8 @@ _INHERITED_WAIT_SHARE: Final = 0.25
 """The share of `shutdown.delay.ms` that is left after a controller failover. The log does not say how much was used."""
 _MAX_SHUTDOWN_WAIT_SESSIONS: Final = 2
 """All replacements of a broker are decided this many session timeouts after it has asked to shut down."""
-_MAX_SILENCE_MS: Final = 15_000
-"""A connection that closes later after a heartbeat says nothing about the process: TCP keepalive may have closed it."""
+_MIN_REBOOT_MS: Final = 5_000
+"""A host that gives no sign of life for so long may have restarted, and lost its page cache."""
 _MAX_STALL_MS: Final = 3_000
 """A broker that is behind, and applies no record for so long, may have a hung disk."""
 _GAPS_KEPT: Final = 3
@@ -84,8 +84,9 @@ class _Session:
     """Pauses of this process since the last contact."""
     connected: Callable[[], bool] | None = None
     """Whether the connection of the last contact is open. None: no contact with this controller yet."""
-    closed_after_ms: int | None = None
-    """The time from the last contact until its connection closed."""
+    host_seen_ms: int | None = None
+    """Until when its host has been up without a gap since the last contact."""
+    has_lost_directory: bool = False
     stall: tuple[int, int] | None = None
     """The offset at which the broker is behind, and since when."""
     heartbeats_since_duplicate: dict[bool, int] = attrs.Factory(dict)
@@ -189,7 +190,7 @@ class BrokerSessions:
         session.last_contact_ms = now_ms
         session.extended_ms = 0
         session.heard_ms = now_ms
-        session.connected, session.closed_after_ms = connected, None
+        session.connected, session.host_seen_ms = connected, now_ms
         session.has_crashed = session.has_crashed and not connected()
         for duplicate in session.heartbeats_since_duplicate:
             session.heartbeats_since_duplicate[duplicate] += 1
@@ -312,10 +313,19 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         return session is not None and session.has_crashed
 
-    def note_closed_connections(self, now_ms: int) -> None:
-        for session in self._sessions.values():
-            if session.closed_after_ms is None and session.connected is not None and not session.connected():
-                session.closed_after_ms = now_ms - session.last_contact_ms
+    def follows_shrinks(self, now_ms: int) -> bool:
+        """Tells whether a replacement may still matter to the last member of some ISR (`last_isr_member`)."""
+        return bool(self.complete_replicas.by_topic) or self.replaced_leaders.is_any_displaced(now_ms)
+
+    def note_host_seen(self, broker_id: int, now_ms: int) -> None:
+        """Records a sign of life that another process, or the kernel, may have sent. It cannot close a gap."""
+        if self.has_host_stayed_up(broker_id, now_ms):
+            self._sessions[broker_id].host_seen_ms = now_ms
+
+    def has_host_stayed_up(self, broker_id: int, now_ms: int) -> bool:
+        session = self._sessions.get(broker_id)
+        seen_ms = None if session is None else session.host_seen_ms
+        return seen_ms is not None and now_ms < seen_ms + _MIN_REBOOT_MS
 
     def note_progress(self, broker_id: int, committed_offset: int, now_ms: int) -> None:
         """Compares the offset of a heartbeat that `touch` has accepted with the log."""
@@ -325,23 +335,20 @@ class BrokerSessions:
         elif session.stall is None or session.stall[0] < session.metadata_offset:
             session.stall = (session.metadata_offset, now_ms)
 
-    def has_hung(self, broker_id: int) -> bool:
-        """Tells whether the registered process has stopped applying metadata, or fell silent on an open connection.
-
-        Those are the signs of a hung disk and of a power loss. A crash closes the connection at once.
-        """
-        session = self._sessions.get(broker_id)
-        if session is None or session.connected is None:
+    def has_kept_writes(self, broker_id: int, now_ms: int) -> bool:
+        """Tells whether the registered process had working disks to the end, and its host has been up ever since."""
+        if not self.has_host_stayed_up(broker_id, now_ms):
             return False
-        is_stalled = session.stall is not None and session.heard_ms - session.stall[1] >= _MAX_STALL_MS
-        was_silent = (session.closed_after_ms or 0) >= min(self._timeout_ms, _MAX_SILENCE_MS)
-        return is_stalled or was_silent or session.connected()
+        session = self._sessions[broker_id]
+        has_stalled = session.stall is not None and session.heard_ms - session.stall[1] >= _MAX_STALL_MS
+        return not has_stalled and not session.has_lost_directory
 
-    def note_failed_directories(self, broker_id: int, failed: Iterable[UUID]) -> None:
+    def note_failed_directories(self, broker_id: int, failed: Collection[UUID]) -> None:
         """Takes the failed directories of a heartbeat that `touch` has accepted."""
         session = self._sessions[broker_id]
         if session.failed_directories is None:
             session.failed_directories = frozenset(failed)
+        session.has_lost_directory |= any(directory in session.registered_directories for directory in failed)
 
     def has_started_without(self, broker_id: int, directory: UUID) -> bool:
         """Tells whether the registered process is known to have never had this directory."""

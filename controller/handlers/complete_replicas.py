@@ -20,8 +20,8 @@ class Exit(NamedTuple):
     """The highest metadata offset that it has reported, or None if an unregistration has erased that."""
     next_epoch: int
     """The broker epoch of the next process."""
-    has_hung: bool
-    """Whether its host or its disk had stopped responding. A process that only crashes loses no written data."""
+    has_kept_writes: bool
+    """Whether its host and its disks have gone on working. Unflushed writes then outlive even a crash."""
 
 
 @attrs.define
@@ -44,10 +44,12 @@ class Shrink(NamedTuple):
     last_member: int
     members: Mapping[int, Member]
     """The last member, and the former ones that have every committed message."""
+    is_ordered: bool = False
+    """Whether an operator has set the order of the replicas during the wait, to choose the next leader."""
 
     def alone(self) -> "Shrink":
         """Returns it without the former members."""
-        return Shrink(self.last_member, {self.last_member: self.members[self.last_member]})
+        return self._replace(members={self.last_member: self.members[self.last_member]})
 
 
 class CompleteReplicas:
@@ -71,6 +73,10 @@ class CompleteReplicas:
         del self.by_topic[topic_id][index]
         if not self.by_topic[topic_id]:
             del self.by_topic[topic_id]
+
+    def note_ordered(self, key: PartitionKey) -> None:
+        if (shrink := self.get(key)) is not None:
+            self.add(key, shrink._replace(is_ordered=True))
 
     def process_of(self, broker_id: int) -> Process:
         """Returns the broker's last process that was unfenced. ISRs may list it after the next one has registered."""

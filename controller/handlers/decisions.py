@@ -365,6 +365,8 @@ class Decisions:
             target, may_lead = last_isr_member.restrict(
                 self._context, (topic_id, index), placed, target, may_lead
             )
+        elif self._shrinks and self._election is Election.UNCLEAN:
+            may_lead = last_isr_member.restrict_unclean(self._context, (topic_id, index), placed, may_lead)
         record = change_partition(
             partition,
             topic_id=uuid_from_bytes(topic_id),

@@ -143,6 +143,8 @@ def _update(context: Context, key: PartitionKey, shrink: Shrink, change: FlatCha
         broker = context.broker(isr[0])
         if len(isr) == 1 and broker is not None and not broker.is_lightweight:
             complete.add(key, Shrink(broker.id, {broker.id: _member(context, broker)}))
+    elif replicas is not None and len(replicas) == 1:
+        complete.remove(key)
     elif replicas is not None:
         staying = {id: each for id, each in shrink.members.items() if id in (*replicas, shrink.last_member)}
-        complete.add(key, shrink._replace(members=staying))
+        complete.add(key, Shrink(shrink.last_member, staying))

@@ -5,11 +5,15 @@ replacement, any follower can become the last member, and would be elected even 
 remembers such ISRs (`isr_shrinks`), and has two reasons to keep the partition offline:
 
 - A former member has shut down cleanly, and leads when it returns. Eligible leader replicas (KIP-966) do that too.
-- The last member has hung or lost a disk. The controller cannot read the logs, so an operator has to compare them.
+- The last member has hung or lost a disk, or its host may have restarted. The controller cannot read the logs, so an
+  operator has to compare them.
 
 Safety rule: only a replica whose registration proves a clean shutdown takes the last member's place. Any other may have
-a hung disk, or may have lost power too. Until then the ISR stays as it is, so an unclean election, or a controller that
-forgets the wait, elects the last member, as Kafka's would.
+a hung disk, or may have lost power too. Until then the ISR stays as it is, so a controller that forgets the wait elects
+the last member, as Kafka's would.
+
+Safety rule: so does an unclean election, unless the operator has first set the order of the replicas. Otherwise it
+would usually choose the replaced broker, which lacks everything since it left the ISR.
 """
 
 from collections.abc import Callable, Iterable
@@ -45,8 +49,27 @@ def restrict(
     return target, lambda replica: replica != shrink.last_member and may_lead(replica)
 
 
+def restrict_unclean(
+    context: Context, key: PartitionKey, partition: PartitionRegistration, may_lead: Callable[[int], bool]
+) -> Callable[[int], bool]:
+    """Returns the possible leaders of an unclean election. It follows an order that the operator has set."""
+    shrink = context.sessions.complete_replicas.get(key)
+    if shrink is None or not shrink.is_ordered or not is_waiting(context, key, partition):
+        return may_lead
+    first = next(filter(may_lead, partition.replicas), None)
+    return lambda replica: may_lead(replica) and replica in (first, *partition.eligible_leader_replicas)
+
+
+def is_waiting(context: Context, key: PartitionKey, partition: PartitionRegistration) -> bool:
+    """Tells whether the partition's last ISR member must not lead."""
+    shrink = context.sessions.complete_replicas.get(key)
+    return shrink is not None and bool(
+        _awaited(context, shrink, partition) or _needs_operator(context, shrink, partition)
+    )
+
+
 def _needs_operator(context: Context, shrink: Shrink, partition: PartitionRegistration) -> bool:
-    """Tells whether the last member has probably lost messages, which another replica may have."""
+    """Tells whether the last member may have lost messages, which another replica may have."""
     member, broker = shrink.members[shrink.last_member], context.broker(shrink.last_member)
     exit = member.process.exit
     if partition.leader != NO_LEADER or exit is None or broker is None:
@@ -55,8 +78,11 @@ def _needs_operator(context: Context, shrink: Shrink, partition: PartitionRegist
         return False  # `missing_disks` has found this replica intact
     if broker.id not in (partition.isr or partition.last_known_elr[:1]):
         return False
-    has_lost_data = (exit.has_hung and not exit.is_clean) or not set(member.log_dirs) <= set(broker.log_dirs)
-    return has_lost_data and any(map(context.broker, without(partition.replicas, broker.id)))
+    has_kept_writes = (
+        exit.has_kept_writes and exit.next_epoch == broker.epoch
+    )  # a further restart proves nothing
+    is_intact = (exit.is_clean or has_kept_writes) and set(member.log_dirs) <= set(broker.log_dirs)
+    return not is_intact and any(map(context.broker, without(partition.replicas, broker.id)))
 
 
 def _awaited(context: Context, shrink: Shrink, partition: PartitionRegistration) -> list[int]:
@@ -101,12 +127,8 @@ def wait_warning(context: Context, rows: Iterable[int]) -> str | None:
         if shrink is None or not context.is_active(shrink.last_member):
             continue
         name, awaited = context.image.topics.by_key[topic_id.bytes].name, _awaited(context, shrink, partition)
-        is_waiting = awaited or _needs_operator(context, shrink, partition)
-        if (
-            is_waiting
-            and not partition.eligible_leader_replicas
-            and not context.unclean_election_allowed(name)
-        ):
+        waits = awaited or _needs_operator(context, shrink, partition)
+        if waits and not partition.eligible_leader_replicas and not context.unclean_election_allowed(name):
             names.append(f"{name}-{index}")
             last_members.add(shrink.last_member)
             brokers.update(awaited)
@@ -123,5 +145,5 @@ def wait_warning(context: Context, rows: Iterable[int]) -> str | None:
         "unreachable leader, because their last ISR member has stopped uncleanly or lost a disk: broker "
         f"{listed(sorted(last_members))}. {first_step} `quorate partitions elect-leaders --election-type unclean "
         "--longest-log --all-topic-partitions --dry-run`. Without --longest-log, an unclean election chooses the last "
-        "member, which may lack messages."
+        "member, which may lack messages. So does a new active controller."
     )

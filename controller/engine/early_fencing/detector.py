@@ -15,7 +15,8 @@ All four conditions must hold. Otherwise the session timeout decides.
 The records are those of any other fence. The session goes on protecting the broker's id against a second process.
 
 The barrier also shows whether the followers of an unreachable leader are alive (`held_shrinks`). So heartbeats and
-fetches are tracked even if early fencing is disabled.
+fetches are tracked even if early fencing is disabled. After a replacement, the probes of a crashed broker go on:
+while its host refuses them, it has kept the unflushed messages (`handlers.last_isr_member`).
 """
 
 from collections import OrderedDict
@@ -151,6 +152,7 @@ class CrashDetector:
         evidence = self._evidence_of(broker)
         previous_offset = evidence.fetch_offset
         evidence.on_fetch(fetch.offset if is_this_log else -1, fetch.connected)
+        leadership.sessions.note_host_seen(broker.id, now_ms)
         self._on_contact(broker, evidence, now_ms)
         for suspect in self._suspects.values():
             barrier = suspect.barrier_offset
@@ -159,7 +161,8 @@ class CrashDetector:
 
     def _on_connection_closed(self, now_ms: int) -> None:
         for broker_id, evidence in self._evidence.items():
-            if broker_id not in self._suspects and self._is_suspicious(broker_id, evidence):
+            is_new_suspect = broker_id not in self._suspects and self._is_suspicious(broker_id, evidence)
+            if is_new_suspect or self._is_host_watched(broker_id, evidence, now_ms):
                 self._wake_at(now_ms)
                 return
 
@@ -171,6 +174,12 @@ class CrashDetector:
             self._wake_at(now_ms)
         evidence = self._evidence.get(probe.broker_id)
         if evidence is None:
+            return
+        if evidence.host_checks.in_flight is probe:
+            evidence.host_checks.on_result(now_ms)
+            if _all_refuse(probe, event.states):
+                self._leadership.sessions.note_host_seen(probe.broker_id, now_ms)
+            self._wake_at(now_ms)
             return
         suspect = self._suspects.get(probe.broker_id)
         if evidence.discovery.in_flight is probe:
@@ -235,6 +244,16 @@ class CrashDetector:
             return False
         return self._image.cluster.is_active(broker_id) and broker_id not in self._falsely_fenced
 
+    def _is_host_watched(self, broker_id: int, evidence: BrokerEvidence, now_ms: int) -> bool:
+        sessions = self._leadership.sessions
+        if not self._is_enabled or not sessions.follows_shrinks(now_ms) or broker_id in self._falsely_fenced:
+            return False
+        return (
+            evidence.is_disconnected
+            and evidence.has_own_port
+            and sessions.has_host_stayed_up(broker_id, now_ms)
+        )
+
     def _forget_old_registrations(self) -> None:
         cluster = self._image.cluster
         self._falsely_fenced.intersection_update(cluster.brokers)
@@ -264,6 +283,7 @@ class CrashDetector:
         self._warnings.clear()
         self._forget_old_registrations()
         self._release_shrinks(outcome)
+        self._check_hosts(outcome)
         if self._suspension() is not None:
             self._suspects.clear()
             return
@@ -315,6 +335,16 @@ class CrashDetector:
                 self._wake_at(series.due_ms)
             elif len(self._in_flight) < MAX_PROBES:
                 self._probe(broker_id, self._evidence[broker_id].accepting_ports, series, outcome)
+
+    def _check_hosts(self, outcome: Outcome) -> None:
+        for broker_id, evidence in self._evidence.items():
+            series = evidence.host_checks
+            if series.in_flight is not None or not self._is_host_watched(broker_id, evidence, outcome.now_ms):
+                continue
+            if series.is_due(outcome.now_ms) and len(self._in_flight) < MAX_PROBES // 2:
+                self._probe(broker_id, evidence.accepting_ports, series, outcome)
+            else:
+                self._wake_at(max(series.due_ms, outcome.now_ms + _RECONSIDER_MS))
 
     def _can_start_routine_probe(self) -> bool:
         return bool(self._recheck_queue or self._discovery_queue) and len(self._in_flight) < MAX_PROBES // 2

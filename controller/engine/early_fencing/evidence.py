@@ -16,6 +16,8 @@ MAX_PORTS: Final = 8
 """A broker with more listeners is not probed."""
 PORT_RECHECK_MS: Final = 5_000
 """The interval between probes of the ports that accept."""
+HOST_CHECK_MS: Final = 1_000
+"""The interval between the probes that show whether the host of an exited process is still up."""
 MAX_DISCOVERY_BACKOFF_MS: Final = 10_000
 """The longest interval between probes of the other ports."""
 MAX_ACCEPTANCE_AGE_MS: Final = 15_000
@@ -79,6 +81,8 @@ class BrokerEvidence:
     """The probes of the ports that do not accept."""
     rechecks: ProbeSeries = attrs.Factory(_rechecks)
     """The probes of `accepting_ports`. They are separate, so that they need not wait for a port that times out."""
+    host_checks: ProbeSeries = attrs.Factory(lambda: ProbeSeries(HOST_CHECK_MS, HOST_CHECK_MS))
+    """The probes of `accepting_ports` after the process has exited."""
     heartbeat_connection: Callable[[], bool] | None = None
     fetch_connection: Callable[[], bool] | None = None
     fetch_offset: int = -1

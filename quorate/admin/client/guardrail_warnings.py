@@ -62,9 +62,9 @@ def cost_warnings(new: Guardrails) -> list[str]:
             "replacing an unreachable leader truncates the acks=1 and acks=0 writes that it accepted while its "
             "followers could not fetch, for replica.lag.time.max.ms or longer. For an hour, that broker can "
             "then take leaderships back in any topic, which truncates such writes too. See docs/broker-failover.md for "
-            "the faults that can cost acks=all writes. If the last in-sync replica of such a partition crashes, the "
-            "partition can stay offline until a stopped broker returns with its data, or until you elect the longest "
-            f"log. Give these topics their own {MIN_ISR}, unless eligible leader replicas are enabled"
+            "the faults that can cost acks=all writes. If the last in-sync replica of an affected partition crashes, "
+            "the partition can stay offline until a stopped broker returns with its data, or until you elect the "
+            f"longest log. Give these topics their own {MIN_ISR}, unless eligible leader replicas are enabled"
         )
     if new.shutdown_delay_ms is not None:
         warnings.append(

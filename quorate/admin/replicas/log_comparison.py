@@ -54,7 +54,7 @@ class LogComparison:
     former_isr: Sequence[int] | None = None
     """The brokers that must answer, if a recovery holds the partition. The last epoch then outranks the end offset."""
     preferred: Collection[int] = ()
-    """The brokers that the controller elects in any order of the replicas, while they run."""
+    """The brokers that an unclean election prefers unless the replicas were reordered: the ISR, or the last leader."""
 
     @property
     def ranking(self) -> list[ReplicaLog]:
@@ -69,6 +69,11 @@ class LogComparison:
     @property
     def best(self) -> ReplicaLog | None:
         return next(iter(self.ranking), None)
+
+    @property
+    def running_preferred(self) -> int | None:
+        """The broker that would lead if the controller had not held it back after a replacement."""
+        return next((log.broker for log in self.logs if log.is_online and log.broker in self.preferred), None)
 
     @property
     def doubts(self) -> list[str]:

@@ -42,12 +42,12 @@ class LongestLogElection:
     async def preview(self) -> ElectionResult:
         """Returns the expected result of `run`, and changes nothing."""
         failures = await predict_failures(self.session, self._orders())
-        if self.is_held:
-            failures = {
-                topic_partition: reason
-                for topic_partition, reason in failures.items()
-                if reason == REASSIGNING
-            }
+        failures = {
+            key: reason
+            for key, reason in failures.items()
+            if reason == REASSIGNING
+            or not (self.is_held or self.comparisons[key].running_preferred is not None)
+        }
         refusals = await self._failed_outcomes(failures)
         leaders = {
             topic_partition: self._order(topic_partition)[0]
@@ -165,10 +165,10 @@ class LongestLogElection:
                 if reassignment is None
                 else reassignment.replicas
             )
-            offline = {log.broker for log in self.comparisons[topic_partition].logs if not log.is_online}
-            if (
-                next((broker for broker in replicas if broker not in offline), None)
-                == self._order(topic_partition)[0]
-            ):
+            comparison = self.comparisons[topic_partition]
+            offline = {log.broker for log in comparison.logs if not log.is_online}
+            first = next((broker for broker in replicas if broker not in offline), None)
+            best = self._order(topic_partition)[0]
+            if first == best and comparison.running_preferred in (None, best):
                 won.add(topic_partition)
         return won

@@ -12,6 +12,7 @@ from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.requests import reassign
+from quorate.controller.handlers.complete_replicas import Exit, Member, Process, Shrink
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.topics import ElectLeadersRequest
@@ -63,31 +64,40 @@ async def test_the_longest_log_leads_on_a_marked_broker(cluster):
     assert await elect(cluster) == 3
 
 
-@pytest.mark.parametrize("dry_run", [True, False])
-async def test_a_running_isr_member_with_a_shorter_log_prevents_the_election(cluster, dry_run):
-    cluster.state.add_topic("b", [2, 3, 4], isr=(2,), leader=-1)
-    cluster.state.add_topic("c", [2, 3, 4], isr=(3,), leader=-1)
+def let_wait(cluster, name, replicas, *, has_elr, **state):
+    """Adds a partition whose last ISR member, broker 2, has returned from a power loss after a replacement."""
+    if has_elr:
+        levels = {METADATA_VERSION: 25, ELR_VERSION: 1}
+        cluster.state.replay(
+            FeatureLevelRecord(name=key, feature_level=level) for key, level in levels.items()
+        )
+    state |= {"isr": (), "last_known_elr": (2,)} if has_elr else {"isr": (2,)}
+    topic = cluster.state.add_topic(name, replicas, leader=-1, **state)
+    exit = Exit(is_clean=False, loaded_offset=0, next_epoch=0, has_kept_writes=False)
+    cluster.state.sessions.complete_replicas.add((topic.key, 0), Shrink(2, {2: Member(Process(exit), ())}))
 
-    with pytest.raises(Refused, match="broker 2 is in the ISR, and would be elected instead of broker 3"):
-        await elect(cluster, dry_run=dry_run)
 
-    expected = -1 if dry_run else 3
-    assert [cluster.state.partition(name).leader for name in "abc"] == [expected, -1, expected]
+@pytest.mark.parametrize("has_elr", [True, False])
+@pytest.mark.parametrize("replicas", [[2, 3, 4], [3, 4, 2], [2, 9, 3]], ids=["other", "same", "unregistered"])
+async def test_the_longest_log_wins_against_a_last_isr_member_that_waits(cluster, has_elr, replicas):
+    let_wait(cluster, "b", replicas, has_elr=has_elr)
+    await elect(cluster, dry_run=True)
+
+    await elect(cluster)
+
+    partition = cluster.state.partition("b")
+    assert (partition.leader, partition.isr) == (3, (3,))
+    assert partition.replicas == ((3, 2, 9) if 9 in replicas else tuple(replicas))
 
 
-async def test_a_running_last_leader_with_a_shorter_log_prevents_the_election(cluster):
-    levels = {METADATA_VERSION: 25, ELR_VERSION: 1}
-    cluster.state.replay(FeatureLevelRecord(name=name, feature_level=level) for name, level in levels.items())
-    for name, last_leader, eligible in (("b", 2, ()), ("c", 3, ()), ("d", 2, (1,))):
-        state = {"last_known_elr": (last_leader,), "eligible_leader_replicas": eligible}
-        cluster.state.add_topic(name, [1, 2, 3, 4], isr=(), leader=-1, **state)
+@pytest.mark.parametrize("has_elr", [True, False])
+async def test_a_reassignment_prevents_that_because_the_last_member_would_win(cluster, has_elr):
+    let_wait(cluster, "b", [3, 2, 4], has_elr=has_elr, adding_replicas=(4,))
 
-    with pytest.raises(
-        Refused, match="broker 2 was the last leader, and would be elected instead of broker 3"
-    ):
+    with pytest.raises(Refused, match="broker 3 cannot become the first replica: it is being reassigned"):
         await elect(cluster)
 
-    assert [cluster.state.partition(name).leader for name in "bcd"] == [-1, 3, 3]
+    assert cluster.state.partition("b").leader == -1
 
 
 async def test_a_running_isr_member_wins_a_tie(cluster):

@@ -2,6 +2,7 @@
 
 import attrs
 
+from quorate.controller.engine.events import PortState
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, configs, features
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
@@ -56,8 +57,9 @@ def register(cluster, broker_id, *, is_clean, life=1, **changes):
 
 def restart(cluster, broker_id, **options):
     assert cluster.node.call(register(cluster, broker_id, **options)).error_code is ErrorCode.none
+    cluster.ports |= dict.fromkeys(ports_of(broker_id), PortState.ACCEPTED)
     cluster.connect(broker_id)
-    cluster.run(2)
+    cluster.run(4)
     assert not cluster.node.is_fenced(broker_id)
 
 

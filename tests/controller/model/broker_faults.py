@@ -314,23 +314,21 @@ def lose_brokers_after_replacement(history) -> None:
                 assert fates.get(partition.leader) in ("stops", "is cut off"), (
                     f"a replacement has cost the messages of {partition}"
                 )
-                is_saved = fates[last_member] in ("crashes", "loses power") and not cluster.has_elr
+                is_saved = fates[last_member] == "loses power" and not cluster.has_elr
                 deployment.marks["an intact replica leads instead of the last member"] += is_saved
 
 
 def _leave(deployment: Deployment, host: Host) -> str:
     """Makes a broker leave its ISRs, and returns how."""
-    how = deployment.rng.choice(["stops", "stops", "is cut off", "crashes", "loses power"])
-    deployment.come_to_rest()
-    if how == "loses power":
-        deployment.send_heartbeats()  # on connections that never close
-        deployment.quorum.finish()
+    how = deployment.rng.choice(["stops", "stops", "is cut off", "loses power", "loses power"])
     deployment.say(f"  broker {host.id} {how}")
     host.wants_to_stop, host.is_cut_off = how == "stops", how == "is cut off"
-    if how in ("crashes", "loses power"):
+    if how == "loses power":
         host.stop(cleanly=False)
         deployment.laws.lose_messages(host.id)
     deployment.come_to_rest()
     while deployment.silent_brokers():
         deployment.expire_sessions()
-    return "crashes" if how == "stops" and host.failed else how  # a failed directory spoils a clean shutdown
+    return (
+        "loses a disk" if how == "stops" and host.failed else how
+    )  # a failed directory spoils a clean shutdown

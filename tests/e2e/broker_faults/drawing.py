@@ -68,6 +68,8 @@ class Fault:
     for_s: int
     partition: int | None = None
     """The partition of `ORDERS` that is reassigned."""
+    written_back: tuple[str, ...] = ()
+    """The partitions that a power loss leaves whole, because the kernel happens to have flushed them."""
 
     @property
     def name(self) -> str:

@@ -88,7 +88,7 @@ class Injector:
             case Kind.FAILED_DIRECTORY:
                 await _on_each(self._fail_directory, victims, end)
             case Kind.POWER_LOSS:
-                await self._cut_power(victims, end)
+                await self._cut_power(victims, end, fault.written_back)
             case Kind.SIGKILL:
                 await _on_each(self._kill, victims, end)
             case Kind.SIGTERM:
@@ -127,28 +127,31 @@ class Injector:
         await broker.start()
         self._servers.with_failed_directory.remove(broker.id)
 
-    async def _cut_power(self, brokers: list[Node], end: float) -> None:
-        """A broker that another fault has killed only loses its unflushed messages."""
+    async def _cut_power(self, brokers: list[Node], end: float, written_back: tuple[str, ...]) -> None:
+        """The host of a broker that another fault has killed stops refusing connections."""
         running = [broker for broker in brokers if broker.id not in self._killed]
         with contextlib.ExitStack() as silences:
             for broker in running:
                 assert broker.pid is not None, f"{broker} has exited:\n{broker.last_output()}"
                 broker.suspend()  # so that it opens no connection that the firewall would miss
                 silences.enter_context(self._firewall.silencing(broker.pid))
+            dead_ports = [broker.place.port for broker in brokers if broker not in running]
+            silences.enter_context(self._firewall.dropping(dead_ports, hook="input"))
             for broker in running:
                 await broker.crash()
             for broker in brokers:
-                self._drop_unflushed(broker)
+                self._drop_unflushed(broker, written_back)
             await trio.sleep_until(end)
         for broker in running:
             await broker.start()
 
-    def _drop_unflushed(self, broker: Node) -> None:
+    def _drop_unflushed(self, broker: Node, written_back: tuple[str, ...]) -> None:
         flushed = self._flushed[broker.id]
         if self._servers.schedule.flushes:
             flushed = self._servers.hosts[broker.id].flushed_sizes()
         for segment, size in segment_sizes(broker.files.home).items():
-            os.truncate(segment, min(size, flushed.get(segment, 0)))
+            if segment.parent.name not in written_back:
+                os.truncate(segment, min(size, flushed.get(segment, 0)))
 
     async def _kill(self, node: Node, end: float) -> None:
         self._killed.add(node.id)

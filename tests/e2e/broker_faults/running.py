@@ -106,7 +106,7 @@ class _Run:
             await trio.sleep(1)
         if self._logged_rules()[WAIT] == earlier_waits:
             return False
-        await servers.elect_longest_logs(self._trial.say)
+        self._trial.say(await servers.elect_longest_logs())
         return True
 
     async def _until_in_sync(self) -> list[str]:

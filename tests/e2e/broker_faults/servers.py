@@ -3,7 +3,6 @@
 import enum
 import pathlib
 import random
-import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -26,7 +25,6 @@ LEDGER_PARTITIONS: Final = 2
 _SET, _DELETE = 0, 1
 _ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
 _LONGEST_LOG: Final = "partitions elect-leaders --election-type unclean --longest-log --all-topic-partitions"
-_PREFERRED: Final = re.compile(r"broker (\d+) (?:is in the ISR|was the last leader), and would be elected")
 _GUARDRAILS: Final = {
     guardrails.Kind.PROTECT_TOPIC.key(LEDGER): guardrails.ON,
     guardrails.Kind.PROTECT_PREFIX.key(ORDERS): guardrails.ON,
@@ -208,16 +206,9 @@ class Servers(Cluster):
             ),
         )
 
-    async def elect_longest_logs(self, say: Callable[[str], None]) -> None:
-        """Follows docs/broker-failover.md: elects, stops each broker that the command names, and repeats it."""
-        command = (*_LONGEST_LOG.split(), "--bootstrap", self.bootstrap)
-        ran = await self.try_quorate(*command)
-        say(ran.output)
-        for id in sorted(set(map(int, _PREFERRED.findall(ran.output)))):
-            await self.nodes[id].stop()
-            say((await self.try_quorate(*command)).output)
-            await self.nodes[id].start()
-            await self.until(self.are_all_listed, f"broker {id} is back")
+    async def elect_longest_logs(self) -> str:
+        """Returns the command's output. Whether it has helped shows in the cluster."""
+        return (await self.try_quorate(*_LONGEST_LOG.split(), "--bootstrap", self.bootstrap)).output
 
     async def irregularities(self, *, wants_preferred: bool = False) -> list[str]:
         """Returns the partitions that lack a leader or a full ISR of three, in the view of any broker."""

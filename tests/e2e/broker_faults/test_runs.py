@@ -99,7 +99,11 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
         ("successor-is-cut-off", OPERATOR),
         ("successor-loses-power", OPERATOR),
         ("successor-crashes-twice", REPLACEMENT),
-        ("crash-then-power-loss-flushed", REPLACEMENT),
+        ("uneven-power-losses", OPERATOR),
+        ("both-crash", REPLACEMENT),
+        ("both-crash-elr", REPLACEMENT),
+        ("crash-then-power-loss", OPERATOR),
+        ("both-lose-power-flushed", OPERATOR),
     ],
 )
 def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str, rule: str) -> None:

@@ -31,17 +31,25 @@ _SUCCESSOR_CRASHES: Final = _schedule(
     Fault(Kind.POWER_LOSS, (3,), 35, 5),
 )
 _BOTH_CRASH: Final = (
-    Fault(Kind.SIGTERM, (1,), 14, 26),
-    Fault(Kind.SIGKILL, (2,), 22, 18),
-    Fault(Kind.SIGKILL, (3,), 35, 5),
-    Fault(Kind.POWER_LOSS, (3,), 37, 1),
+    Fault(Kind.UNREACHABLE, (1,), 0, 50),
+    Fault(Kind.SIGTERM, (1,), 14, 36),
+    Fault(Kind.SIGKILL, (2,), 22, 28),
+    Fault(Kind.SIGKILL, (3,), 35, 15),
 )
-_BOTH_CRASH_AFTER_REPLACEMENT: Final = _schedule(Fault(Kind.UNREACHABLE, (1,), 0, 40), *_BOTH_CRASH)
+_POWER_LOSS_OF_BOTH: Final = (*_BOTH_CRASH[:2], Fault(Kind.POWER_LOSS, (2, 3), 25, 25))
+_ALL_BUT_ONE: Final = (*(f"orders-{index}" for index in range(5)), "ledger-0", "ledger-1")
 SCHEDULES: Final = {
-    # These two lose messages. The second has no replacement, and shows that Kafka's controllers do too.
-    "crash-then-power-loss": _BOTH_CRASH_AFTER_REPLACEMENT,
-    "crash-then-power-loss-control": _schedule(*_BOTH_CRASH),
-    "crash-then-power-loss-flushed": attrs.evolve(_BOTH_CRASH_AFTER_REPLACEMENT, flushes=True),
+    "uneven-power-losses": _schedule(
+        Fault(Kind.UNREACHABLE, (1,), 0, 45),
+        Fault(Kind.SIGTERM, (1,), 14, 31),
+        Fault(Kind.POWER_LOSS, (2,), 22, 23, written_back=("orders-5",)),
+        Fault(Kind.POWER_LOSS, (3,), 36, 9, written_back=_ALL_BUT_ONE),
+    ),
+    "both-crash": _schedule(*_BOTH_CRASH),
+    "both-crash-elr": attrs.evolve(_schedule(*_BOTH_CRASH), has_elr=True),
+    "crash-then-power-loss": _schedule(*_BOTH_CRASH, Fault(Kind.POWER_LOSS, (3,), 38, 8)),
+    "both-lose-power-flushed": attrs.evolve(_schedule(*_POWER_LOSS_OF_BOTH), flushes=True),
+    "both-lose-power": _schedule(*_POWER_LOSS_OF_BOTH),  # no replica keeps the last messages
     "forced-undo": _schedule(
         Fault(Kind.HUNG_DISK, (2, 3), 0, 30),
         Fault(Kind.FAILED_DIRECTORY, (1,), 10, 16),

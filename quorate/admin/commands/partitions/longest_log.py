@@ -61,12 +61,8 @@ async def elect_longest_logs(
     }
     warnings += election_warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)
-    for topic_partition, comparison in comparisons.items():
-        if reason := _why_another_wins(comparison, has_isr=bool(isrs[topic_partition])):
-            outcomes[topic_partition] = (ErrorCode.eligible_leaders_not_available, reason)
-    electable = {key: comparison for key, comparison in comparisons.items() if key not in outcomes}
     election = LongestLogElection(
-        session=session, assignments=leaderless, comparisons=electable, allows_uncertain=allows_uncertain
+        session=session, assignments=leaderless, comparisons=comparisons, allows_uncertain=allows_uncertain
     )
     result = await (election.preview() if dry_run else election.run())
     result = ElectionResult(outcomes=outcomes | result.outcomes, leaders={**leaders, **result.leaders})
@@ -89,16 +85,6 @@ async def _read_last_leaders(
         for partition in topic.partitions
         if not partition.eligible_leader_replicas
     }
-
-
-def _why_another_wins(comparison: LogComparison, *, has_isr: bool) -> str | None:
-    """Explains why the best log cannot win: even an unclean election prefers the ISR, or else the last leader."""
-    best, preferred = comparison.best, comparison.preferred
-    running = [log.broker for log in comparison.logs if log.is_online and log.broker in preferred]
-    if best is None or best.broker in preferred or not running:
-        return None
-    role = "is in the ISR" if has_isr else "was the last leader"
-    return f"broker {running[0]} {role}, and would be elected instead of broker {best.broker}: stop it first"
 
 
 def show_result(

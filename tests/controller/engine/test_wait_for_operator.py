@@ -1,7 +1,8 @@
-"""After a replacement, a last ISR member that has hung or lost a disk waits until an operator has compared the logs."""
+"""After a replacement, a last ISR member that may have lost data waits until an operator has compared the logs."""
 
 import pytest
 
+from quorate.controller.engine.events import PortState
 from quorate.controller.handlers.context import UNCLEAN_ELECTION
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import topics
@@ -16,6 +17,7 @@ from tests.controller.engine.after_replacement import (
     leads,
     lose_power,
     reconnect,
+    register,
     remembered,
     restart,
     stop,
@@ -23,7 +25,8 @@ from tests.controller.engine.after_replacement import (
     unregister,
 )
 from tests.controller.engine.guarded_cluster import MIN_ISR, Cluster, reassignment
-from tests.controller.stepped_controller import set_config
+from tests.controller.probed_brokers import ports_of
+from tests.controller.stepped_controller import directory, set_config
 
 UNCLEAN = topics.ElectLeadersRequest(election_type=1)
 
@@ -106,22 +109,114 @@ def test_a_last_member_that_has_only_crashed_leads(alone):
     assert "stay offline" not in cluster.log_lines
 
 
-@pytest.mark.parametrize(
-    ("timeout_ms", "silence_s", "expected"),
-    [(9_000, 8, 3), (9_000, 9, -1), (60_000, 14, 3), (60_000, 15, -1)],
-)
-def test_a_connection_that_closes_late_does_not_show_a_crash(alone, timeout_ms, silence_s, expected):
-    cluster = alone(broker_session_timeout_ms=timeout_ms)
-    cluster.run(1, round_ms=0)
-    cluster.responding.remove(3)
-    cluster.run(silence_s, round_ms=1_000)
+def test_a_crashed_last_member_leads_however_long_its_host_refuses_connections(alone):
+    cluster = alone()
+    kill(cluster, 3)
+    cluster.run(100, round_ms=1_000)
 
-    cluster.kill(3)
-    cluster.run(70, round_ms=1_000)
-    cluster.disconnect(4)  # any closed connection is reported
+    restart(cluster, 3, is_clean=False)
+
+    assert leader(cluster) == 3
+
+
+def test_a_last_member_that_loses_power_while_it_starts_again_does_not_lead(alone):
+    cluster = alone()
+    kill(cluster, 3)
+    cluster.node.call(register(cluster, 3, is_clean=False))
+    cluster.run(10, round_ms=1_000)
+
+    restart(cluster, 3, is_clean=False, life=2)
+
+    assert leader(cluster) == -1
+
+
+def test_all_brokers_may_crash_together(new_cluster):
+    cluster = new_cluster()
+    stop(cluster, 1)
+    for broker_id in (2, 3, 4):
+        cluster.kill(broker_id)
+    cluster.run(30, round_ms=1_000)
+
+    for broker_id in (2, 3):
+        restart(cluster, broker_id, is_clean=False)
+
+    assert leader(cluster) in (2, 3)
+
+
+def test_a_broker_that_is_killed_during_its_shutdown_has_only_crashed(alone):
+    cluster = alone()
+    stop(cluster, 3)
+    cluster.run(30, round_ms=1_000)
+
+    restart(cluster, 3, is_clean=False)
+
+    assert leader(cluster) == 3
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(2, 3), (6, -1)])
+@pytest.mark.parametrize("state", [PortState.UNKNOWN, PortState.ACCEPTED])
+def test_a_host_that_stops_refusing_after_the_crash_may_have_restarted(alone, state, seconds, expected):
+    cluster = alone()
+    kill(cluster, 3)
+    cluster.ports |= dict.fromkeys(ports_of(3), state)
+    cluster.run(seconds * 4, round_ms=250)
+    kill(cluster, 3)
+
     restart(cluster, 3, is_clean=False)
 
     assert leader(cluster) == expected
+
+
+def test_a_connection_that_closes_after_a_silence_shows_no_crash(alone):
+    cluster = alone(broker_session_timeout_ms=60_000)
+    cut_off(cluster, 3)
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == -1
+
+
+@pytest.mark.parametrize(("down_ms", "expected"), [(4_999, 3), (5_000, -1)])
+def test_without_probes_only_a_quick_restart_shows_a_crash(alone, down_ms, expected):
+    cluster = alone(early_fencing_enabled=False)
+    cluster.run(1, round_ms=0)
+    cluster.kill(3)
+    cluster.node.pass_time(down_ms)
+    cluster.connect(3)
+    cluster.responding.remove(3)
+    for _ in range(10):  # the new process fetches before it registers
+        cluster.fetch(3)
+        cluster.run(1, round_ms=1_000)
+
+    restart(cluster, 3, is_clean=False)
+
+    assert (leader(cluster), probes_of(cluster, 3, rounds=0)) == (expected, 0)
+
+
+def probes_of(cluster, broker_id, rounds):
+    """Counts the probes of further rounds, or without any, all so far."""
+    first = len(cluster.node.effects) if rounds else 0
+    cluster.run(rounds, round_ms=250)
+    return sum(probe.broker_id == broker_id for step in cluster.node.effects[first:] for probe in step.probes)
+
+
+def test_a_host_is_probed_about_once_per_second_until_it_has_been_silent(alone):
+    cluster = alone()
+    kill(cluster, 3)
+    assert 7 <= probes_of(cluster, 3, rounds=40) <= 10
+
+    cluster.ports |= dict.fromkeys(ports_of(3), PortState.UNKNOWN)
+    cluster.run(6, round_ms=1_000)
+
+    assert probes_of(cluster, 3, rounds=40) == 0
+
+
+def test_no_host_is_probed_after_a_crash_without_a_replacement():
+    cluster = Cluster()
+    cluster.kill(3)
+    cluster.run(4)
+
+    assert probes_of(cluster, 3, rounds=40) == 0
 
 
 @pytest.mark.parametrize(("seconds", "expected"), [(2, 3), (3, -1)])
@@ -163,6 +258,7 @@ def test_a_silence_that_has_ended_does_not_count(alone):
     cut_off(cluster, 3)
     cluster.disconnect(3)
     reconnect(cluster, 3)
+    cluster.run(4)
     assert leader(cluster) == 3
 
     crash(cluster, 3)
@@ -189,6 +285,31 @@ def test_a_last_member_that_has_lost_its_disk_does_not_lead(alone, is_clean):
     cluster.run(2)
 
     assert leader(cluster) == -1
+
+
+def test_a_last_member_whose_disk_has_failed_does_not_lead_after_the_repair(alone):
+    cluster = alone()
+    cluster.heartbeat(3, offline_log_dirs=(directory(3),))
+    cluster.run(2)
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == -1
+
+
+def test_a_replica_that_stays_eligible_leads_although_another_disk_is_missing():
+    cluster = taken_over()
+    enable_elr(cluster)
+    stop(cluster, 3)
+    cluster.run(10, round_ms=1_000)
+    restart(cluster, 3, is_clean=True, log_dirs=(directory(3), *NEW_DISK))
+    cluster.set_isr("t", (1, 2, 3))
+    stop(cluster, 1, 2, 3)
+    cluster.run(10, round_ms=1_000)
+
+    restart(cluster, 3, is_clean=True, life=2)
+
+    assert leader(cluster) == 3
 
 
 def test_a_last_member_that_was_unregistered_does_not_lead(alone):
@@ -234,6 +355,24 @@ def test_other_partitions_do_not_wait(new_cluster):
     lose_power(cluster, 3)
 
     assert [leader(cluster), cluster.state(0, "u")] == [-1, leads(3)]
+
+
+def test_a_partition_that_has_never_had_another_member_does_not_wait(new_cluster):
+    cluster = new_cluster()
+    stop(cluster, 1, 2)
+    cluster.create("u", (1, 2, 3))
+
+    lose_power(cluster, 3)
+
+    assert cluster.state(0, "u") == leads(3)
+
+
+def test_a_partition_with_one_replica_is_forgotten(alone):
+    cluster = alone()
+
+    cluster.send(reassignment("t", (3,)))
+
+    assert remembered(cluster) == {}
 
 
 def test_two_members_that_lose_power_together_wait(new_cluster):
@@ -289,17 +428,45 @@ def test_a_cleanly_stopped_replica_leads_without_an_operator():
 # ---- the ways out
 
 
-def test_the_operator_elects_another_replica_while_the_last_member_is_stopped(alone):
+@pytest.mark.parametrize("order", [(2, 1, 3), (1, 2, 3), (3, 2, 1)])
+def test_an_unclean_election_follows_the_order_that_the_operator_has_set(alone, order):
     cluster = alone()
     lose_power(cluster, 3)
     restart(cluster, 1, is_clean=True)
-    stop(cluster, 3)
 
-    cluster.send(reassignment("t", (2, 1, 3)))
+    cluster.send(reassignment("t", order))
     assert leader(cluster) == -1
     cluster.send(UNCLEAN)
 
+    assert cluster.state() == leads(order[0])
+
+
+def test_the_order_may_name_stopped_and_unregistered_brokers(alone):
+    cluster = alone()
+    lose_power(cluster, 3)
+    unregister(cluster, 1)
+
+    cluster.send(reassignment("t", (1, 2, 3)))
+    cluster.send(UNCLEAN)
+
     assert cluster.state() == leads(2)
+
+
+@pytest.mark.parametrize("how", ["before the wait", "a move", "a move after it", "an automatic election"])
+def test_nothing_else_chooses_a_leader(alone, how):
+    cluster = alone()
+    if how == "before the wait":
+        cluster.send(reassignment("t", (2, 1, 3)))
+    lose_power(cluster, 3)
+    if how in ("a move after it", "an automatic election"):
+        cluster.send(reassignment("t", (2, 1, 3)))
+    if how in ("a move", "a move after it"):
+        cluster.send(reassignment("t", (4, 2, 3)))
+
+    cluster.send(set_config("t", UNCLEAN_ELECTION, "true") if how == "an automatic election" else UNCLEAN)
+    cluster.run(2)
+
+    assert leader(cluster) == 3
 
 
 @pytest.mark.parametrize(
@@ -356,6 +523,20 @@ def test_lowering_the_minimum_ends_the_wait_unless_it_clears_the_last_known_lead
     cluster.run(2)
 
     assert leader(cluster) == (3 if has_isr else -1)
+
+
+def test_a_partition_whose_last_known_leader_was_cleared_is_offline_as_under_kafka():
+    cluster = taken_over()
+    enable_elr(cluster)
+    stop(cluster, 1)
+    crash(cluster, 2)
+    cut_off(cluster, 3)
+    cluster.send(set_config("t", MIN_ISR, "3"))
+
+    restart(cluster, 3, is_clean=False)
+
+    assert leader(cluster) == -1
+    assert "stay offline" not in cluster.log_lines
 
 
 def test_a_preferred_election_names_the_command(alone):
