@@ -16,10 +16,11 @@ Safety rule: so does an unclean election, unless the operator has first set the 
 would usually choose the replaced broker, which lacks everything since it left the ISR.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
 
 from quorate.controller.handlers import recovery
-from quorate.controller.handlers.complete_replicas import Shrink
+from quorate.controller.handlers.complete_replicas import Exit, Shrink
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, ranked, without
 from quorate.controller.handlers.replaced_leaders import PartitionKey
@@ -27,6 +28,14 @@ from quorate.controller.handlers.scans import partitions_in
 from quorate.controller.wording import listed
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records import NO_LEADER
+
+
+class _Wait(NamedTuple):
+    """Why a partition stays offline."""
+
+    shrink: Shrink
+    awaited: Sequence[int]
+    """The former members that would end the wait. Without any, only an operator can."""
 
 
 def restrict(
@@ -37,13 +46,10 @@ def restrict(
     may_lead: Callable[[int], bool],
 ) -> tuple[Target, Callable[[int], bool]]:
     """Returns the target and the possible leaders of a clean election, so that it spares the committed messages."""
-    shrink = context.sessions.complete_replicas.get(key)
-    if shrink is None:
+    if (wait := _wait_of(context, key, partition)) is None:
         return target, may_lead
-    awaited = _awaited(context, shrink, partition)
-    if not awaited and not _needs_operator(context, shrink, partition):
-        return target, may_lead
-    returned = [id for id in awaited if shrink.members[id].process.exit is not None and may_lead(id)]
+    shrink = wait.shrink
+    returned = [id for id in wait.awaited if shrink.members[id].process.exit is not None and may_lead(id)]
     if returned and target == UNCHANGED_TARGET:
         return Target(isr=(ranked(returned, context.leads_last)[0],)), may_lead
     return target, lambda replica: replica != shrink.last_member and may_lead(replica)
@@ -53,44 +59,47 @@ def restrict_unclean(
     context: Context, key: PartitionKey, partition: PartitionRegistration, may_lead: Callable[[int], bool]
 ) -> Callable[[int], bool]:
     """Returns the possible leaders of an unclean election. It follows an order that the operator has set."""
-    shrink = context.sessions.complete_replicas.get(key)
-    if shrink is None or not shrink.is_ordered or not is_waiting(context, key, partition):
+    wait = _wait_of(context, key, partition)
+    if wait is None or not wait.shrink.is_ordered:
         return may_lead
     first = next(filter(may_lead, partition.replicas), None)
-    return lambda replica: may_lead(replica) and replica in (first, *partition.eligible_leader_replicas)
+    return lambda replica: replica == first
 
 
 def is_waiting(context: Context, key: PartitionKey, partition: PartitionRegistration) -> bool:
     """Tells whether the partition's last ISR member must not lead."""
+    return _wait_of(context, key, partition) is not None
+
+
+def _wait_of(context: Context, key: PartitionKey, partition: PartitionRegistration) -> _Wait | None:
     shrink = context.sessions.complete_replicas.get(key)
-    return shrink is not None and bool(
-        _awaited(context, shrink, partition) or _needs_operator(context, shrink, partition)
-    )
+    if shrink is None or partition.leader != NO_LEADER:
+        return None
+    last_member, exit = shrink.last_member, shrink.members[shrink.last_member].process.exit
+    if exit is None or last_member not in (partition.isr or partition.last_known_elr[:1]):
+        return None  # a recovery, for example, has its own rules
+    if last_member in partition.eligible_leader_replicas:
+        return None  # `missing_disks` has found this replica intact
+    awaited = _awaited(context, shrink, exit, partition)
+    has_other_replica = any(map(context.broker, without(partition.replicas, last_member)))
+    if awaited or (has_other_replica and _may_have_lost_data(context, shrink, exit)):
+        return _Wait(shrink, awaited)
+    return None
 
 
-def _needs_operator(context: Context, shrink: Shrink, partition: PartitionRegistration) -> bool:
-    """Tells whether the last member may have lost messages, which another replica may have."""
-    member, broker = shrink.members[shrink.last_member], context.broker(shrink.last_member)
-    exit = member.process.exit
-    if partition.leader != NO_LEADER or exit is None or broker is None:
-        return False
-    if broker.id in partition.eligible_leader_replicas:
-        return False  # `missing_disks` has found this replica intact
-    if broker.id not in (partition.isr or partition.last_known_elr[:1]):
+def _may_have_lost_data(context: Context, shrink: Shrink, exit: Exit) -> bool:
+    if (broker := context.broker(shrink.last_member)) is None:
         return False
     has_kept_writes = (
         exit.has_kept_writes and exit.next_epoch == broker.epoch
     )  # a further restart proves nothing
-    is_intact = (exit.is_clean or has_kept_writes) and set(member.log_dirs) <= set(broker.log_dirs)
-    return not is_intact and any(map(context.broker, without(partition.replicas, broker.id)))
+    has_all_disks = set(shrink.members[broker.id].log_dirs) <= set(broker.log_dirs)
+    return not ((exit.is_clean or has_kept_writes) and has_all_disks)
 
 
-def _awaited(context: Context, shrink: Shrink, partition: PartitionRegistration) -> list[int]:
+def _awaited(context: Context, shrink: Shrink, exit: Exit, partition: PartitionRegistration) -> list[int]:
     """Returns the replicas that are safer than the last ISR member, or may turn out to be when they register."""
-    exit = shrink.members[shrink.last_member].process.exit
-    if partition.leader != NO_LEADER or exit is None or exit.loaded_offset is None:
-        return []
-    if _is_flushed(context, shrink, shrink.last_member, partition):
+    if exit.loaded_offset is None or _is_flushed(context, shrink, shrink.last_member, partition):
         return []
     flushed = [id for id in partition.replicas if _is_flushed(context, shrink, id, partition)]
     return [id for id in flushed if not _has_failed_to_rejoin(context, shrink, id, exit.loaded_offset)]
@@ -123,15 +132,18 @@ def wait_warning(context: Context, rows: Iterable[int]) -> str | None:
     complete = context.sessions.complete_replicas
     names, last_members, brokers = list[str](), set[int](), set[int]()
     for topic_id, index, partition in partitions_in(context.image, rows if complete.by_topic else ()):
-        shrink = complete.get((topic_id.bytes, index))
-        if shrink is None or not context.is_active(shrink.last_member):
+        wait = _wait_of(context, (topic_id.bytes, index), partition)
+        if (
+            wait is None
+            or not context.is_active(wait.shrink.last_member)
+            or partition.eligible_leader_replicas
+        ):
             continue
-        name, awaited = context.image.topics.by_key[topic_id.bytes].name, _awaited(context, shrink, partition)
-        waits = awaited or _needs_operator(context, shrink, partition)
-        if waits and not partition.eligible_leader_replicas and not context.unclean_election_allowed(name):
+        name = context.image.topics.by_key[topic_id.bytes].name
+        if not context.unclean_election_allowed(name):
             names.append(f"{name}-{index}")
-            last_members.add(shrink.last_member)
-            brokers.update(awaited)
+            last_members.add(wait.shrink.last_member)
+            brokers.update(wait.awaited)
     if not names:
         return None
     first_step = "Start all their replicas, and run"

@@ -56,7 +56,8 @@ def register(cluster, broker_id, *, is_clean, life=1, **changes):
 
 
 def restart(cluster, broker_id, **options):
-    assert cluster.node.call(register(cluster, broker_id, **options)).error_code is ErrorCode.none
+    token = cluster.send(register(cluster, broker_id, **options))
+    assert cluster.node.responses[token].error_code is ErrorCode.none
     cluster.ports |= dict.fromkeys(ports_of(broker_id), PortState.ACCEPTED)
     cluster.connect(broker_id)
     cluster.run(4)

@@ -3,9 +3,13 @@
 import pytest
 
 from quorate.controller.engine.events import PortState
+from quorate.controller.engine.requests import OwnOperation
 from quorate.controller.handlers.context import UNCLEAN_ELECTION
+from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.former_isrs import FormerIsr, former_isr_records
 from quorate.metadata.protocol import topics
+from quorate.metadata.records import RecoveryStateRecord
 from tests.controller.engine.after_replacement import (
     NEW_DISK,
     assign,
@@ -381,7 +385,6 @@ def test_two_members_that_lose_power_together_wait(new_cluster):
     cluster.node.use_slices_of(2)
     cluster.responding -= {2, 3}
     cluster.run(10, round_ms=1_000)
-    cluster.node.use_slices_of(100)
 
     for broker_id in (2, 3):
         restart(cluster, broker_id, is_clean=False)
@@ -548,3 +551,43 @@ def test_a_preferred_election_names_the_command(alone):
 
     assert (leader(cluster), result.error_code) == (-1, ErrorCode.preferred_leader_not_available)
     assert "--longest-log" in result.error_message
+
+
+# ---- after a recovery of the quorum
+
+
+def recover(cluster, *, has_former_isr):
+    """The controller still awaits a broker, and may remember that brokers 1 and 2 have not rejoined."""
+    counters = dict.fromkeys(("highest_epoch", "highest_producer_id", "highest_broker_epoch"), 0)
+    state = {"first_offset": 0, "first_epoch": 1, "former_voters": 3, "known_at_ms": 0, "is_raised": True}
+    records = [RecoveryStateRecord(awaited_brokers=(9,), **state, **counters)]
+    if has_former_isr:
+        topic = cluster.node.controller.newest_image.topics.by_name("t")
+        records += former_isr_records([(topic.id, 0, FormerIsr(3, (1, 2, 3), (1, 2)))])
+    cluster.node.call(OwnOperation(name="recovery", epoch=1, run=lambda _: ControllerResult(records, None)))
+
+
+@pytest.mark.parametrize("has_former_isr", [True, False])
+def test_after_a_recovery_the_operator_chooses_the_leader_too(alone, has_former_isr):
+    cluster = alone()
+    recover(cluster, has_former_isr=has_former_isr)
+    lose_power(cluster, 3)
+    restart(cluster, 1, is_clean=True)
+    cluster.send(reassignment("t", (2, 1, 3)))
+    assert leader(cluster) == -1
+
+    cluster.send(UNCLEAN)
+
+    assert (cluster.state(), cluster.node.controller.counters.faults) == (leads(2), 0)
+
+
+@pytest.mark.parametrize(("has_former_isr", "expected"), [(True, -1), (False, 2)])
+def test_a_partition_that_a_recovery_holds_elects_no_former_member(has_former_isr, expected):
+    cluster = taken_over()
+    stop(cluster, 1, 2)
+    recover(cluster, has_former_isr=has_former_isr)
+    lose_power(cluster, 3)
+
+    restart(cluster, 2, is_clean=True)
+
+    assert (leader(cluster), cluster.node.controller.counters.faults) == (expected, 0)
