@@ -54,8 +54,7 @@ def alone(new_cluster):
     def create(*replica_lists, **settings):
         cluster = new_cluster(*replica_lists, **settings)
         stop(cluster, 1)
-        cluster.kill(2)
-        cluster.run(70, round_ms=1_000)
+        kill(cluster, 2)
         restart(cluster, 2, is_clean=False)
         assert cluster.state() == leads(3)
         return cluster
@@ -172,7 +171,7 @@ def test_a_host_that_stops_refusing_after_the_crash_may_have_restarted(alone, st
 
 
 def test_a_connection_that_closes_after_a_silence_shows_no_crash(alone):
-    cluster = alone(broker_session_timeout_ms=60_000)
+    cluster = alone()
     cut_off(cluster, 3)
 
     crash(cluster, 3)
