@@ -329,8 +329,6 @@ class Operations(abc.ABC, Generic[U]):
             result.records, self.uncommitted.image.topics, self.uncommitted.next_offset - 1, outcome.now_ms
         )
         self._follow_shrinks(result, deltas, outcome)
-        for key in result.ordered:
-            self.sessions.complete_replicas.note_ordered(key)
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
         if result.unclean_broker is not None:

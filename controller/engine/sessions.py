@@ -45,6 +45,8 @@ _MAX_SHUTDOWN_WAIT_SESSIONS: Final = 2
 """All replacements of a broker are decided this many session timeouts after it has asked to shut down."""
 _MIN_REBOOT_MS: Final = 5_000
 """A host that gives no sign of life for so long may have restarted, and lost its page cache."""
+_MIN_REPAIR_MS: Final = 120_000
+"""A broker halts without a report if its only disk fails. If it is down for so long, that may have been repaired."""
 _MAX_STALL_MS: Final = 3_000
 """A broker that is behind, and applies no record for so long, may have a hung disk."""
 _GAPS_KEPT: Final = 3
@@ -86,7 +88,8 @@ class _Session:
     """Whether the connection of the last contact is open. None: no contact with this controller yet."""
     host_seen_ms: int | None = None
     """Until when its host has been up without a gap since the last contact."""
-    has_lost_directory: bool = False
+    has_lost_writes: bool = False
+    """A log directory has failed, or the metadata log has become shorter."""
     stall: tuple[int, int] | None = None
     """The offset at which the broker is behind, and since when."""
     heartbeats_since_duplicate: dict[bool, int] = attrs.Factory(dict)
@@ -323,9 +326,15 @@ class BrokerSessions:
             self._sessions[broker_id].host_seen_ms = now_ms
 
     def has_host_stayed_up(self, broker_id: int, now_ms: int) -> bool:
+        """Tells whether there was no time for a reboot or a repair since the broker's last contact."""
         session = self._sessions.get(broker_id)
-        seen_ms = None if session is None else session.host_seen_ms
-        return seen_ms is not None and now_ms < seen_ms + _MIN_REBOOT_MS
+        if session is None or session.host_seen_ms is None:
+            return False
+        return now_ms < min(session.host_seen_ms + _MIN_REBOOT_MS, session.heard_ms + _MIN_REPAIR_MS)
+
+    def note_lost_writes(self, broker_id: int) -> None:
+        if (session := self._sessions.get(broker_id)) is not None:
+            session.has_lost_writes = True
 
     def note_progress(self, broker_id: int, committed_offset: int, now_ms: int) -> None:
         """Compares the offset of a heartbeat that `touch` has accepted with the log."""
@@ -341,14 +350,14 @@ class BrokerSessions:
             return False
         session = self._sessions[broker_id]
         has_stalled = session.stall is not None and session.heard_ms - session.stall[1] >= _MAX_STALL_MS
-        return not has_stalled and not session.has_lost_directory
+        return not has_stalled and not session.has_lost_writes
 
     def note_failed_directories(self, broker_id: int, failed: Collection[UUID]) -> None:
         """Takes the failed directories of a heartbeat that `touch` has accepted."""
         session = self._sessions[broker_id]
         if session.failed_directories is None:
             session.failed_directories = frozenset(failed)
-        session.has_lost_directory |= any(directory in session.registered_directories for directory in failed)
+        session.has_lost_writes |= any(directory in session.registered_directories for directory in failed)
 
     def has_started_without(self, broker_id: int, directory: UUID) -> bool:
         """Tells whether the registered process is known to have never had this directory."""

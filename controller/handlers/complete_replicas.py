@@ -45,7 +45,7 @@ class Shrink(NamedTuple):
     members: Mapping[int, Member]
     """The last member, and the former ones that have every committed message."""
     is_ordered: bool = False
-    """Whether an operator has set the order of the replicas during the wait, to choose the next leader."""
+    """Whether an operator has put another replica first since the last member has restarted."""
 
     def alone(self) -> "Shrink":
         """Returns it without the former members."""
@@ -73,10 +73,6 @@ class CompleteReplicas:
         del self.by_topic[topic_id][index]
         if not self.by_topic[topic_id]:
             del self.by_topic[topic_id]
-
-    def note_ordered(self, key: PartitionKey) -> None:
-        if (shrink := self.get(key)) is not None:
-            self.add(key, shrink._replace(is_ordered=True))
 
     def process_of(self, broker_id: int) -> Process:
         """Returns the broker's last process that was unfenced. ISRs may list it after the next one has registered."""

@@ -50,7 +50,7 @@ def track(context: Context, records: Sequence[AnyDataRecord], deltas: Sequence[M
         if (leader := _leader_instead(context, key, shrink, change)) is not None:
             yielded.append(key)
             leaders.add(leader)
-        _update(context, key, shrink, change)
+        _update(context, before, key, shrink, change)
     if yielded:
         topic_id, index = yielded[0]
         effects.warning = (
@@ -133,7 +133,9 @@ def _leader_instead(context: Context, key: PartitionKey, shrink: Shrink, change:
     return leader if has_exited and partition and partition.leader_recovery_state != RECOVERING else None
 
 
-def _update(context: Context, key: PartitionKey, shrink: Shrink, change: FlatChange) -> None:
+def _update(
+    context: Context, before: MetadataImage, key: PartitionKey, shrink: Shrink, change: FlatChange
+) -> None:
     """Forgets a shrink once the ISR has grown. Until then, it follows the process that leads, and the replicas."""
     complete, replicas = context.sessions.complete_replicas, change[NEW_REPLICAS]
     isr, leader = change[NEW_ISR] or (shrink.last_member,), change[NEW_LEADER]
@@ -147,4 +149,8 @@ def _update(context: Context, key: PartitionKey, shrink: Shrink, change: FlatCha
         complete.remove(key)
     elif replicas is not None:
         staying = {id: each for id, each in shrink.members.items() if id in (*replicas, shrink.last_member)}
-        complete.add(key, Shrink(shrink.last_member, staying))
+        _, earlier = find_partition(before.topics, key) or (None, None)
+        is_ordered = False
+        if has_exited and earlier is not None and sorted(earlier.replicas) == sorted(replicas):
+            is_ordered = shrink.is_ordered or earlier.replicas[0] != replicas[0]
+        complete.add(key, Shrink(shrink.last_member, staying, is_ordered))

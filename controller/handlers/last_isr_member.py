@@ -12,8 +12,8 @@ Safety rule: only a replica whose registration proves a clean shutdown takes the
 a hung disk, or may have lost power too. Until then the ISR stays as it is, so a controller that forgets the wait elects
 the last member, as Kafka's would.
 
-Safety rule: so does an unclean election, unless the operator has first set the order of the replicas. Otherwise it
-would usually choose the replaced broker, which lacks everything since it left the ISR.
+Safety rule: so does an unclean election, unless the operator has put another replica first. Otherwise it would
+usually choose the replaced broker, which lacks everything since it left the ISR.
 """
 
 from collections.abc import Callable, Iterable, Sequence

@@ -29,7 +29,6 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import LeaderEligibility
 from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, change_partition, without
-from quorate.controller.handlers.replaced_leaders import PartitionKey
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.partition import PartitionRegistration, merge
@@ -57,7 +56,6 @@ def alter_partition_reassignments(
     """
     records: list[AnyDataRecord] = []
     seen: set[tuple[str, int]] = set()
-    ordered: list[PartitionKey] = []
     responses = []
     for topic in request.topics:
         results = []
@@ -73,7 +71,6 @@ def alter_partition_reassignments(
                 )
                 context.check_record_limit(records, len(changes), "this reassignment")
                 records += changes
-                ordered += _ordered_while_waiting(context, topic.name, requested)
             except TooLarge:
                 raise
             except RequestRejected as rejection:
@@ -94,22 +91,7 @@ def alter_partition_reassignments(
             allow_replication_factor_change=request.allow_replication_factor_change or not request.topics,
             responses=tuple(responses),
         ),
-        ordered=tuple(ordered),
     )
-
-
-def _ordered_while_waiting(
-    context: Context, name: str, requested: ReassignablePartition
-) -> list[PartitionKey]:
-    """Returns the partition if it waits (`last_isr_member`), and this only sets an order, even the present one."""
-    topic = context.image.topics.by_name(name) if context.sessions.complete_replicas.by_topic else None
-    if topic is None or (partition := topic.partition(requested.partition_index)) is None:
-        return []
-    key, is_order = (
-        (topic.key, requested.partition_index),
-        sorted(requested.replicas or ()) == sorted(partition.replicas),
-    )
-    return [key] if is_order and last_isr_member.is_waiting(context, key, partition) else []
 
 
 def brokers_removed_at_once(context: Context, request: AlterPartitionReassignmentsRequest) -> set[int]:
@@ -168,8 +150,9 @@ def _alter(
             return change(_cancelled_while_held(context, topic, requested.partition_index, partition))
         if requested.replicas is not None and sorted(requested.replicas) == sorted(partition.replicas):
             return change(Target(replicas=requested.replicas, removing=(), adding=()))
-    if _ordered_while_waiting(context, name, requested):  # for the same reason
-        order = Target(replicas=requested.replicas, removing=(), adding=())
+    is_order = sorted(requested.replicas or ()) == sorted(partition.replicas)
+    if is_order and last_isr_member.is_waiting(context, (topic.key, requested.partition_index), partition):
+        order = Target(replicas=requested.replicas, removing=(), adding=())  # for the same reason
         return _change(context, topic, requested.partition_index, partition, order)
     if requested.replicas is None:
         return _cancel(context, topic, requested.partition_index, partition)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
 from quorate.controller.handlers.complete_replicas import Exit
-from quorate.controller.handlers.replaced_leaders import PartitionKey, Replacement, UsualLeader
+from quorate.controller.handlers.replaced_leaders import Replacement, UsualLeader
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.layout import FlatChange
 from quorate.metadata.image.runs import Run, flat_change
@@ -106,8 +106,6 @@ class ControllerResult(Generic[Response]):
     """A replaced broker that no longer leads last."""
     usual_leaders: tuple[UsualLeader, ...] = ()
     """What the operation shows about the leaderships that may return to a replaced broker."""
-    ordered: tuple[PartitionKey, ...] = ()
-    """The waiting partitions whose next leader an operator has chosen (`last_isr_member`)."""
     restart: tuple[int, Exit] | None = None
     """A broker whose new process the operation registers, and how the previous one has ended."""
 

@@ -122,8 +122,6 @@ class ClusterState:
         """The response, after its records were replayed."""
         result = self.decide(handler, request)
         self.replay(result.records)
-        for key in result.ordered:
-            self.sessions.complete_replicas.note_ordered(key)
         return result.response
 
     def add_broker(

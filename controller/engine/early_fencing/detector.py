@@ -151,6 +151,8 @@ class CrashDetector:
         )
         evidence = self._evidence_of(broker)
         previous_offset = evidence.fetch_offset
+        if evidence.is_disconnected and fetch.offset < previous_offset:
+            leadership.sessions.note_lost_writes(broker.id)  # a broker does not flush its metadata log either
         evidence.on_fetch(fetch.offset if is_this_log else -1, fetch.connected)
         leadership.sessions.note_host_seen(broker.id, now_ms)
         self._on_contact(broker, evidence, now_ms)
@@ -250,7 +252,7 @@ class CrashDetector:
             return False
         return (
             evidence.is_disconnected
-            and evidence.has_own_port
+            and not evidence.opened_ports <= evidence.shared_ports
             and sessions.has_host_stayed_up(broker_id, now_ms)
         )
 
@@ -342,7 +344,7 @@ class CrashDetector:
             if series.in_flight is not None or not self._is_host_watched(broker_id, evidence, outcome.now_ms):
                 continue
             if series.is_due(outcome.now_ms) and len(self._in_flight) < MAX_PROBES // 2:
-                self._probe(broker_id, evidence.accepting_ports, series, outcome)
+                self._probe(broker_id, frozenset(evidence.opened_ports), series, outcome)
             else:
                 self._wake_at(max(series.due_ms, outcome.now_ms + _RECONSIDER_MS))
 

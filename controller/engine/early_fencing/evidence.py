@@ -71,6 +71,8 @@ class BrokerEvidence:
     """The registered ports that may be probed at `host`."""
     accepted_ms: dict[int, int] = attrs.Factory(dict)
     """When the last successful probe of each accepting port started."""
+    opened_ports: set[int] = attrs.Factory(set)
+    """The ports that have accepted a probe, however long ago, and have not failed one while the broker ran."""
     failed_ports: set[int] = attrs.Factory(set)
     """The ports whose last probe failed. That may be the first sign of a crash, so an accepting port still counts
     until the broker's next request."""
@@ -82,7 +84,7 @@ class BrokerEvidence:
     rechecks: ProbeSeries = attrs.Factory(_rechecks)
     """The probes of `accepting_ports`. They are separate, so that they need not wait for a port that times out."""
     host_checks: ProbeSeries = attrs.Factory(lambda: ProbeSeries(HOST_CHECK_MS, HOST_CHECK_MS))
-    """The probes of `accepting_ports` after the process has exited."""
+    """The probes of `opened_ports` after the process has exited."""
     heartbeat_connection: Callable[[], bool] | None = None
     fetch_connection: Callable[[], bool] | None = None
     fetch_offset: int = -1
@@ -94,6 +96,7 @@ class BrokerEvidence:
             self.host = host
             self.ports = _ports_to_probe(broker, host)
             self.accepted_ms.clear()
+            self.opened_ports.clear()
             self.failed_ports.clear()
             self.shared_ports = frozenset()
             self.discovery, self.rechecks = _discovery(), _rechecks()
@@ -115,6 +118,7 @@ class BrokerEvidence:
         for port in probe.ports:
             if states.get(port) is PortState.ACCEPTED:
                 self.accepted_ms[port] = started_ms
+                self.opened_ports.add(port)
                 self.failed_ports.discard(port)
             else:
                 self.failed_ports.add(port)
@@ -132,6 +136,7 @@ class BrokerEvidence:
         ]
         for port in stale:
             del self.accepted_ms[port]
+        self.opened_ports -= self.failed_ports.intersection(stale)
         if stale:
             self.discovery = _discovery()
         return stale

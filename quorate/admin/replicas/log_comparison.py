@@ -85,14 +85,20 @@ class LogComparison:
     def _answered(self) -> list[ReplicaLog]:
         return [log for log in self.logs if log.end_offset is not None]
 
+    @property
+    def _ranks_by_epoch(self) -> bool:
+        """Whether the controller keeps the partition offline. The tail of an older epoch was never committed then."""
+        return self.former_isr is not None or self.running_preferred is not None
+
     def _rank(self, log: ReplicaLog) -> tuple[int, int]:
         end_offset, epoch = log.end_offset or 0, log.epoch
         if epoch is None:
             # Retention has emptied this log. It deletes only committed records, so no shorter log is newer.
             epoch = max(other.epoch or 0 for other in self._answered if (other.end_offset or 0) <= end_offset)
-        return (end_offset, epoch) if self.former_isr is None else (epoch, end_offset)
+        return (epoch, end_offset) if self._ranks_by_epoch else (end_offset, epoch)
 
     def _missing_answers(self, best: ReplicaLog) -> Iterator[str]:
+        is_held_back = self.running_preferred is not None
         for log in self.logs:
             if log.is_online:
                 if log.end_offset is None:
@@ -101,7 +107,7 @@ class LogComparison:
                     yield f"broker {log.broker} did not report its leader epochs ({log.epoch_problem})"
             elif log.end_offset is not None and self._rank(log) > self._rank(best):
                 yield f"broker {log.broker} is running and has more, but is fenced or shutting down"
-            elif log.broker in (self.former_isr or ()):
+            elif log.broker in (self.former_isr or ()) or (is_held_back and log.end_offset is None):
                 yield f"broker {log.broker} is offline, and may have more"
 
     def _epoch_doubts(self, best: ReplicaLog) -> Iterator[str]:

@@ -62,13 +62,13 @@ class LongestLogElection:
         way.
         """
         orders = self._orders()
-        changed = [
-            topic_partition
-            for topic_partition, order in orders.items()
-            if order != self.assignments[topic_partition]
-        ]
+        detours = self._detours(orders)
+        changed = [key for key, order in orders.items() if order != self.assignments[key] or key in detours]
         try:
-            failures = await reorder(self.session, orders)
+            failures = await reorder(self.session, detours)
+            failures |= await reorder(
+                self.session, {key: orders[key] for key in orders.keys() - failures.keys()}
+            )
             outcomes = await self._failed_outcomes(failures)
             electable = [
                 topic_partition for topic_partition in self.comparisons if topic_partition not in outcomes
@@ -98,11 +98,26 @@ class LongestLogElection:
                 outcomes[topic_partition] = (ErrorCode.preferred_leader_not_available, message)
         return ElectionResult(outcomes=outcomes, leaders=leaders)
 
+    def _detours(self, orders: Assignments) -> dict[TopicPartition, tuple[int, ...]]:
+        """Returns orders that begin with a running last ISR member: only a new first replica wins against that one."""
+        detours = {}
+        for topic_partition, order in orders.items():
+            preferred = self.comparisons[topic_partition].running_preferred
+            if preferred is not None and preferred != order[0]:
+                detours[topic_partition] = (preferred, *(broker for broker in order if broker != preferred))
+        return detours
+
     async def _restore_orders(self, reordered: list[TopicPartition], outcomes: elections.Outcomes) -> None:
         failures = {
             topic_partition: "its election may still be under way"
             for topic_partition in reordered
             if outcomes[topic_partition][0] is ErrorCode.request_timed_out
+        }
+        failures |= {
+            key: "the next unclean election would choose its first replica"
+            for key in reordered
+            if outcomes[key][0] not in elections.SUCCESSES
+            and self.comparisons[key].running_preferred is not None
         }
         originals = {
             topic_partition: self.assignments[topic_partition]

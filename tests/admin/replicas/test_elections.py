@@ -12,8 +12,10 @@ from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.requests import reassign
+from quorate.controller.handlers import isr_shrinks
 from quorate.controller.handlers.complete_replicas import Exit, Member, Process, Shrink
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.records import FeatureLevelRecord
@@ -64,7 +66,7 @@ async def test_the_longest_log_leads_on_a_marked_broker(cluster):
     assert await elect(cluster) == 3
 
 
-def let_wait(cluster, name, replicas, *, has_elr, **state):
+def let_wait(cluster, monkeypatch, name, replicas, *, has_elr, **state):
     """Adds a partition whose last ISR member, broker 2, has returned from a power loss after a replacement."""
     if has_elr:
         levels = {METADATA_VERSION: 25, ELR_VERSION: 1}
@@ -75,15 +77,25 @@ def let_wait(cluster, name, replicas, *, has_elr, **state):
     topic = cluster.state.add_topic(name, replicas, leader=-1, **state)
     exit = Exit(is_clean=False, loaded_offset=0, next_epoch=0, has_kept_writes=False)
     cluster.state.sessions.complete_replicas.add((topic.key, 0), Shrink(2, {2: Member(Process(exit), ())}))
+    replay = cluster.state.replay
+
+    def replay_and_track(state, records):
+        records, before = [*records], state.image
+        replay(records)
+        isr_shrinks.track(state.context(), records, [MetadataDelta(before)])
+
+    monkeypatch.setattr(ClusterState, "replay", replay_and_track)
 
 
 @pytest.mark.parametrize("has_elr", [True, False])
 @pytest.mark.parametrize("replicas", [[2, 3, 4], [3, 4, 2], [2, 9, 3]], ids=["other", "same", "unregistered"])
-async def test_the_longest_log_wins_against_a_last_isr_member_that_waits(cluster, has_elr, replicas):
-    let_wait(cluster, "b", replicas, has_elr=has_elr)
-    await elect(cluster, dry_run=True)
+async def test_the_longest_log_wins_against_a_last_isr_member_that_waits(
+    cluster, monkeypatch, has_elr, replicas
+):
+    let_wait(cluster, monkeypatch, "b", replicas, has_elr=has_elr)
+    await elect(cluster, dry_run=True, allows_uncertain=9 in replicas)
 
-    await elect(cluster)
+    await elect(cluster, allows_uncertain=9 in replicas)
 
     partition = cluster.state.partition("b")
     assert (partition.leader, partition.isr) == (3, (3,))
@@ -91,13 +103,46 @@ async def test_the_longest_log_wins_against_a_last_isr_member_that_waits(cluster
 
 
 @pytest.mark.parametrize("has_elr", [True, False])
-async def test_a_reassignment_prevents_that_because_the_last_member_would_win(cluster, has_elr):
-    let_wait(cluster, "b", [3, 2, 4], has_elr=has_elr, adding_replicas=(4,))
+async def test_a_reassignment_prevents_that_because_the_last_member_would_win(cluster, monkeypatch, has_elr):
+    let_wait(cluster, monkeypatch, "b", [3, 2, 4], has_elr=has_elr, adding_replicas=(4,))
 
     with pytest.raises(Refused, match="broker 3 cannot become the first replica: it is being reassigned"):
         await elect(cluster)
 
     assert cluster.state.partition("b").leader == -1
+
+
+async def test_a_waiting_partition_is_not_elected_while_a_replica_is_down(cluster, monkeypatch):
+    let_wait(cluster, monkeypatch, "b", [1, 2, 3], has_elr=False)
+
+    with pytest.raises(Refused, match="broker 1 is offline, and may have more"):
+        await elect(cluster)
+
+    assert cluster.state.partition("b").leader == -1
+
+
+async def test_in_a_waiting_partition_a_later_epoch_outranks_a_deposed_leaders_tail(cluster, monkeypatch):
+    let_wait(cluster, monkeypatch, "b", [3, 2, 4], has_elr=False)
+    cluster.logs[4] = (150, 1)
+
+    cluster.catch_up()
+    await elect_longest_logs(cluster, [("b", 0)], allows_uncertain=False, dry_run=False)
+
+    assert cluster.state.partition("b").leader == 4
+
+
+async def test_a_failed_election_leaves_the_longest_log_first_in_a_waiting_partition(cluster, monkeypatch):
+    let_wait(cluster, monkeypatch, "b", [4, 2, 3], has_elr=False)
+
+    def fence_all(request):
+        for broker in (2, 3, 4) if isinstance(request, ElectLeadersRequest) else ():
+            cluster.state.set_broker(broker, fenced=True)
+
+    cluster.before_request = fence_all
+    with pytest.raises(Refused):
+        await elect(cluster)
+
+    assert cluster.state.partition("b").replicas[0] == 3
 
 
 async def test_a_running_isr_member_wins_a_tie(cluster):

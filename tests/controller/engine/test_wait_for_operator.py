@@ -29,7 +29,7 @@ from tests.controller.engine.after_replacement import (
     unregister,
 )
 from tests.controller.engine.guarded_cluster import MIN_ISR, Cluster, reassignment
-from tests.controller.probed_brokers import ports_of
+from tests.controller.probed_brokers import Connection, ports_of
 from tests.controller.stepped_controller import directory, set_config
 
 UNCLEAN = topics.ElectLeadersRequest(election_type=1)
@@ -112,14 +112,39 @@ def test_a_last_member_that_has_only_crashed_leads(alone):
     assert "stay offline" not in cluster.log_lines
 
 
-def test_a_crashed_last_member_leads_however_long_its_host_refuses_connections(alone):
+@pytest.mark.parametrize(("down_s", "expected"), [(115, 3), (120, -1)])
+def test_a_crashed_last_member_leads_unless_there_was_time_to_repair_a_disk(alone, down_s, expected):
     cluster = alone()
     kill(cluster, 3)
-    cluster.run(100, round_ms=1_000)
+    cluster.run(down_s - 10, round_ms=1_000)
 
     restart(cluster, 3, is_clean=False)
 
-    assert leader(cluster) == 3
+    assert leader(cluster) == expected
+
+
+@pytest.mark.parametrize(("missing", "expected"), [(0, 3), (1, -1)])
+def test_a_shorter_metadata_log_shows_a_loss(alone, missing, expected):
+    cluster = alone()
+    cluster.run(1)
+    offset = cluster.node.controller.committed_image.offset + 1
+    kill(cluster, 3)
+    cluster.fetches[3] = Connection()
+    cluster.fetch(3, offset=offset - missing)
+
+    restart(cluster, 3, is_clean=False)
+
+    assert leader(cluster) == expected
+
+
+def test_a_port_that_has_refused_while_the_broker_ran_shows_nothing(alone):
+    cluster = alone()
+    cluster.ports |= dict.fromkeys(ports_of(3), PortState.REFUSED)
+    cluster.run(10, round_ms=1_000)
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == -1
 
 
 def test_a_last_member_that_loses_power_while_it_starts_again_does_not_lead(alone):
@@ -148,6 +173,8 @@ def test_all_brokers_may_crash_together(new_cluster):
 
 def test_a_broker_that_is_killed_during_its_shutdown_has_only_crashed(alone):
     cluster = alone()
+    cluster.stop(3)
+    cluster.run(20, round_ms=1_000)
     stop(cluster, 3)
     cluster.run(30, round_ms=1_000)
 
@@ -417,6 +444,18 @@ def test_an_eligible_replica_leads_without_an_operator_and_may_lose_power_too():
     assert leader(cluster) == -1
 
 
+def test_nothing_shows_whether_an_unregistered_last_member_outlived_a_restart_of_the_other():
+    cluster = taken_over()
+    stop(cluster, 1, 2)
+    restart(cluster, 2, is_clean=True)
+    kill(cluster, 3)
+    unregister(cluster, 3)
+
+    restart(cluster, 3, is_clean=False)
+
+    assert (leader(cluster), cluster.node.controller.counters.faults) == (-1, 0)
+
+
 def test_a_cleanly_stopped_replica_leads_without_an_operator():
     cluster = taken_over()
     stop(cluster, 1, 2)
@@ -436,6 +475,7 @@ def test_an_unclean_election_follows_the_order_that_the_operator_has_set(alone, 
     lose_power(cluster, 3)
     restart(cluster, 1, is_clean=True)
 
+    cluster.send(reassignment("t", (3, 1, 2)))
     cluster.send(reassignment("t", order))
     assert leader(cluster) == -1
     cluster.send(UNCLEAN)
@@ -448,10 +488,23 @@ def test_the_order_may_name_stopped_and_unregistered_brokers(alone):
     lose_power(cluster, 3)
     unregister(cluster, 1)
 
+    cluster.send(reassignment("t", (3, 1, 2)))
     cluster.send(reassignment("t", (1, 2, 3)))
     cluster.send(UNCLEAN)
 
     assert cluster.state() == leads(2)
+
+
+@pytest.mark.parametrize("order", [(1, 2, 3), (1, 3, 2)])
+def test_an_order_that_keeps_the_first_replica_chooses_nobody(alone, order):
+    cluster = alone()
+    lose_power(cluster, 3)
+    restart(cluster, 1, is_clean=True)
+
+    cluster.send(reassignment("t", order))
+    cluster.send(UNCLEAN)
+
+    assert leader(cluster) == 3
 
 
 @pytest.mark.parametrize("how", ["before the wait", "a move", "a move after it", "an automatic election"])
@@ -478,7 +531,6 @@ def test_nothing_else_chooses_a_leader(alone, how):
         pytest.param(
             lambda cluster: cluster.send(set_config("t", UNCLEAN_ELECTION, "true")), id="allow unclean"
         ),
-        pytest.param(lambda cluster: [unregister(cluster, id) for id in (1, 2)], id="no other replica"),
         pytest.param(Cluster.fail_over, id="failover"),
     ],
 )
@@ -487,10 +539,12 @@ def test_the_last_member_leads_when_the_wait_is_given_up(alone, give_up):
     lose_power(cluster, 3)
     restart(cluster, 1, is_clean=True)
 
+    warnings = cluster.log_lines.count("stay offline")
     give_up(cluster)
     cluster.run(2)
 
     assert cluster.state() == leads(3)
+    assert cluster.log_lines.count("stay offline") == warnings
 
 
 @pytest.mark.parametrize(
@@ -514,6 +568,17 @@ def test_the_wait_goes_on(alone, change):
     cluster.run(2)
 
     assert (leader(cluster), cluster.node.controller.counters.faults) == (-1, 0)
+
+
+def test_the_last_member_leads_when_no_other_replica_is_registered(alone):
+    cluster = alone()
+    lose_power(cluster, 3)
+
+    for broker_id in (1, 2):
+        unregister(cluster, broker_id)
+    cluster.run(2)
+
+    assert cluster.state() == leads(3)
 
 
 def test_lowering_the_minimum_ends_the_wait_unless_it_clears_the_last_known_leader(alone):
