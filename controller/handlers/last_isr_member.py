@@ -37,6 +37,11 @@ class _Wait(NamedTuple):
     awaited: Sequence[int]
     """The former members that would end the wait. Without any, only an operator can."""
 
+    @property
+    def returned(self) -> list[int]:
+        """The awaited members whose registration has proven a clean shutdown."""
+        return [id for id in self.awaited if self.shrink.members[id].process.exit is not None]
+
 
 def restrict(
     context: Context,
@@ -48,22 +53,26 @@ def restrict(
     """Returns the target and the possible leaders of a clean election, so that it spares the committed messages."""
     if (wait := _wait_of(context, key, partition)) is None:
         return target, may_lead
-    shrink = wait.shrink
-    returned = [id for id in wait.awaited if shrink.members[id].process.exit is not None and may_lead(id)]
+    returned = [*filter(may_lead, wait.returned)]
     if returned and target == UNCHANGED_TARGET:
         return Target(isr=(ranked(returned, context.leads_last)[0],)), may_lead
-    return target, lambda replica: replica != shrink.last_member and may_lead(replica)
+    return target, lambda replica: replica != wait.shrink.last_member and may_lead(replica)
 
 
 def restrict_unclean(
     context: Context, key: PartitionKey, partition: PartitionRegistration, may_lead: Callable[[int], bool]
 ) -> Callable[[int], bool]:
-    """Returns the possible leaders of an unclean election. It follows an order that the operator has set."""
-    wait = _wait_of(context, key, partition)
-    if wait is None or not wait.shrink.is_ordered:
+    """Returns the possible leaders of an unclean election. It follows an order that the operator has set.
+
+    A complete replica comes first. It may have been unfenced while its elections, which run in slices, are not done.
+    """
+    if (wait := _wait_of(context, key, partition)) is None:
         return may_lead
-    first = next(filter(may_lead, partition.replicas), None)
-    return lambda replica: replica == first
+    complete = (*wait.returned, *partition.eligible_leader_replicas)
+    chosen = next(
+        filter(may_lead, (*complete, *(partition.replicas if wait.shrink.is_ordered else ()))), None
+    )
+    return may_lead if chosen is None else lambda replica: replica == chosen
 
 
 def is_waiting(context: Context, key: PartitionKey, partition: PartitionRegistration) -> bool:
@@ -156,6 +165,6 @@ def wait_warning(context: Context, rows: Iterable[int]) -> str | None:
         f"At least {len(names)} partition(s), such as {names[0]}, stay offline after the replacement of an "
         "unreachable leader, because their last ISR member has stopped uncleanly or lost a disk: broker "
         f"{listed(sorted(last_members))}. {first_step} `quorate partitions elect-leaders --election-type unclean "
-        "--longest-log --all-topic-partitions --dry-run`. Without --longest-log, an unclean election chooses the last "
-        "member, which may lack messages. So does a new active controller."
+        "--longest-log --all-topic-partitions --dry-run`. Any other unclean election, and a new active controller, may "
+        "choose a replica that lacks messages."
     )

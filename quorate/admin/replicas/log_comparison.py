@@ -86,7 +86,7 @@ class LogComparison:
         return [log for log in self.logs if log.end_offset is not None]
 
     @property
-    def _ranks_by_epoch(self) -> bool:
+    def ranks_by_epoch(self) -> bool:
         """Whether the controller keeps the partition offline. The tail of an older epoch was never committed then."""
         return self.former_isr is not None or self.running_preferred is not None
 
@@ -95,7 +95,7 @@ class LogComparison:
         if epoch is None:
             # Retention has emptied this log. It deletes only committed records, so no shorter log is newer.
             epoch = max(other.epoch or 0 for other in self._answered if (other.end_offset or 0) <= end_offset)
-        return (epoch, end_offset) if self._ranks_by_epoch else (end_offset, epoch)
+        return (epoch, end_offset) if self.ranks_by_epoch else (end_offset, epoch)
 
     def _missing_answers(self, best: ReplicaLog) -> Iterator[str]:
         is_held_back = self.running_preferred is not None
@@ -117,6 +117,8 @@ class LogComparison:
                 yield f"the shorter log of broker {log.broker} shows a later leader epoch than the longest"
             elif lead > 0 and log.epoch_problem:
                 yield f"the longer log of broker {log.broker} may hide a later epoch ({log.epoch_problem})"
+            elif lead > 0 and best.broker == self.running_preferred:
+                yield f"the longer log of broker {log.broker} may win if broker {best.broker} is shutting down"
         problem = next((log.epoch_problem for log in self._answered if log.epoch_problem), None)
         if problem and self.former_isr is not None and best.broker not in self.former_isr:
             yield f"broker {best.broker} was not in the former ISR, and the leader epochs are not exact ({problem})"
@@ -128,6 +130,7 @@ async def compare_logs(
     *,
     listeners: Mapping[int, Address] | None = None,
     former_isrs: Assignments | None = None,
+    preferred: Mapping[TopicPartition, Collection[int]] | None = None,
     shutting_down: Collection[int] = (),
 ) -> dict[TopicPartition, LogComparison]:
     """Asks the replicas of each partition for their logs. `listeners` overrides their listed addresses.
@@ -160,7 +163,11 @@ async def compare_logs(
         return attrs.evolve(log, is_online=False) if broker in shutting_down else log
 
     comparisons = {
-        partition: LogComparison([log_of(id, partition) for id in ids], (former_isrs or {}).get(partition))
+        partition: LogComparison(
+            [log_of(id, partition) for id in ids],
+            (former_isrs or {}).get(partition),
+            (preferred or {}).get(partition, ()),
+        )
         for partition, ids in replicas.items()
     }
     return await _with_divergences(queries, comparisons)
@@ -227,6 +234,7 @@ async def _with_divergences(
         partition: LogComparison(
             [attrs.evolve(log, diverges_at=offsets.get((log.broker, partition))) for log in comparison.logs],
             comparison.former_isr,
+            comparison.preferred,
         )
         for partition, comparison in comparisons.items()
     }

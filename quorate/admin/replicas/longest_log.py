@@ -99,11 +99,13 @@ class LongestLogElection:
         return ElectionResult(outcomes=outcomes, leaders=leaders)
 
     def _detours(self, orders: Assignments) -> dict[TopicPartition, tuple[int, ...]]:
-        """Returns orders that begin with a running last ISR member: only a new first replica wins against that one."""
+        """Returns orders that begin with the last ISR member. If that one runs, only a new first replica beats it."""
         detours = {}
         for topic_partition, order in orders.items():
-            preferred = self.comparisons[topic_partition].running_preferred
-            if preferred is not None and preferred != order[0]:
+            preferred = next(
+                (id for id in order if id in self.comparisons[topic_partition].preferred), order[0]
+            )
+            if preferred != order[0]:
                 detours[topic_partition] = (preferred, *(broker for broker in order if broker != preferred))
         return detours
 

@@ -131,6 +131,34 @@ async def test_in_a_waiting_partition_a_later_epoch_outranks_a_deposed_leaders_t
     assert cluster.state.partition("b").leader == 4
 
 
+async def test_a_last_member_with_the_newest_log_needs_consent_against_a_longer_one(cluster, monkeypatch):
+    let_wait(cluster, monkeypatch, "b", [3, 2, 4], has_elr=False)
+    cluster.logs[2] = (100, 1)
+    cluster.catch_up()
+
+    with pytest.raises(Refused, match="log of broker 3 may win if broker 2 is shutting down"):
+        await elect_longest_logs(cluster, [("b", 0)], allows_uncertain=False, dry_run=False)
+    await elect_longest_logs(cluster, [("b", 0)], allows_uncertain=True, dry_run=False)
+
+    assert cluster.state.partition("b").leader == 2
+    diverged = [log["diverges_at"] is not None for log in cluster.shown[-1]["partitions"][0]["replicas"]]
+    assert diverged == [True, False, True]
+
+
+async def test_a_last_member_that_is_unfenced_during_the_command_does_not_win(cluster, monkeypatch):
+    let_wait(cluster, monkeypatch, "b", [3, 4, 2], has_elr=False)
+    cluster.state.set_broker(2, fenced=True)
+
+    def unfence(request):
+        if isinstance(request, ElectLeadersRequest):
+            cluster.state.set_broker(2, fenced=False)
+
+    cluster.before_request = unfence
+    await elect(cluster)
+
+    assert cluster.state.partition("b").leader == 3
+
+
 async def test_a_failed_election_leaves_the_longest_log_first_in_a_waiting_partition(cluster, monkeypatch):
     let_wait(cluster, monkeypatch, "b", [4, 2, 3], has_elr=False)
 

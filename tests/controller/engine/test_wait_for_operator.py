@@ -1,5 +1,6 @@
 """After a replacement, a last ISR member that may have lost data waits until an operator has compared the logs."""
 
+import attrs
 import pytest
 
 from quorate.controller.engine.events import PortState
@@ -464,6 +465,26 @@ def test_a_cleanly_stopped_replica_leads_without_an_operator():
     restart(cluster, 2, is_clean=True)
 
     assert cluster.state() == leads(2)
+
+
+@pytest.mark.parametrize("has_elr", [True, False])
+def test_a_complete_replica_wins_an_unclean_election_between_the_slices_of_its_return(has_elr):
+    cluster = taken_over(*[(1, 2, 3)] * 12)
+    if has_elr:
+        enable_elr(cluster)
+    stop(cluster, 1, 2)
+    lose_power(cluster, 3)
+    cluster.send(reassignment("t", (3, 1, 2), 11))
+    cluster.send(register(cluster, 2, is_clean=True))
+    cluster.connect(2)
+    cluster.node.use_slices_of(2)
+
+    cluster.heartbeat(2)
+    last = topics.TopicPartitions(topic="t", partitions=(11,))
+    cluster.node.submit(attrs.evolve(UNCLEAN, topic_partitions=(last,)))
+    cluster.run()
+
+    assert [leader(cluster, index) for index in range(12)] == [2] * 12
 
 
 # ---- the ways out

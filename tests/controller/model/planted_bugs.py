@@ -149,7 +149,7 @@ SICK_BROKER_BUGS = {
         sessions.BrokerSessions.is_being_replaced, "== broker_id for", "is None for", 9
     ),
     "the last ISR member leads after a power loss": Bug(
-        last_isr_member.restrict, "replica != shrink.last_member and ", "", 25
+        last_isr_member.restrict, "replica != wait.shrink.last_member and ", "", 25
     ),
     "the last ISR member leads after a power loss if the other broker is back": Bug(
         last_isr_member._is_flushed, "return exit.is_clean and", "return False and", 25

@@ -112,5 +112,5 @@ def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str
 
     assert result.error is None, output
     assert rule in result.rounds[0].rules, output
-    assert bool(re.search(r"\borders-\d .* longest", output)) == (rule == OPERATOR), output
+    assert bool(re.search(r"\borders-\d .* newest", output)) == (rule == OPERATOR), output
     assert not [problem for problem in result.problems if "orders-" in problem], output

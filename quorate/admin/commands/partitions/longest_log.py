@@ -4,8 +4,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-import attrs
-
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.output import Printer
 from quorate.admin.client import elections, impact
@@ -55,10 +53,8 @@ async def elect_longest_logs(
                 leaders[topic_partition] = partition.leader_id
     isrs = {topic_partition: partitions[topic_partition].isr_nodes for topic_partition in leaderless}
     last_leaders = await _read_last_leaders(session, {topic for (topic, _), isr in isrs.items() if not isr})
-    comparisons = {
-        key: attrs.evolve(comparison, preferred=isrs[key] or last_leaders.get(key, ()))
-        for key, comparison in (await compare_logs(session, leaderless)).items()
-    }
+    preferred = {key: isr or last_leaders.get(key, ()) for key, isr in isrs.items()}
+    comparisons = await compare_logs(session, leaderless, preferred=preferred)
     warnings += election_warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)
     election = LongestLogElection(
@@ -187,7 +183,7 @@ def comparison_table(
             if best is not None and log.diverges_at is not None:
                 notes.append(f"diverges from broker {best.broker} at offset {log.diverges_at}")
             if log == best:
-                notes.append("longest" if former_isr is None else "newest")
+                notes.append("newest" if comparison.ranks_by_epoch else "longest")
             if log.broker == leaders.get((topic, index)):
                 notes.append(verb)
             rows.append((f"{topic}-{index}", log.broker, log.end_offset, log.epoch, ", ".join(notes)))
