@@ -19,6 +19,7 @@ from uuid import UUID
 
 import attrs
 
+from quorate.controller.engine.unflushed_writes import UnflushedWrites
 from quorate.controller.handlers.complete_replicas import CompleteReplicas
 from quorate.controller.handlers.later_successors import elected_instead
 from quorate.controller.handlers.replaced_leaders import (
@@ -43,12 +44,6 @@ _INHERITED_WAIT_SHARE: Final = 0.25
 """The share of `shutdown.delay.ms` that is left after a controller failover. The log does not say how much was used."""
 _MAX_SHUTDOWN_WAIT_SESSIONS: Final = 2
 """All replacements of a broker are decided this many session timeouts after it has asked to shut down."""
-_MIN_REBOOT_MS: Final = 5_000
-"""A host that gives no sign of life for so long may have restarted, and lost its page cache."""
-_MIN_REPAIR_MS: Final = 120_000
-"""A broker halts without a report if its only disk fails. If it is down for so long, that may have been repaired."""
-_MAX_STALL_MS: Final = 3_000
-"""A broker that is behind, and applies no record for so long, may have a hung disk."""
 _GAPS_KEPT: Final = 3
 _MIN_LONG_GAPS: Final = 2
 """How many of the recent heartbeat gaps must outlast the session to show a long heartbeat interval. A single gap
@@ -86,12 +81,7 @@ class _Session:
     """Pauses of this process since the last contact."""
     connected: Callable[[], bool] | None = None
     """Whether the connection of the last contact is open. None: no contact with this controller yet."""
-    host_seen_ms: int | None = None
-    """Until when its host has been up without a gap since the last contact."""
-    has_lost_writes: bool = False
-    """A log directory has failed, or the metadata log has become shorter."""
-    stall: tuple[int, int] | None = None
-    """The offset at which the broker is behind, and since when."""
+    writes: UnflushedWrites = attrs.Factory(UnflushedWrites)
     heartbeats_since_duplicate: dict[bool, int] = attrs.Factory(dict)
     """Heartbeats since another process first tried to register the id: with the same address (True), or another."""
     gaps_ms: tuple[int, ...] = ()
@@ -193,7 +183,8 @@ class BrokerSessions:
         session.last_contact_ms = now_ms
         session.extended_ms = 0
         session.heard_ms = now_ms
-        session.connected, session.host_seen_ms = connected, now_ms
+        session.connected = connected
+        session.writes.on_contact(now_ms)
         session.has_crashed = session.has_crashed and not connected()
         for duplicate in session.heartbeats_since_duplicate:
             session.heartbeats_since_duplicate[duplicate] += 1
@@ -320,44 +311,25 @@ class BrokerSessions:
         """Tells whether a replacement may still matter to the last member of some ISR (`last_isr_member`)."""
         return bool(self.complete_replicas.by_topic) or self.replaced_leaders.is_any_displaced(now_ms)
 
-    def note_host_seen(self, broker_id: int, now_ms: int) -> None:
-        """Records a sign of life that another process, or the kernel, may have sent. It cannot close a gap."""
-        if self.has_host_stayed_up(broker_id, now_ms):
-            self._sessions[broker_id].host_seen_ms = now_ms
-
-    def has_host_stayed_up(self, broker_id: int, now_ms: int) -> bool:
-        """Tells whether there was no time for a reboot or a repair since the broker's last contact."""
+    def writes_of(self, broker_id: int) -> UnflushedWrites:
+        """Returns the evidence about the registered process. For an unknown broker there is none."""
         session = self._sessions.get(broker_id)
-        if session is None or session.host_seen_ms is None:
-            return False
-        return now_ms < min(session.host_seen_ms + _MIN_REBOOT_MS, session.heard_ms + _MIN_REPAIR_MS)
+        return UnflushedWrites() if session is None else session.writes
 
-    def note_lost_writes(self, broker_id: int) -> None:
-        if (session := self._sessions.get(broker_id)) is not None:
-            session.has_lost_writes = True
+    def has_kept_writes(self, broker_id: int, now_ms: int) -> bool:
+        return self.writes_of(broker_id).are_kept(now_ms)
 
     def note_progress(self, broker_id: int, committed_offset: int, now_ms: int) -> None:
         """Compares the offset of a heartbeat that `touch` has accepted with the log."""
         session = self._sessions[broker_id]
-        if session.metadata_offset >= committed_offset:
-            session.stall = None
-        elif session.stall is None or session.stall[0] < session.metadata_offset:
-            session.stall = (session.metadata_offset, now_ms)
-
-    def has_kept_writes(self, broker_id: int, now_ms: int) -> bool:
-        """Tells whether the registered process had working disks to the end, and its host has been up ever since."""
-        if not self.has_host_stayed_up(broker_id, now_ms):
-            return False
-        session = self._sessions[broker_id]
-        has_stalled = session.stall is not None and session.heard_ms - session.stall[1] >= _MAX_STALL_MS
-        return not has_stalled and not session.has_lost_writes
+        session.writes.on_progress(session.metadata_offset, committed_offset, now_ms)
 
     def note_failed_directories(self, broker_id: int, failed: Collection[UUID]) -> None:
         """Takes the failed directories of a heartbeat that `touch` has accepted."""
         session = self._sessions[broker_id]
         if session.failed_directories is None:
             session.failed_directories = frozenset(failed)
-        session.has_lost_writes |= any(directory in session.registered_directories for directory in failed)
+        session.writes.are_lost |= any(directory in session.registered_directories for directory in failed)
 
     def has_started_without(self, broker_id: int, directory: UUID) -> bool:
         """Tells whether the registered process is known to have never had this directory."""

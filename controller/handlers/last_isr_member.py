@@ -69,9 +69,8 @@ def restrict_unclean(
     if (wait := _wait_of(context, key, partition)) is None:
         return may_lead
     complete = (*wait.returned, *partition.eligible_leader_replicas)
-    chosen = next(
-        filter(may_lead, (*complete, *(partition.replicas if wait.shrink.is_ordered else ()))), None
-    )
+    ordered = partition.replicas if wait.shrink.is_ordered else ()
+    chosen = next(filter(may_lead, (*complete, *ordered)), None)
     return may_lead if chosen is None else lambda replica: replica == chosen
 
 
@@ -99,9 +98,8 @@ def _wait_of(context: Context, key: PartitionKey, partition: PartitionRegistrati
 def _may_have_lost_data(context: Context, shrink: Shrink, exit: Exit) -> bool:
     if (broker := context.broker(shrink.last_member)) is None:
         return False
-    has_kept_writes = (
-        exit.has_kept_writes and exit.next_epoch == broker.epoch
-    )  # a further restart proves nothing
+    # A further restart may have followed any loss.
+    has_kept_writes = exit.has_kept_writes and exit.next_epoch == broker.epoch
     has_all_disks = set(shrink.members[broker.id].log_dirs) <= set(broker.log_dirs)
     return not ((exit.is_clean or has_kept_writes) and has_all_disks)
 

@@ -151,10 +151,11 @@ class CrashDetector:
         )
         evidence = self._evidence_of(broker)
         previous_offset = evidence.fetch_offset
-        if evidence.is_disconnected and fetch.offset < previous_offset:
-            leadership.sessions.note_lost_writes(broker.id)  # a broker does not flush its metadata log either
+        writes = leadership.sessions.writes_of(broker.id)
+        writes.on_host_seen(now_ms)
+        # A broker does not flush its metadata log either.
+        writes.are_lost |= evidence.is_disconnected and fetch.offset < previous_offset
         evidence.on_fetch(fetch.offset if is_this_log else -1, fetch.connected)
-        leadership.sessions.note_host_seen(broker.id, now_ms)
         self._on_contact(broker, evidence, now_ms)
         for suspect in self._suspects.values():
             barrier = suspect.barrier_offset
@@ -180,7 +181,7 @@ class CrashDetector:
         if evidence.host_checks.in_flight is probe:
             evidence.host_checks.on_result(now_ms)
             if _all_refuse(probe, event.states):
-                self._leadership.sessions.note_host_seen(probe.broker_id, now_ms)
+                self._leadership.sessions.writes_of(probe.broker_id).on_host_seen(now_ms)
             self._wake_at(now_ms)
             return
         suspect = self._suspects.get(probe.broker_id)
@@ -253,7 +254,7 @@ class CrashDetector:
         return (
             evidence.is_disconnected
             and not evidence.opened_ports <= evidence.shared_ports
-            and sessions.has_host_stayed_up(broker_id, now_ms)
+            and sessions.writes_of(broker_id).has_host_stayed_up(now_ms)
         )
 
     def _forget_old_registrations(self) -> None:
