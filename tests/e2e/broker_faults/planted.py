@@ -1,6 +1,7 @@
 """`python planted.py WORD…` is `quorate WORD…` with the replacement of release 0.7.0, which the suite must notice.
 
 That release removed a replaced leader from the ISR. If the followers were the sick ones, it lost messages.
+It also elected any last ISR member. The wait for the operator would otherwise save the messages even so.
 """
 
 import sys
@@ -8,7 +9,7 @@ from typing import Final
 from unittest import mock
 
 from quorate.admin.entry import main
-from quorate.controller.handlers import alter_partition
+from quorate.controller.handlers import alter_partition, last_isr_member
 from quorate.controller.handlers.partition_change import without
 from quorate.metadata.errors import RequestRejected
 
@@ -28,5 +29,8 @@ def _replace_and_drop_leader(alteration, topic, index, partition) -> None:
 
 
 if __name__ == "__main__":
-    with mock.patch.object(alter_partition, "_replace_leader", _replace_and_drop_leader):
+    with (
+        mock.patch.object(alter_partition, "_replace_leader", _replace_and_drop_leader),
+        mock.patch.object(last_isr_member, "_wait_of", return_value=None),
+    ):
         sys.exit(main())
