@@ -338,7 +338,10 @@ class Operations(abc.ABC, Generic[U]):
         self, result: ControllerResult[Any], deltas: Sequence[MetadataDelta], outcome: Outcome
     ) -> None:
         sessions, now_ms = self.sessions, outcome.now_ms
-        if not deltas or not sessions.follows_shrinks(now_ms):
+        is_relevant = sessions.complete_replicas.by_topic or sessions.replaced_leaders.is_any_displaced(
+            now_ms
+        )
+        if not deltas or not is_relevant:
             return
         effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result.records, deltas)
         if effects.warning is not None:

@@ -13,13 +13,12 @@ connection breaks only the address shows which of them sends a registration.
 
 import itertools
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 from uuid import UUID
 
 import attrs
 
-from quorate.controller.engine.unflushed_writes import UnflushedWrites
 from quorate.controller.handlers.complete_replicas import CompleteReplicas
 from quorate.controller.handlers.later_successors import elected_instead
 from quorate.controller.handlers.replaced_leaders import (
@@ -81,7 +80,6 @@ class _Session:
     """Pauses of this process since the last contact."""
     connected: Callable[[], bool] | None = None
     """Whether the connection of the last contact is open. None: no contact with this controller yet."""
-    writes: UnflushedWrites = attrs.Factory(UnflushedWrites)
     heartbeats_since_duplicate: dict[bool, int] = attrs.Factory(dict)
     """Heartbeats since another process first tried to register the id: with the same address (True), or another."""
     gaps_ms: tuple[int, ...] = ()
@@ -184,7 +182,6 @@ class BrokerSessions:
         session.extended_ms = 0
         session.heard_ms = now_ms
         session.connected = connected
-        session.writes.on_contact(now_ms)
         session.has_crashed = session.has_crashed and not connected()
         for duplicate in session.heartbeats_since_duplicate:
             session.heartbeats_since_duplicate[duplicate] += 1
@@ -307,29 +304,11 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         return session is not None and session.has_crashed
 
-    def follows_shrinks(self, now_ms: int) -> bool:
-        """Tells whether a replacement may still matter to the last member of some ISR (`last_isr_member`)."""
-        return bool(self.complete_replicas.by_topic) or self.replaced_leaders.is_any_displaced(now_ms)
-
-    def writes_of(self, broker_id: int) -> UnflushedWrites:
-        """Returns the evidence about the registered process. For an unknown broker there is none."""
-        session = self._sessions.get(broker_id)
-        return UnflushedWrites() if session is None else session.writes
-
-    def has_kept_writes(self, broker_id: int, now_ms: int) -> bool:
-        return self.writes_of(broker_id).are_kept(now_ms)
-
-    def note_progress(self, broker_id: int, committed_offset: int, now_ms: int) -> None:
-        """Compares the offset of a heartbeat that `touch` has accepted with the log."""
-        session = self._sessions[broker_id]
-        session.writes.on_progress(session.metadata_offset, committed_offset, now_ms)
-
-    def note_failed_directories(self, broker_id: int, failed: Collection[UUID]) -> None:
+    def note_failed_directories(self, broker_id: int, failed: Iterable[UUID]) -> None:
         """Takes the failed directories of a heartbeat that `touch` has accepted."""
         session = self._sessions[broker_id]
         if session.failed_directories is None:
             session.failed_directories = frozenset(failed)
-        session.writes.are_lost |= any(directory in session.registered_directories for directory in failed)
 
     def has_started_without(self, broker_id: int, directory: UUID) -> bool:
         """Tells whether the registered process is known to have never had this directory."""

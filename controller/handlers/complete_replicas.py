@@ -20,8 +20,6 @@ class Exit(NamedTuple):
     """The highest metadata offset that it has reported, or None if an unregistration has erased that."""
     next_epoch: int
     """The broker epoch of the next process."""
-    has_kept_writes: bool
-    """Whether its host and its disks have gone on working. Unflushed writes then outlive even a crash."""
 
 
 @attrs.define

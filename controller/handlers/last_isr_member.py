@@ -5,8 +5,8 @@ replacement, any follower can become the last member, and would be elected even 
 remembers such ISRs (`isr_shrinks`), and has two reasons to keep the partition offline:
 
 - A former member has shut down cleanly, and leads when it returns. Eligible leader replicas (KIP-966) do that too.
-- The last member has hung or lost a disk, or its host may have restarted. The controller cannot read the logs, so an
-  operator has to compare them.
+- The last member has stopped uncleanly or lost a disk. The controller cannot read the logs, so an operator has to
+  compare them. Even a quick restart proves nothing: a broker whose only disk fails halts without a report.
 
 Safety rule: only a replica whose registration proves a clean shutdown takes the last member's place. Any other may have
 a hung disk, or may have lost power too. Until then the ISR stays as it is, so a controller that forgets the wait elects
@@ -98,10 +98,8 @@ def _wait_of(context: Context, key: PartitionKey, partition: PartitionRegistrati
 def _may_have_lost_data(context: Context, shrink: Shrink, exit: Exit) -> bool:
     if (broker := context.broker(shrink.last_member)) is None:
         return False
-    # A further restart may have followed any loss.
-    has_kept_writes = exit.has_kept_writes and exit.next_epoch == broker.epoch
     has_all_disks = set(shrink.members[broker.id].log_dirs) <= set(broker.log_dirs)
-    return not ((exit.is_clean or has_kept_writes) and has_all_disks)
+    return not (exit.is_clean and has_all_disks)
 
 
 def _awaited(context: Context, shrink: Shrink, exit: Exit, partition: PartitionRegistration) -> list[int]:

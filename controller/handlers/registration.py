@@ -151,8 +151,7 @@ def _write_registration(
         cordoned_log_dirs=existing.cordoned_log_dirs if same_process and existing is not None else None,
     )
     loaded_offset = None if existing is None else context.sessions.loaded_offset(request.broker_id)
-    has_kept_writes = context.sessions.has_kept_writes(request.broker_id, context.now_ms)
-    exit = Exit(_restart(request, existing).is_clean, loaded_offset, epoch, has_kept_writes)
+    exit = Exit(_restart(request, existing).is_clean, loaded_offset, epoch)
     # Not atomic: any first part of the partition changes is valid by itself, and the broker registers again.
     return ControllerResult(
         Records(removal.records, [record]),

@@ -15,8 +15,7 @@ All four conditions must hold. Otherwise the session timeout decides.
 The records are those of any other fence. The session goes on protecting the broker's id against a second process.
 
 The barrier also shows whether the followers of an unreachable leader are alive (`held_shrinks`). So heartbeats and
-fetches are tracked even if early fencing is disabled. After a replacement, the probes of a crashed broker go on:
-while its host refuses them, it has kept the unflushed messages (`handlers.last_isr_member`).
+fetches are tracked even if early fencing is disabled.
 """
 
 from collections import OrderedDict
@@ -151,10 +150,6 @@ class CrashDetector:
         )
         evidence = self._evidence_of(broker)
         previous_offset = evidence.fetch_offset
-        writes = leadership.sessions.writes_of(broker.id)
-        writes.on_host_seen(now_ms)
-        # A broker does not flush its metadata log either.
-        writes.are_lost |= evidence.is_disconnected and fetch.offset < previous_offset
         evidence.on_fetch(fetch.offset if is_this_log else -1, fetch.connected)
         self._on_contact(broker, evidence, now_ms)
         for suspect in self._suspects.values():
@@ -164,8 +159,7 @@ class CrashDetector:
 
     def _on_connection_closed(self, now_ms: int) -> None:
         for broker_id, evidence in self._evidence.items():
-            is_new_suspect = broker_id not in self._suspects and self._is_suspicious(broker_id, evidence)
-            if is_new_suspect or self._is_host_watched(broker_id, evidence, now_ms):
+            if broker_id not in self._suspects and self._is_suspicious(broker_id, evidence):
                 self._wake_at(now_ms)
                 return
 
@@ -177,12 +171,6 @@ class CrashDetector:
             self._wake_at(now_ms)
         evidence = self._evidence.get(probe.broker_id)
         if evidence is None:
-            return
-        if evidence.host_checks.in_flight is probe:
-            evidence.host_checks.on_result(now_ms)
-            if _all_refuse(probe, event.states):
-                self._leadership.sessions.writes_of(probe.broker_id).on_host_seen(now_ms)
-            self._wake_at(now_ms)
             return
         suspect = self._suspects.get(probe.broker_id)
         if evidence.discovery.in_flight is probe:
@@ -247,16 +235,6 @@ class CrashDetector:
             return False
         return self._image.cluster.is_active(broker_id) and broker_id not in self._falsely_fenced
 
-    def _is_host_watched(self, broker_id: int, evidence: BrokerEvidence, now_ms: int) -> bool:
-        sessions = self._leadership.sessions
-        if not self._is_enabled or not sessions.follows_shrinks(now_ms) or broker_id in self._falsely_fenced:
-            return False
-        return (
-            evidence.is_disconnected
-            and not evidence.opened_ports <= evidence.shared_ports
-            and sessions.writes_of(broker_id).has_host_stayed_up(now_ms)
-        )
-
     def _forget_old_registrations(self) -> None:
         cluster = self._image.cluster
         self._falsely_fenced.intersection_update(cluster.brokers)
@@ -286,7 +264,6 @@ class CrashDetector:
         self._warnings.clear()
         self._forget_old_registrations()
         self._release_shrinks(outcome)
-        self._check_hosts(outcome)
         if self._suspension() is not None:
             self._suspects.clear()
             return
@@ -338,16 +315,6 @@ class CrashDetector:
                 self._wake_at(series.due_ms)
             elif len(self._in_flight) < MAX_PROBES:
                 self._probe(broker_id, self._evidence[broker_id].accepting_ports, series, outcome)
-
-    def _check_hosts(self, outcome: Outcome) -> None:
-        for broker_id, evidence in self._evidence.items():
-            series = evidence.host_checks
-            if series.in_flight is not None or not self._is_host_watched(broker_id, evidence, outcome.now_ms):
-                continue
-            if series.is_due(outcome.now_ms) and len(self._in_flight) < MAX_PROBES // 2:
-                self._probe(broker_id, frozenset(evidence.opened_ports), series, outcome)
-            else:
-                self._wake_at(max(series.due_ms, outcome.now_ms + _RECONSIDER_MS))
 
     def _can_start_routine_probe(self) -> bool:
         return bool(self._recheck_queue or self._discovery_queue) and len(self._in_flight) < MAX_PROBES // 2

@@ -16,8 +16,6 @@ MAX_PORTS: Final = 8
 """A broker with more listeners is not probed."""
 PORT_RECHECK_MS: Final = 5_000
 """The interval between probes of the ports that accept."""
-HOST_CHECK_MS: Final = 1_000
-"""The interval between the probes that show whether the host of an exited process is still up."""
 MAX_DISCOVERY_BACKOFF_MS: Final = 10_000
 """The longest interval between probes of the other ports."""
 MAX_ACCEPTANCE_AGE_MS: Final = 15_000
@@ -71,8 +69,6 @@ class BrokerEvidence:
     """The registered ports that may be probed at `host`."""
     accepted_ms: dict[int, int] = attrs.Factory(dict)
     """When the last successful probe of each accepting port started."""
-    opened_ports: set[int] = attrs.Factory(set)
-    """The ports that have accepted a probe, however long ago, and have not failed one while the broker ran."""
     failed_ports: set[int] = attrs.Factory(set)
     """The ports whose last probe failed. That may be the first sign of a crash, so an accepting port still counts
     until the broker's next request."""
@@ -83,8 +79,6 @@ class BrokerEvidence:
     """The probes of the ports that do not accept."""
     rechecks: ProbeSeries = attrs.Factory(_rechecks)
     """The probes of `accepting_ports`. They are separate, so that they need not wait for a port that times out."""
-    host_checks: ProbeSeries = attrs.Factory(lambda: ProbeSeries(HOST_CHECK_MS, HOST_CHECK_MS))
-    """The probes of `opened_ports` after the process has exited."""
     heartbeat_connection: Callable[[], bool] | None = None
     fetch_connection: Callable[[], bool] | None = None
     fetch_offset: int = -1
@@ -96,7 +90,6 @@ class BrokerEvidence:
             self.host = host
             self.ports = _ports_to_probe(broker, host)
             self.accepted_ms.clear()
-            self.opened_ports.clear()
             self.failed_ports.clear()
             self.shared_ports = frozenset()
             self.discovery, self.rechecks = _discovery(), _rechecks()
@@ -118,7 +111,6 @@ class BrokerEvidence:
         for port in probe.ports:
             if states.get(port) is PortState.ACCEPTED:
                 self.accepted_ms[port] = started_ms
-                self.opened_ports.add(port)
                 self.failed_ports.discard(port)
             else:
                 self.failed_ports.add(port)
@@ -136,7 +128,6 @@ class BrokerEvidence:
         ]
         for port in stale:
             del self.accepted_ms[port]
-        self.opened_ports -= self.failed_ports.intersection(stale)
         if stale:
             self.discovery = _discovery()
         return stale

@@ -75,7 +75,7 @@ def let_wait(cluster, monkeypatch, name, replicas, *, has_elr, **state):
         )
     state |= {"isr": (), "last_known_elr": (2,)} if has_elr else {"isr": (2,)}
     topic = cluster.state.add_topic(name, replicas, leader=-1, **state)
-    exit = Exit(is_clean=False, loaded_offset=0, next_epoch=0, has_kept_writes=False)
+    exit = Exit(is_clean=False, loaded_offset=0, next_epoch=0)
     cluster.state.sessions.complete_replicas.add((topic.key, 0), Shrink(2, {2: Member(Process(exit), ())}))
     replay = cluster.state.replay
 

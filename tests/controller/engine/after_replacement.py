@@ -21,6 +21,12 @@ def offline(last_member):
     return -1, (last_member,)
 
 
+def waits_for_operator(cluster, last_member):
+    """Tells whether the partition is offline, and the last warning names no broker that could end the wait."""
+    advice = cluster.log_lines.rpartition("stay offline")[2]
+    return cluster.state() == offline(last_member) and "Start all their replicas" in advice
+
+
 def taken_over(*replica_lists, own_min_isr="2", **settings):
     cluster = Cluster(*replica_lists, **settings)
     cluster.configure(DELAY, None)

@@ -27,6 +27,7 @@ from tests.controller.engine.after_replacement import (
     taken_over,
     unregister,
     waiting_for_2,
+    waits_for_operator,
     with_dropped_followers,
 )
 from tests.controller.engine.guarded_cluster import DELAY, MIN_ISR, Cluster, reassignment
@@ -123,7 +124,7 @@ def test_a_partition_that_waits_shares_no_decision_with_an_equal_one():
 
 
 @pytest.mark.parametrize("returns", [True, False])
-def test_nothing_waits_for_a_broker_whose_session_has_expired(returns):
+def test_a_broker_whose_session_has_expired_is_not_awaited(returns):
     cluster = taken_over()
     stop(cluster, 1)
     cut_off(cluster, 2)
@@ -132,7 +133,7 @@ def test_nothing_waits_for_a_broker_whose_session_has_expired(returns):
 
     crash(cluster, 3)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
 @pytest.mark.parametrize("changes", [{}, {"log_dirs": NEW_DISK}])
@@ -141,7 +142,7 @@ def test_a_dropped_follower_is_not_elected_because_its_disk_may_hang(changes):
 
     crash(cluster, 2, **changes)
 
-    assert cluster.state()[1] == (2,)
+    assert waits_for_operator(cluster, 2)
 
 
 def test_a_broker_whose_shutdown_has_not_ended_is_not_elected():
@@ -242,7 +243,7 @@ def test_a_last_member_that_has_stopped_cleanly_leads_and_may_crash_later():
 
     crash(cluster, 3, life=2)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
 def test_a_last_member_that_was_only_cut_off_leads_and_may_still_lose_data():
@@ -289,7 +290,7 @@ def test_a_last_member_that_has_lost_one_of_its_disks_waits_after_a_clean_shutdo
 
 @pytest.mark.parametrize("returns_first", [True, False])
 @pytest.mark.parametrize("loss", [{"is_clean": False}, {"is_clean": True, "log_dirs": NEW_DISK}])
-def test_the_last_member_leads_if_the_other_has_lost_data_too(loss, returns_first):
+def test_only_the_operator_elects_if_the_other_has_lost_data_too(loss, returns_first):
     cluster = left_to_3()
     if returns_first:
         restart(cluster, 2, **loss)
@@ -297,7 +298,7 @@ def test_the_last_member_leads_if_the_other_has_lost_data_too(loss, returns_firs
     if not returns_first:
         restart(cluster, 2, **loss)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
 def test_an_empty_replica_is_not_elected_after_its_broker_has_reported_the_new_disk():
@@ -307,17 +308,17 @@ def test_an_empty_replica_is_not_elected_after_its_broker_has_reported_the_new_d
 
     crash(cluster, 3)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
-def test_nothing_waits_for_a_replica_that_its_broker_has_reported_as_lost():
+def test_a_replica_that_its_broker_has_reported_as_lost_is_not_awaited():
     cluster = with_dropped_followers()
     assign(cluster, 3, LOST_DIRECTORY)
     stop(cluster, 3)
 
     crash(cluster, 2)
 
-    assert cluster.state() == leads(2)
+    assert waits_for_operator(cluster, 2)
 
 
 def test_a_replica_that_has_left_the_isr_because_it_was_lost_is_not_remembered():
@@ -337,11 +338,11 @@ def test_a_replica_is_not_trusted_after_a_further_restart():
 
     restart(cluster, 3, is_clean=False)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
-@pytest.mark.parametrize(("stuck", "leader"), [(set(), 3), ({3}, 2)])
-def test_a_broker_that_has_not_rejoined_a_working_leader_is_not_trusted(stuck, leader):
+@pytest.mark.parametrize(("stuck", "state"), [(set(), offline(3)), ({3}, leads(2))])
+def test_a_broker_that_has_not_rejoined_a_working_leader_is_not_trusted(stuck, state):
     cluster = left_to_3()
     cluster.stuck = stuck
     restart(cluster, 2, is_clean=True)
@@ -350,7 +351,7 @@ def test_a_broker_that_has_not_rejoined_a_working_leader_is_not_trusted(stuck, l
 
     restart(cluster, 3, is_clean=False)
 
-    assert cluster.state() == leads(leader)
+    assert cluster.state() == state
 
 
 def test_a_replica_in_an_unknown_directory_is_not_remembered():
@@ -369,7 +370,7 @@ def test_a_clean_restart_does_not_make_up_for_an_earlier_crash():
 
     crash(cluster, 3)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
 def test_a_crash_before_the_replica_has_rejoined_the_isr_does_not_count():
@@ -393,7 +394,8 @@ def test_a_quick_restart_counts_in_the_partitions_that_it_leaves_after_its_regis
 
     crash(cluster, 3)
 
-    assert [cluster.state(index) for index in range(5)] == [leads(3)] * 5
+    assert [cluster.state(index) for index in range(5)] == [offline(3)] * 5
+    assert waits_for_operator(cluster, 3)
 
 
 def test_all_slices_wait_and_resume():
@@ -414,7 +416,7 @@ def test_a_replica_is_forgotten_once_writes_could_resume_without_it():
 
     crash(cluster, 3)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
 def test_a_replica_that_was_removed_and_added_again_is_empty():
@@ -435,7 +437,7 @@ def test_with_an_inherited_minimum_no_former_member_is_trusted():
 
     crash(cluster, 3)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
 def test_a_later_override_proves_nothing_about_the_past():
@@ -444,27 +446,28 @@ def test_a_later_override_proves_nothing_about_the_past():
 
     crash(cluster, 3)
 
-    assert cluster.state() == leads(3)
+    assert waits_for_operator(cluster, 3)
 
 
 @pytest.mark.parametrize(
     ("change", "state"),
     [
         (lambda cluster: cluster.send(set_config("t", MIN_ISR, "1")), leads(3)),
-        (delete_own_min_isr, leads(3)),
-        (lambda cluster: cluster.send(set_config("t", MIN_ISR, "3")), offline(3)),
-        (lambda cluster: cluster.send(set_config("u", MIN_ISR, "1")), offline(3)),
-        (lambda cluster: cluster.configure(MIN_ISR, "1"), offline(3)),
+        (delete_own_min_isr, offline(3)),
+        (lambda cluster: cluster.send(set_config("t", MIN_ISR, "3")), leads(2)),
+        (lambda cluster: cluster.send(set_config("u", MIN_ISR, "1")), leads(2)),
+        (lambda cluster: cluster.configure(MIN_ISR, "1"), leads(2)),
     ],
     ids=["lowered", "deleted", "raised", "other topic", "default"],
 )
-def test_the_last_member_leads_if_it_could_commit_alone_for_a_while(change, state):
+def test_no_former_member_leads_if_the_last_one_could_commit_alone_for_a_while(change, state):
     cluster = left_to_3()
     cluster.create("u", (3,))
     change(cluster)
     cluster.send(set_config("t", MIN_ISR, "2"))
 
     crash(cluster, 3)
+    restart(cluster, 2, is_clean=True)
 
     assert cluster.state() == state
 
@@ -490,7 +493,6 @@ def test_an_inherited_minimum_below_two_leaves_nothing_to_remember(value):
 @pytest.mark.parametrize(
     "give_up",
     [
-        pytest.param(lambda cluster: unregister(cluster, 2), id="unregister"),
         pytest.param(
             lambda cluster: cluster.send(topics.ElectLeadersRequest(election_type=1)), id="unclean election"
         ),
@@ -500,7 +502,6 @@ def test_an_inherited_minimum_below_two_leaves_nothing_to_remember(value):
         pytest.param(lambda cluster: cluster.send(set_config("t", MIN_ISR, "1")), id="lower the minimum"),
         pytest.param(lambda cluster: cluster.send(reassignment("t", (3,))), id="remove the replica"),
         pytest.param(Cluster.fail_over, id="failover"),
-        enable_elr,
     ],
 )
 def test_the_last_member_leads_when_the_wait_is_given_up(give_up):
@@ -512,6 +513,17 @@ def test_the_last_member_leads_when_the_wait_is_given_up(give_up):
 
     assert (cluster.state(), former_members(cluster)) == (leads(3), set())
     assert "lead instead" not in cluster.log_lines
+
+
+@pytest.mark.parametrize("give_up", [lambda cluster: unregister(cluster, 2), enable_elr])
+def test_the_operator_elects_when_the_awaited_broker_is_given_up(give_up):
+    cluster = waiting_for_2()
+    restart(cluster, 1, is_clean=True)
+
+    give_up(cluster)
+    cluster.run(2)
+
+    assert waits_for_operator(cluster, 3)
 
 
 def test_a_preferred_election_names_the_awaited_broker():

@@ -3,7 +3,6 @@
 import attrs
 import pytest
 
-from quorate.controller.engine.events import PortState
 from quorate.controller.engine.requests import OwnOperation
 from quorate.controller.handlers.context import UNCLEAN_ELECTION
 from quorate.controller.handlers.result import ControllerResult
@@ -30,7 +29,6 @@ from tests.controller.engine.after_replacement import (
     unregister,
 )
 from tests.controller.engine.guarded_cluster import MIN_ISR, Cluster, reassignment
-from tests.controller.probed_brokers import Connection, ports_of
 from tests.controller.stepped_controller import directory, set_config
 
 UNCLEAN = topics.ElectLeadersRequest(election_type=1)
@@ -67,14 +65,6 @@ def leader(cluster, index=0):
     return cluster.state(index)[0]
 
 
-def stall(cluster, seconds):
-    """Broker 3 sends heartbeats for so long after the first one that is behind."""
-    cluster.stuck = {3}
-    cluster.send(set_config("t", "retention.ms", "7"))
-    cluster.run(seconds + 1, round_ms=1_000)
-    cluster.stuck = set()
-
-
 # ---- the signs of a loss
 
 
@@ -104,48 +94,18 @@ def test_it_does_not_lead_when_the_crashed_broker_returns_later(new_cluster):
     assert "stay offline" in cluster.log_lines
 
 
-def test_a_last_member_that_has_only_crashed_leads(alone):
+@pytest.mark.parametrize("down_s", [0, 10, 300])
+def test_a_last_member_that_has_crashed_does_not_lead(alone, down_s):
+    """It looks the same as one that has halted because its only disk has failed."""
     cluster = alone()
-
-    crash(cluster, 3)
-
-    assert leader(cluster) == 3
-    assert "stay offline" not in cluster.log_lines
-
-
-@pytest.mark.parametrize(("down_s", "expected"), [(115, 3), (120, -1)])
-def test_a_crashed_last_member_leads_unless_there_was_time_to_repair_a_disk(alone, down_s, expected):
-    cluster = alone()
-    kill(cluster, 3)
-    cluster.run(down_s - 10, round_ms=1_000)
-
-    restart(cluster, 3, is_clean=False)
-
-    assert leader(cluster) == expected
-
-
-@pytest.mark.parametrize(("missing", "expected"), [(0, 3), (1, -1)])
-def test_a_shorter_metadata_log_shows_a_loss(alone, missing, expected):
-    cluster = alone()
+    cluster.kill(3)
     cluster.run(1)
-    offset = cluster.node.controller.committed_image.offset + 1
-    kill(cluster, 3)
-    cluster.fetches[3] = Connection()
-    cluster.fetch(3, offset=offset - missing)
+    cluster.run(down_s, round_ms=1_000)
 
     restart(cluster, 3, is_clean=False)
-
-    assert leader(cluster) == expected
-
-
-def test_a_port_that_has_refused_while_the_broker_ran_shows_nothing(alone):
-    cluster = alone()
-    cluster.ports |= dict.fromkeys(ports_of(3), PortState.REFUSED)
-    cluster.run(10, round_ms=1_000)
-
-    crash(cluster, 3)
 
     assert leader(cluster) == -1
+    assert "stay offline" in cluster.log_lines
 
 
 def test_a_last_member_that_loses_power_while_it_starts_again_does_not_lead(alone):
@@ -159,7 +119,7 @@ def test_a_last_member_that_loses_power_while_it_starts_again_does_not_lead(alon
     assert leader(cluster) == -1
 
 
-def test_all_brokers_may_crash_together(new_cluster):
+def test_two_members_that_crash_together_wait(new_cluster):
     cluster = new_cluster()
     stop(cluster, 1)
     for broker_id in (2, 3, 4):
@@ -169,10 +129,10 @@ def test_all_brokers_may_crash_together(new_cluster):
     for broker_id in (2, 3):
         restart(cluster, broker_id, is_clean=False)
 
-    assert leader(cluster) in (2, 3)
+    assert leader(cluster) == -1
 
 
-def test_a_broker_that_is_killed_during_its_shutdown_has_only_crashed(alone):
+def test_a_last_member_that_is_killed_during_its_shutdown_does_not_lead(alone):
     cluster = alone()
     cluster.stop(3)
     cluster.run(20, round_ms=1_000)
@@ -181,120 +141,7 @@ def test_a_broker_that_is_killed_during_its_shutdown_has_only_crashed(alone):
 
     restart(cluster, 3, is_clean=False)
 
-    assert leader(cluster) == 3
-
-
-@pytest.mark.parametrize(("seconds", "expected"), [(2, 3), (6, -1)])
-@pytest.mark.parametrize("state", [PortState.UNKNOWN, PortState.ACCEPTED])
-def test_a_host_that_stops_refusing_after_the_crash_may_have_restarted(alone, state, seconds, expected):
-    cluster = alone()
-    kill(cluster, 3)
-    cluster.ports |= dict.fromkeys(ports_of(3), state)
-    cluster.run(seconds * 4, round_ms=250)
-    kill(cluster, 3)
-
-    restart(cluster, 3, is_clean=False)
-
-    assert leader(cluster) == expected
-
-
-def test_a_connection_that_closes_after_a_silence_shows_no_crash(alone):
-    cluster = alone()
-    cut_off(cluster, 3)
-
-    crash(cluster, 3)
-
     assert leader(cluster) == -1
-
-
-@pytest.mark.parametrize(("down_ms", "expected"), [(4_999, 3), (5_000, -1)])
-def test_without_probes_only_a_quick_restart_shows_a_crash(alone, down_ms, expected):
-    cluster = alone(early_fencing_enabled=False)
-    cluster.run(1, round_ms=0)
-    cluster.kill(3)
-    cluster.node.pass_time(down_ms)
-    cluster.connect(3)
-    cluster.responding.remove(3)
-    for _ in range(10):  # the new process fetches before it registers
-        cluster.fetch(3)
-        cluster.run(1, round_ms=1_000)
-
-    restart(cluster, 3, is_clean=False)
-
-    assert (leader(cluster), probes_of(cluster, 3, rounds=0)) == (expected, 0)
-
-
-def probes_of(cluster, broker_id, rounds):
-    """Counts the probes of further rounds, or without any, all so far."""
-    first = len(cluster.node.effects) if rounds else 0
-    cluster.run(rounds, round_ms=250)
-    return sum(probe.broker_id == broker_id for step in cluster.node.effects[first:] for probe in step.probes)
-
-
-def test_a_host_is_probed_about_once_per_second_until_it_has_been_silent(alone):
-    cluster = alone()
-    kill(cluster, 3)
-    assert 7 <= probes_of(cluster, 3, rounds=40) <= 10
-
-    cluster.ports |= dict.fromkeys(ports_of(3), PortState.UNKNOWN)
-    cluster.run(6, round_ms=1_000)
-
-    assert probes_of(cluster, 3, rounds=40) == 0
-
-
-def test_no_host_is_probed_after_a_crash_without_a_replacement():
-    cluster = Cluster()
-    cluster.kill(3)
-    cluster.run(4)
-
-    assert probes_of(cluster, 3, rounds=40) == 0
-
-
-@pytest.mark.parametrize(("seconds", "expected"), [(2, 3), (3, -1)])
-def test_a_last_member_that_is_killed_while_it_applies_no_metadata_does_not_lead(alone, seconds, expected):
-    cluster = alone()
-    stall(cluster, seconds)
-
-    crash(cluster, 3)
-
-    assert leader(cluster) == expected
-
-
-def test_a_stall_that_has_ended_does_not_count(alone):
-    cluster = alone()
-    stall(cluster, 5)
-    cluster.run(5, round_ms=1_000)
-
-    crash(cluster, 3)
-
-    assert leader(cluster) == 3
-
-
-def test_a_broker_that_is_always_a_little_behind_has_not_stalled(alone):
-    cluster = alone()
-    cluster.responding.remove(3)
-    for value in range(1, 7):
-        offset = cluster.node.controller.committed_image.offset
-        cluster.send(set_config("t", "retention.ms", str(value)))
-        cluster.heartbeat(3, current_metadata_offset=offset)
-        cluster.run(1, round_ms=1_000)
-
-    crash(cluster, 3)
-
-    assert leader(cluster) == 3
-
-
-def test_a_silence_that_has_ended_does_not_count(alone):
-    cluster = alone()
-    cut_off(cluster, 3)
-    cluster.disconnect(3)
-    reconnect(cluster, 3)
-    cluster.run(4)
-    assert leader(cluster) == 3
-
-    crash(cluster, 3)
-
-    assert leader(cluster) == 3
 
 
 def test_a_last_member_that_has_hung_leads_after_a_clean_shutdown(alone):
@@ -353,7 +200,13 @@ def test_a_last_member_that_was_unregistered_does_not_lead(alone):
     assert leader(cluster) == -1
 
 
-@pytest.mark.parametrize("first", [crash, lambda cluster, id: (cut_off(cluster, id), reconnect(cluster, id))])
+@pytest.mark.parametrize(
+    "first",
+    [
+        pytest.param(lambda cluster, id: (crash(cluster, id), cluster.send(UNCLEAN)), id="elected"),
+        pytest.param(lambda cluster, id: (cut_off(cluster, id), reconnect(cluster, id)), id="cut off"),
+    ],
+)
 def test_a_last_member_that_leads_again_may_lose_power_later(alone, first):
     cluster = alone()
     first(cluster, 3)
