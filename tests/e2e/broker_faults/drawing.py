@@ -33,11 +33,16 @@ class Kind(enum.StrEnum):
     SIGTERM = "sigterm"
     PAUSE = "pause"
     FAILED_DIRECTORY = "failed-directory"
-    """Writes to one of two log directories fail. The broker is then restarted with a repaired disk."""
+    """Writes to one log directory fail. The broker is then restarted with a repaired disk.
+
+    If that is its only one, it halts, and the repair discards the unflushed messages.
+    """
     CUT_FROM_CONTROLLERS = "cut-from-controllers"
     REASSIGNMENT = "reassignment"
     KILLED_CONTROLLER = "killed-controller"
     """The active controller gets SIGKILL."""
+    LOST_QUORUM = "lost-quorum"
+    """All controllers lose their disks, and are recovered while the brokers serve. It is never drawn."""
     MOVED_LEADER = "move-leader"
     """`quorate quorum move-leader` asks for another active controller."""
     MARK = "mark"
@@ -96,6 +101,7 @@ class Schedule:
     replicas: tuple[tuple[int, ...], ...]
     """The first assignment of `ORDERS`."""
     rounds: tuple[Round, ...]
+    log_dirs: int = 2
     inherits_min_isr: bool = False
     """Whether the topics lack their own min.insync.replicas."""
     flushes: bool = False

@@ -73,6 +73,8 @@ class Injector:
                 await trio.sleep_until(end)
             case Kind.KILLED_CONTROLLER:
                 await self._kill(await servers.leader(), end)
+            case Kind.LOST_QUORUM:
+                await servers.lose_and_recover_quorum()
             case Kind.MOVED_LEADER:
                 await self._move_leader(fault.at_s)
             case Kind.MARK:
@@ -121,9 +123,13 @@ class Injector:
 
     async def _fail_directory(self, broker: Node, end: float) -> None:
         self._servers.with_failed_directory.add(broker.id)
-        with self._servers.hosts[broker.id].failing(broker.files.home / "data-1"):
+        is_only_one = self._servers.schedule.log_dirs == 1
+        directory = broker.files.data if is_only_one else broker.files.home / "data-1"
+        with self._servers.hosts[broker.id].failing(directory):
             await trio.sleep_until(end)
             await broker.stop(_STOP_WITHIN_S)
+        if is_only_one:
+            self._drop_unflushed(broker, written_back=())
         await broker.start()
         self._servers.with_failed_directory.remove(broker.id)
 

@@ -3,6 +3,7 @@
 import enum
 import pathlib
 import random
+import shutil
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -86,7 +87,7 @@ class Setup:
 
 
 class Servers(Cluster):
-    """Each broker runs on a `FaultyHost`, has two log directories, and a third one for the metadata log."""
+    """Each broker runs on a `FaultyHost`, and has a directory of its own for the metadata log."""
 
     within_s = 240.0
 
@@ -96,7 +97,7 @@ class Servers(Cluster):
             first_controller_id=101,
             brokers=len(schedule.brokers),
             first_broker_id=1,
-            log_dirs=2,
+            log_dirs=schedule.log_dirs,
             has_acls=False,
             fetch_timeout_ms=4_000,
             controller_settings=_CONTROLLER_SETTINGS,
@@ -205,6 +206,21 @@ class Servers(Cluster):
                 and response.responses[0].partitions[0].error_code is ErrorCode.none
             ),
         )
+
+    async def lose_and_recover_quorum(self) -> None:
+        """Follows "Recover while the brokers serve" in docs/recovery.md, up to the check."""
+        for voter in self.voters:
+            await voter.crash()
+            shutil.rmtree(voter.files.data)
+        logs = [broker.files.home / "metadata" for broker in self.brokers]
+        first, *others = self.voters
+        await self.quorate(
+            "storage", "recover", *logs, "--config", first.files.config, "--brokers-running", "--yes"
+        )
+        await first.start()
+        for voter in others:
+            await self.quorate("storage", "join", voter.files.config)
+            await voter.start()
 
     async def elect_longest_logs(self) -> str:
         """Returns the command's output. Whether it has helped shows in the cluster."""

@@ -11,7 +11,7 @@ import pytest
 from tests import ROOT
 from tests.e2e.broker_faults import planted
 from tests.e2e.broker_faults.drawing import draw, round_text
-from tests.e2e.broker_faults.results import OPERATOR, REPLACEMENT, Result
+from tests.e2e.broker_faults.results import OPERATOR, Result
 from tests.e2e.conftest import needs, skip
 from tests.rigs.namespaces import NoNamespaceError, namespace_prefix
 
@@ -93,15 +93,18 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
         ("hung-second-successor", "undone later election"),
         ("both-leave", "last ISR member passed over"),
         ("last-member-loses-power", "last ISR member passed over"),
+        ("both-leave-after-recovery", "last ISR member passed over"),
         ("both-leave-inherited", OPERATOR),
         ("successor-crashes", OPERATOR),
         ("successor-crashes-elr", OPERATOR),
+        ("successor-crashes-after-recovery", OPERATOR),
         ("successor-is-cut-off", OPERATOR),
         ("successor-loses-power", OPERATOR),
-        ("successor-crashes-twice", REPLACEMENT),
+        ("successor-crashes-twice", OPERATOR),
         ("uneven-power-losses", OPERATOR),
-        ("both-crash", REPLACEMENT),
-        ("both-crash-elr", REPLACEMENT),
+        ("both-crash", OPERATOR),
+        ("both-crash-elr", OPERATOR),
+        ("only-disk-fails", OPERATOR),
         ("crash-then-power-loss", OPERATOR),
         ("both-lose-power-flushed", OPERATOR),
     ],
@@ -111,6 +114,6 @@ def test_rare_rule_acts_and_keeps_the_messages(tmp_path: pathlib.Path, name: str
     _, output, result = run_suite(tmp_path, "--written", name)
 
     assert result.error is None, output
-    assert rule in result.rounds[0].rules, output
+    assert rule in result.rounds[-1].rules, output
     assert bool(re.search(r"\borders-\d .* newest", output)) == (rule == OPERATOR), output
     assert not [problem for problem in result.problems if "orders-" in problem], output

@@ -16,6 +16,11 @@ def _schedule(*faults: Fault) -> Schedule:
     return Schedule(seed=0, brokers=(1, 2, 3), has_elr=False, replicas=((1, 2, 3),) * 6, rounds=(faults,))
 
 
+def _after_recovery(schedule: Schedule) -> Schedule:
+    recovery = (Fault(Kind.LOST_QUORUM, (), 0, 0),)
+    return attrs.evolve(schedule, rounds=(recovery, *schedule.rounds))
+
+
 _BOTH_LEAVE: Final = _schedule(
     Fault(Kind.UNREACHABLE, (1,), 0, 40),
     Fault(Kind.HUNG_DISK, (3,), 14, 26),
@@ -47,6 +52,9 @@ SCHEDULES: Final = {
     ),
     "both-crash": _schedule(*_BOTH_CRASH),
     "both-crash-elr": attrs.evolve(_schedule(*_BOTH_CRASH), has_elr=True),
+    "only-disk-fails": attrs.evolve(
+        _schedule(*_BOTH_CRASH[:3], Fault(Kind.FAILED_DIRECTORY, (3,), 34, 16)), log_dirs=1
+    ),
     "crash-then-power-loss": _schedule(*_BOTH_CRASH, Fault(Kind.POWER_LOSS, (3,), 38, 8)),
     "both-lose-power-flushed": attrs.evolve(_schedule(*_POWER_LOSS_OF_BOTH), flushes=True),
     "both-lose-power": _schedule(*_POWER_LOSS_OF_BOTH),  # no replica keeps the last messages
@@ -66,6 +74,8 @@ SCHEDULES: Final = {
     "both-leave-inherited": attrs.evolve(_BOTH_LEAVE, inherits_min_isr=True),
     "successor-crashes": _SUCCESSOR_CRASHES,
     "successor-crashes-elr": attrs.evolve(_SUCCESSOR_CRASHES, has_elr=True),
+    "both-leave-after-recovery": _after_recovery(_BOTH_LEAVE),
+    "successor-crashes-after-recovery": _after_recovery(_SUCCESSOR_CRASHES),
     "successor-is-cut-off": _schedule(
         Fault(Kind.UNREACHABLE, (1,), 0, 45),
         Fault(Kind.SIGTERM, (1,), 14, 31),
