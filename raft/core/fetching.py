@@ -345,10 +345,10 @@ def _on_leader_connection_lost(core: CoreState, role: Follower, failure: PeerFai
 def _on_leader_denies(core: CoreState, role: Follower, now_ms: int) -> None:
     """Suspects a leader that says it does not lead this epoch, because it resigned or restarted."""
     role.has_fetched = False
-    _suspect(core, role, "it says that it does not lead", now_ms)
+    _suspect(core, role, "it says that it does not lead", now_ms, has_resigned=True)
 
 
-def _suspect(core: CoreState, role: Follower, why: str, now_ms: int) -> None:
+def _suspect(core: CoreState, role: Follower, why: str, now_ms: int, *, has_resigned: bool = False) -> None:
     """Schedules an early pre-vote, because the leader seems to be down."""
     if (
         not core.may_start_election
@@ -357,22 +357,23 @@ def _suspect(core: CoreState, role: Follower, why: str, now_ms: int) -> None:
     ):
         return
     role.suspicion.no_suspicion_before_ms = now_ms + core.config.suspicion_interval_ms
-    role.suspicion.suspect_at_ms = now_ms + _suspicion_delay_ms(core, role)
+    role.suspicion.suspect_at_ms = now_ms + _suspicion_delay_ms(core, role, has_resigned=has_resigned)
     if role.has_fetched:  # a dying process may have accepted the connection; the next attempt is refused
         core.fetch_at_ms = now_ms
     core.note(f"suspects leader {role.leader_id}: {why}")
 
 
-def _suspicion_delay_ms(core: CoreState, role: Follower) -> int:
+def _suspicion_delay_ms(core: CoreState, role: Follower, *, has_resigned: bool) -> int:
     """Returns how long to wait before the pre-vote when the leader seems to be down.
 
     All followers lose their leader at once. With `suspects_in_order`, the next voter by id asks first, so that they
-    rarely split the vote.
+    rarely split the vote. A leader that has resigned names the first itself, but its EndQuorumEpoch may arrive later.
     """
     shortest, longest = core.config.suspicion_delay_ms
     if not core.config.suspects_in_order:
         return core.rng.randint(shortest, longest)
     ids, span = core.voters.ids, longest - shortest
-    if core.id == min([voter_id for voter_id in ids if voter_id > role.leader_id] or ids):
+    is_next = core.id == min([voter_id for voter_id in ids if voter_id > role.leader_id] or ids)
+    if is_next and not has_resigned:
         return core.rng.randint(shortest, shortest + span // 10)
     return core.rng.randint(shortest + span // 2, longest)
