@@ -43,7 +43,7 @@ class Shrink(NamedTuple):
     members: Mapping[int, Member]
     """The last member, and the former ones that have every committed message."""
     is_ordered: bool = False
-    """Whether an operator has put another replica first since the last member has restarted."""
+    """Whether an operator has put another replica first while the partition was offline."""
 
     def alone(self) -> "Shrink":
         """Returns it without the former members."""

@@ -107,9 +107,10 @@ def _remember(context: Context, before: MetadataImage, key: PartitionKey, isr: S
     if partition.leader == NO_LEADER or last_member not in partition.isr or len(partition.isr) == 1:
         return
     replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
-    if last_member in replaced:
+    is_as_under_kafka = replaced == [last_member]
+    if is_as_under_kafka:
         replaced_leaders.note_alone_in_isr(key)
-    if not replaced or last_member in replaced or context.min_isr(topic.name) < 2:
+    if not replaced or is_as_under_kafka or context.min_isr(topic.name) < 2:
         return
     _, after = find_partition(context.image.topics, key) or located
     members: dict[int, Member] = {}
@@ -151,6 +152,8 @@ def _update(
         staying = {id: each for id, each in shrink.members.items() if id in (*replicas, shrink.last_member)}
         _, earlier = find_partition(before.topics, key) or (None, None)
         is_ordered = False
-        if has_exited and earlier is not None and sorted(earlier.replicas) == sorted(replicas):
+        if earlier and earlier.leader == NO_LEADER and sorted(earlier.replicas) == sorted(replicas):
             is_ordered = shrink.is_ordered or earlier.replicas[0] != replicas[0]
         complete.add(key, Shrink(shrink.last_member, staying, is_ordered))
+    elif leader == shrink.last_member:
+        complete.add(key, shrink._replace(is_ordered=False))

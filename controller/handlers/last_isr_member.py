@@ -19,6 +19,8 @@ usually choose the replaced broker, which lacks everything since it left the ISR
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
+import attrs
+
 from quorate.controller.handlers import recovery
 from quorate.controller.handlers.complete_replicas import Exit, Shrink
 from quorate.controller.handlers.context import Context
@@ -51,6 +53,10 @@ def restrict(
     may_lead: Callable[[int], bool],
 ) -> tuple[Target, Callable[[int], bool]]:
     """Returns the target and the possible leaders of a clean election, so that it spares the committed messages."""
+    shrink = context.sessions.complete_replicas.get(key)
+    if shrink is not None and target.last_known and target.last_known[0] != shrink.last_member:
+        # `missing_disks` would elect a doubtful replica, but the replaced broker may have more.
+        target = attrs.evolve(target, last_known=None)
     if (wait := _wait_of(context, key, partition)) is None:
         return target, may_lead
     returned = [*filter(may_lead, wait.returned)]

@@ -192,10 +192,12 @@ class ReplacedLeaders:
         move = self._move_within(MEMORY_MS, (topic.key, index), now_ms)
         if move is None or move.has_converged:
             return self.passed_over(topic, index, partition, now_ms)
-        return [move.broker_id]
+        # The partition remembers only its last move, which may have followed another broker's replacement.
+        others = self.broker_ids(now_ms) - {move.broker_id}
+        return [move.broker_id, *(replica for replica in partition.replicas if replica in others)]
 
     def note_alone_in_isr(self, key: PartitionKey) -> None:
-        """Records that a broker of `affecting` is the partition's only ISR member."""
+        """Records that the one broker of `affecting` is the partition's only ISR member."""
         if key in self._moves:
             self._moves[key] = self._moves[key]._replace(has_converged=True)
 

@@ -301,6 +301,21 @@ def test_only_the_operator_elects_if_the_other_has_lost_data_too(loss, returns_f
     assert waits_for_operator(cluster, 3)
 
 
+def test_a_former_member_that_has_lost_another_disk_is_not_trusted():
+    """The replica may have moved to that disk."""
+    cluster = taken_over()
+    stop(cluster, 3)
+    cluster.run(10, round_ms=1_000)
+    restart(cluster, 3, is_clean=True, log_dirs=(directory(3), *NEW_DISK))
+    cluster.set_isr("t", (1, 2, 3))
+    stop(cluster, 1, 3)
+    crash(cluster, 2)
+
+    restart(cluster, 3, is_clean=True, life=2)
+
+    assert waits_for_operator(cluster, 2)
+
+
 def test_an_empty_replica_is_not_elected_after_its_broker_has_reported_the_new_disk():
     cluster = left_to_3()
     restart(cluster, 2, is_clean=True, log_dirs=NEW_DISK)
@@ -429,6 +444,17 @@ def test_a_replica_that_was_removed_and_added_again_is_empty():
     assert cluster.state() == leads(3)
 
 
+def test_a_later_registration_does_not_make_the_first_exit_clean():
+    cluster = left_to_3()
+    kill(cluster, 3)
+    cluster.node.call(register(cluster, 3, is_clean=False))
+    cluster.run(10, round_ms=1_000)
+
+    restart(cluster, 3, is_clean=True, life=2)
+
+    assert cluster.state() == offline(3)
+
+
 # ---- whether the last member has committed messages alone
 
 
@@ -552,6 +578,15 @@ def test_unregistering_the_last_member_elects_nobody():
     unregister(cluster, 3)
 
     assert cluster.state() == offline(3)
+
+
+def test_the_awaited_broker_leads_although_the_last_member_was_unregistered():
+    cluster = waiting_for_2()
+    unregister(cluster, 3)
+
+    restart(cluster, 2, is_clean=True)
+
+    assert cluster.state() == leads(2)
 
 
 def test_an_unclean_election_of_another_replica_is_not_reported_as_safe():

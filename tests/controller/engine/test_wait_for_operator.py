@@ -190,6 +190,30 @@ def test_a_replica_that_stays_eligible_leads_although_another_disk_is_missing():
     assert leader(cluster) == 3
 
 
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_a_follower_whose_disk_was_replaced_does_not_succeed_a_last_member_with_a_new_disk(
+    new_cluster, is_clean
+):
+    cluster = new_cluster()
+    stop(cluster, 2)
+    cluster.run(10, round_ms=1_000)
+    restart(cluster, 2, is_clean=True, log_dirs=(directory(2), directory(98)))
+    cluster.set_isr("t", (1, 2, 3))
+    cluster.set_isr("t", (2, 3))
+    cluster.heartbeat(2, offline_log_dirs=(directory(2),))
+    cluster.run(2)
+    crash(cluster, 2, life=2, log_dirs=(directory(97), directory(98)))
+    assign(cluster, 2, directory(97))
+    kill(cluster, 3)
+
+    restart(cluster, 3, is_clean=is_clean, log_dirs=NEW_DISK)
+    assign(cluster, 3, NEW_DISK[0])
+    cluster.run(2)
+
+    assert leader(cluster) == -1
+    assert "stay offline" in cluster.log_lines
+
+
 def test_a_last_member_that_was_unregistered_does_not_lead(alone):
     cluster = alone()
     kill(cluster, 3)
@@ -228,6 +252,50 @@ def test_the_replaced_broker_leads_after_a_power_loss_as_under_kafka(new_cluster
     lose_power(cluster, 1)
 
     assert cluster.state() == leads(1)
+
+
+def test_a_successor_that_was_replaced_too_waits(new_cluster):
+    cluster = new_cluster((1, 2, 3, 4))
+    stop(cluster, 1)
+    cluster.run(130, round_ms=5_000)
+    assert cluster.drop()[0] == 3
+    cluster.run(2)
+    for broker_id in (4, 3):
+        crash(cluster, broker_id)
+
+    lose_power(cluster, 2)
+
+    assert leader(cluster) == -1
+
+
+def test_a_last_member_that_was_replaced_in_another_partition_waits(new_cluster):
+    cluster = new_cluster()
+    cluster.create("u", (4, 1, 2, 3))
+    cluster.create("t2", (2, 3, 4))
+    assert cluster.drop("t2")[0] == 3
+    cluster.run(2)
+    for broker_id in (4, 1, 3):
+        crash(cluster, broker_id)
+
+    lose_power(cluster, 2)
+
+    assert [leader(cluster), cluster.state(0, "u")[0]] == [-1, -1]
+
+
+def test_only_the_first_replaced_broker_ends_the_protection_by_being_alone(new_cluster):
+    cluster = new_cluster()
+    cluster.create("t2", (2, 3, 4))
+    assert cluster.drop("t2")[0] == 3
+    cluster.run(2)
+    cluster.send(reassignment("t", (2, 3, 1)))
+    for broker_id in (1, 3):
+        crash(cluster, broker_id)
+    cluster.set_isr("t", (2, 3))
+    crash(cluster, 3, life=2)
+
+    lose_power(cluster, 2)
+
+    assert leader(cluster) == -1
 
 
 def test_other_partitions_do_not_wait(new_cluster):
@@ -355,6 +423,30 @@ def test_an_unclean_election_follows_the_order_that_the_operator_has_set(alone, 
     cluster.send(UNCLEAN)
 
     assert cluster.state() == leads(order[0])
+
+
+def test_the_order_counts_if_the_last_member_returns_before_the_election(alone):
+    cluster = alone()
+    cut_off(cluster, 3)
+    cluster.send(reassignment("t", (2, 3, 1)))
+    cluster.send(reassignment("t", (2, 1, 3)))
+    restart(cluster, 3, is_clean=False)
+
+    cluster.send(UNCLEAN)
+
+    assert cluster.state() == leads(2)
+
+
+def test_the_order_is_forgotten_when_the_last_member_leads_again(alone):
+    cluster = alone()
+    cut_off(cluster, 3)
+    cluster.send(reassignment("t", (2, 3, 1)))
+    reconnect(cluster, 3)
+    lose_power(cluster, 3)
+
+    cluster.send(UNCLEAN)
+
+    assert cluster.state() == leads(3)
 
 
 def test_the_order_may_name_stopped_and_unregistered_brokers(alone):
