@@ -95,6 +95,7 @@ DEFINITIONS: Final[Mapping[Kind, Definition]] = {
     ),
 }
 BROKER_KINDS: Final = tuple(kind for kind in Kind if DEFINITIONS[kind].subject == "ID")
+REPLACEMENT_KINDS: Final = (Kind.REPLACE_LEADER_TOPIC, Kind.REPLACE_LEADER_PREFIX)
 LIMITS: Final = frozenset(kind for kind in Kind if DEFINITIONS[kind].subject is None)
 _KEY: Final = re.compile(rf"{re.escape(PREFIX)}({'|'.join(map(re.escape, Kind))})(?:\.(.*))?", re.DOTALL)
 
@@ -243,7 +244,7 @@ class Guardrails:
 
     def leader_replacement(self, topic: str) -> str | None:
         """Returns a key that lets the controller replace the topic's unreachable leaders, or None."""
-        return self._key_for(topic, Kind.REPLACE_LEADER_TOPIC, Kind.REPLACE_LEADER_PREFIX)
+        return self._key_for(topic, *REPLACEMENT_KINDS)
 
     def _key_for(self, topic: str, by_name: Kind, by_prefix: Kind) -> str | None:
         if topic in self._subjects.get(by_name, ()):

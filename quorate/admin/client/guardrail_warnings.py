@@ -27,7 +27,7 @@ from quorate.admin.text.guardrails import (
 )
 from quorate.admin.text.wording import first_names, plural
 from quorate.metadata.configs.codes import ConfigSource
-from quorate.metadata.image.guardrails import Guardrails, Kind
+from quorate.metadata.image.guardrails import REPLACEMENT_KINDS, Guardrails, Kind
 
 _SET_DEFAULT: Final = "`quorate configs alter --broker-defaults --add-config min.insync.replicas={}`"
 _WITH_FAILOVER: Final = 1.25
@@ -57,7 +57,7 @@ class _Findings:
 def cost_warnings(new: Guardrails) -> list[str]:
     """Returns what an operator accepts by setting these guardrails."""
     warnings = []
-    if new.subjects(Kind.REPLACE_LEADER_TOPIC) or new.subjects(Kind.REPLACE_LEADER_PREFIX):
+    if any(map(new.subjects, REPLACEMENT_KINDS)):
         warnings.append(
             "replacing an unreachable leader truncates the acks=1 and acks=0 writes that it accepted while its "
             "followers could not fetch, for replica.lag.time.max.ms or longer. For an hour, that broker can "
@@ -78,7 +78,7 @@ def cost_warnings(new: Guardrails) -> list[str]:
 async def check_guardrails(session: Session, values: Values) -> tuple[list[Row], list[str]]:
     """Returns a row for each of these guardrails, and the warnings about them."""
     guardrails, cluster, findings = Guardrails.of(values), await _read_cluster(session), _Findings()
-    replaces = any(map(guardrails.subjects, (Kind.REPLACE_LEADER_TOPIC, Kind.REPLACE_LEADER_PREFIX)))
+    replaces = any(map(guardrails.subjects, REPLACEMENT_KINDS))
     if replaces or guardrails.shutdown_delay_ms or guardrails.limit(Kind.MIN_INSYNC_REPLICAS):
         try:
             await _check_min_isr(session, guardrails, cluster, findings)

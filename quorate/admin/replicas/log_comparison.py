@@ -55,6 +55,8 @@ class LogComparison:
     """The brokers that must answer, if a recovery holds the partition. The last epoch then outranks the end offset."""
     preferred: Collection[int] = ()
     """The brokers that an unclean election prefers unless the replicas were reordered: the ISR, or the last leader."""
+    may_follow_replacement: bool = False
+    """Whether the cluster replaces unreachable leaders. Their acks=1 messages can make an outdated log the longest."""
 
     @property
     def ranking(self) -> list[ReplicaLog]:
@@ -87,8 +89,10 @@ class LogComparison:
 
     @property
     def ranks_by_epoch(self) -> bool:
-        """Whether the controller keeps the partition offline. The tail of an older epoch was never committed then."""
-        return self.former_isr is not None or self.running_preferred is not None
+        """Whether the controller may keep the partition offline. The tail of an older epoch was never committed."""
+        return (
+            self.former_isr is not None or self.may_follow_replacement or self.running_preferred is not None
+        )
 
     def _rank(self, log: ReplicaLog) -> tuple[int, int]:
         end_offset, epoch = log.end_offset or 0, log.epoch
@@ -132,6 +136,7 @@ async def compare_logs(
     former_isrs: Assignments | None = None,
     preferred: Mapping[TopicPartition, Collection[int]] | None = None,
     shutting_down: Collection[int] = (),
+    may_follow_replacement: bool = False,
 ) -> dict[TopicPartition, LogComparison]:
     """Asks the replicas of each partition for their logs. `listeners` overrides their listed addresses.
 
@@ -167,6 +172,7 @@ async def compare_logs(
             [log_of(id, partition) for id in ids],
             (former_isrs or {}).get(partition),
             (preferred or {}).get(partition, ()),
+            may_follow_replacement,
         )
         for partition, ids in replicas.items()
     }
@@ -231,10 +237,11 @@ async def _with_divergences(
     results = await queries.search(searches)
     offsets = {replica: offset for replica, offset in results.items() if isinstance(offset, int)}
     return {
-        partition: LogComparison(
-            [attrs.evolve(log, diverges_at=offsets.get((log.broker, partition))) for log in comparison.logs],
-            comparison.former_isr,
-            comparison.preferred,
+        partition: attrs.evolve(
+            comparison,
+            logs=[
+                attrs.evolve(log, diverges_at=offsets.get((log.broker, partition))) for log in comparison.logs
+            ],
         )
         for partition, comparison in comparisons.items()
     }

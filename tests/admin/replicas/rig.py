@@ -321,7 +321,7 @@ def _described(image: MetadataImage, resource: configs.DescribeConfigsResource) 
         )
         for source, level in levels.items()
         for key, value in image.configs.of(kind, level).items()
-        if key in (resource.configuration_keys or ())
+        if resource.configuration_keys is None or key in resource.configuration_keys
     }
     return configs.DescribeConfigsResult(
         error_code=error, resource_type=kind, resource_name=name, configs=tuple(found.values())

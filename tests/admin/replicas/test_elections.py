@@ -14,9 +14,10 @@ from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.requests import reassign
 from quorate.controller.handlers import isr_shrinks
 from quorate.controller.handlers.complete_replicas import Exit, Member, Process, Shrink
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.guardrails import BROKER_KINDS
+from quorate.metadata.image.guardrails import BROKER_KINDS, Kind
 from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.records import FeatureLevelRecord
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
@@ -47,6 +48,12 @@ async def elect(cluster, *, allows_uncertain=False, dry_run=False):
     return cluster.state.partition("a").leader
 
 
+async def elect_b(cluster, *, allows_uncertain=False):
+    cluster.catch_up()
+    await elect_longest_logs(cluster, [("b", 0)], allows_uncertain=allows_uncertain, dry_run=False)
+    return cluster.state.partition("b").leader
+
+
 async def test_the_longest_log_leads_and_the_order_is_restored(cluster):
     image = cluster.state.image
     await elect(cluster, dry_run=True)
@@ -66,13 +73,16 @@ async def test_the_longest_log_leads_on_a_marked_broker(cluster):
     assert await elect(cluster) == 3
 
 
+def enable_elr(cluster):
+    levels = {METADATA_VERSION: 25, ELR_VERSION: 1}
+    cluster.state.replay(FeatureLevelRecord(name=key, feature_level=level) for key, level in levels.items())
+
+
 def let_wait(cluster, monkeypatch, name, replicas, *, has_elr, **state):
     """Adds a partition whose last ISR member, broker 2, has returned from a power loss after a replacement."""
     if has_elr:
-        levels = {METADATA_VERSION: 25, ELR_VERSION: 1}
-        cluster.state.replay(
-            FeatureLevelRecord(name=key, feature_level=level) for key, level in levels.items()
-        )
+        enable_elr(cluster)
+    cluster.set_config(ResourceType.BROKER, "", Kind.REPLACE_LEADER_PREFIX.key("other"), "true")
     state |= {"isr": (), "last_known_elr": (2,)} if has_elr else {"isr": (2,)}
     topic = cluster.state.add_topic(name, replicas, leader=-1, **state)
     exit = Exit(is_clean=False, loaded_offset=0, next_epoch=0)
@@ -129,6 +139,47 @@ async def test_in_a_waiting_partition_a_later_epoch_outranks_a_deposed_leaders_t
     await elect_longest_logs(cluster, [("b", 0)], allows_uncertain=False, dry_run=False)
 
     assert cluster.state.partition("b").leader == 4
+
+
+@pytest.mark.parametrize("allows_uncertain", [True, False])
+async def test_the_later_epoch_also_wins_if_the_last_member_cannot_return(
+    cluster, monkeypatch, allows_uncertain
+):
+    let_wait(cluster, monkeypatch, "b", [3, 2, 4], has_elr=False)
+    cluster.state.set_broker(2, fenced=True)
+    cluster.logs |= {2: None, 4: (150, 1)}
+
+    assert await elect_b(cluster, allows_uncertain=allows_uncertain) == 4
+
+
+@pytest.mark.parametrize("end_offset", [100, 200])
+async def test_an_awaited_eligible_replica_must_answer_or_be_given_up(cluster, monkeypatch, end_offset):
+    let_wait(cluster, monkeypatch, "b", [3, 2, 1], has_elr=True, eligible_leader_replicas=(1,))
+    cluster.logs |= {2: (150, 1), 3: (end_offset, 0)}
+
+    with pytest.raises(Refused, match="broker 1 is offline, and may have more"):
+        await elect_b(cluster)
+
+    assert await elect_b(cluster, allows_uncertain=True) == 2
+
+
+async def test_without_replacements_a_lost_eligible_replica_needs_no_override(cluster):
+    enable_elr(cluster)
+    cluster.state.add_topic(
+        "b", [2, 3, 1], leader=-1, isr=(), eligible_leader_replicas=(1,), last_known_elr=(2,)
+    )
+
+    assert await elect_b(cluster) == 3
+
+
+async def test_every_replica_must_answer_in_a_partition_that_a_recovery_holds(cluster):
+    cluster.state.add_topic("b", [1, 2, 3], leader=-1, isr=())
+    cluster.logs[2] = (100, 1)
+
+    with pytest.raises(Refused, match="broker 1 is offline, and may have more"):
+        await elect_b(cluster)
+
+    assert await elect_b(cluster, allows_uncertain=True) == 2
 
 
 async def test_a_last_member_with_the_newest_log_needs_consent_against_a_longer_one(cluster, monkeypatch):

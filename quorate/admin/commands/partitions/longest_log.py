@@ -1,13 +1,14 @@
 """`quorate partitions elect-leaders --longest-log`: elects the replica with the longest log, uncleanly."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.output import Printer
 from quorate.admin.client import elections, impact
 from quorate.admin.client.described_topics import read_described_topics
+from quorate.admin.client.guardrails import may_replace_leaders
 from quorate.admin.client.partitions import has_leader, has_unlisted_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.replicas.checks import broker_names
@@ -17,6 +18,7 @@ from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.cluster import MetadataResponsePartition
 
 
 async def elect_longest_logs(
@@ -51,10 +53,7 @@ async def elect_longest_logs(
             outcomes[topic_partition] = (ErrorCode.election_not_needed, None)
             if not has_unlisted_leader(partition):
                 leaders[topic_partition] = partition.leader_id
-    isrs = {topic_partition: partitions[topic_partition].isr_nodes for topic_partition in leaderless}
-    last_leaders = await _read_last_leaders(session, {topic for (topic, _), isr in isrs.items() if not isr})
-    preferred = {key: isr or last_leaders.get(key, ()) for key, isr in isrs.items()}
-    comparisons = await compare_logs(session, leaderless, preferred=preferred)
+    comparisons = await _compare(session, {key: partitions[key] for key in leaderless})
     warnings += election_warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)
     election = LongestLogElection(
@@ -70,17 +69,34 @@ async def elect_longest_logs(
     show_result(session.printer, result, comparisons, warnings, remedy=remedy, dry_run=dry_run)
 
 
-async def _read_last_leaders(
-    session: CommandSession, names: Collection[str]
-) -> dict[TopicPartition, Sequence[int]]:
-    """Returns the last known leader of each partition that has no eligible leader replica."""
-    topics = await read_described_topics(session, sorted(names)) if names else {}
-    return {
-        (name, partition.partition_index): (partition.last_known_elr or ())[:1]
-        for name, topic in topics.items()
-        for partition in topic.partitions
-        if not partition.eligible_leader_replicas
-    }
+async def _compare(
+    session: CommandSession, partitions: Mapping[TopicPartition, MetadataResponsePartition]
+) -> dict[TopicPartition, LogComparison]:
+    """Compares the logs of leaderless partitions, and allows for those that the controller keeps offline."""
+    if not partitions:
+        return {}
+    may_follow_replacement = await may_replace_leaders(session)
+    replicas = {key: partition.replica_nodes for key, partition in partitions.items()}
+    preferred = {key: partition.isr_nodes for key, partition in partitions.items() if partition.isr_nodes}
+    without_isr = partitions.keys() - preferred.keys()
+    names = sorted({topic for topic, _ in without_isr})
+    held = {}
+    for name, topic in (await read_described_topics(session, names) if names else {}).items():
+        for partition in topic.partitions:
+            if (key := (name, partition.partition_index)) not in without_isr:
+                continue
+            eligible, last_known = partition.eligible_leader_replicas, partition.last_known_elr
+            if not eligible and not last_known:
+                held[key] = replicas[key]  # as after a recovery of the quorum, any replica may have the most
+            elif last_known and (may_follow_replacement or not eligible):
+                preferred[key] = last_known[:1]
+    return await compare_logs(
+        session,
+        replicas,
+        former_isrs=held,
+        preferred=preferred,
+        may_follow_replacement=may_follow_replacement,
+    )
 
 
 def show_result(
