@@ -343,7 +343,8 @@ class Operations(abc.ABC, Generic[U]):
         )
         if not deltas or not is_relevant:
             return
-        effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result.records, deltas)
+        undone = result.replacement.returned if result.replacement and result.replacement.is_undo else ()
+        effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result.records, deltas, undone)
         if effects.warning is not None:
             outcome.warnings.append(effects.warning)
         if effects.may_end_waits:

@@ -6,7 +6,7 @@ Safety rule: a former member counts as complete only under a topic's own min.ins
 reject all dynamic defaults, and then commits messages alone.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import attrs
 
@@ -32,8 +32,16 @@ class Effects:
     warning: str | None = None
 
 
-def track(context: Context, records: Sequence[AnyDataRecord], deltas: Sequence[MetadataDelta]) -> Effects:
-    """Updates the remembered shrinks after an operation. The context's image has its records."""
+def track(
+    context: Context,
+    records: Sequence[AnyDataRecord],
+    deltas: Sequence[MetadataDelta],
+    undone: Collection[PartitionKey] = (),
+) -> Effects:
+    """Updates the remembered shrinks after an operation, which has undone the replacements of these partitions.
+
+    The context's image has its records.
+    """
     complete, before = context.sessions.complete_replicas, deltas[0].image
     has_changed_brokers = any(delta.changed_brokers for delta in deltas)
     effects = Effects(may_end_waits=bool(complete.by_topic) and has_changed_brokers)
@@ -44,7 +52,7 @@ def track(context: Context, records: Sequence[AnyDataRecord], deltas: Sequence[M
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
         if (shrink := complete.get(key)) is None:
             if isr is not None and len(isr) <= 1:
-                _remember(context, before, key, isr)
+                _remember(context, before, key, isr, is_undo=key in undone)
             continue
         effects.may_end_waits |= change[NEW_REPLICAS] is not None
         if (leader := _leader_instead(context, key, shrink, change)) is not None:
@@ -97,8 +105,14 @@ def _member(context: Context, broker: BrokerRegistration) -> Member:
     return Member(context.sessions.complete_replicas.process_of(broker.id), broker.log_dirs)
 
 
-def _remember(context: Context, before: MetadataImage, key: PartitionKey, isr: Sequence[int]) -> None:
-    """Remembers an ISR that has shrunk to one member or none, unless Kafka could have the same last member."""
+def _remember(
+    context: Context, before: MetadataImage, key: PartitionKey, isr: Sequence[int], *, is_undo: bool
+) -> None:
+    """Remembers an ISR that has shrunk to one member or none, unless Kafka would have the same state.
+
+    It is not enough that the replaced broker is the last member. Its successor may have committed messages that Kafka
+    would have rejected. And Kafka would have dropped all followers at once, which makes all of them eligible.
+    """
     replaced_leaders = context.sessions.replaced_leaders
     if (located := find_partition(before.topics, key)) is None:
         return
@@ -107,10 +121,10 @@ def _remember(context: Context, before: MetadataImage, key: PartitionKey, isr: S
     if partition.leader == NO_LEADER or last_member not in partition.isr or len(partition.isr) == 1:
         return
     replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
-    is_as_under_kafka = replaced == [last_member]
-    if is_as_under_kafka:
-        replaced_leaders.note_alone_in_isr(key)
-    if not replaced or is_as_under_kafka or context.min_isr(topic.name) < 2:
+    if is_undo and replaced == [last_member] and len(partition.isr) == len(partition.replicas):
+        replaced_leaders.note_converged(key)
+        return
+    if not replaced or context.min_isr(topic.name) < 2:
         return
     _, after = find_partition(context.image.topics, key) or located
     members: dict[int, Member] = {}

@@ -1,7 +1,7 @@
 """Keeps the last ISR member from leading after it may have lost data, in partitions that a replacement has changed.
 
 Kafka would have left the replaced broker alone in the ISR, and the partition would wait for that broker. After a
-replacement, any follower can become the last member, and would be elected even after a power loss. So the controller
+replacement, any replica can become the last member, and would be elected even after a power loss. So the controller
 remembers such ISRs (`isr_shrinks`), and has two reasons to keep the partition offline:
 
 - A former member has shut down cleanly, and leads when it returns. Eligible leader replicas (KIP-966) do that too.
@@ -24,7 +24,7 @@ import attrs
 from quorate.controller.handlers import recovery
 from quorate.controller.handlers.complete_replicas import Exit, Shrink
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, ranked, without
+from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, ranked
 from quorate.controller.handlers.replaced_leaders import PartitionKey
 from quorate.controller.handlers.scans import partitions_in
 from quorate.controller.wording import listed
@@ -54,8 +54,8 @@ def restrict(
 ) -> tuple[Target, Callable[[int], bool]]:
     """Returns the target and the possible leaders of a clean election, so that it spares the committed messages."""
     shrink = context.sessions.complete_replicas.get(key)
-    if shrink is not None and target.last_known and target.last_known[0] != shrink.last_member:
-        # `missing_disks` would elect a doubtful replica, but the replaced broker may have more.
+    if shrink and target.last_known is not None and shrink.last_member not in target.last_known[:1]:
+        # `missing_disks` would end the wait, and may elect a doubtful replica. The replaced broker may have more.
         target = attrs.evolve(target, last_known=None)
     if (wait := _wait_of(context, key, partition)) is None:
         return target, may_lead
@@ -95,8 +95,7 @@ def _wait_of(context: Context, key: PartitionKey, partition: PartitionRegistrati
     if last_member in partition.eligible_leader_replicas:
         return None  # `missing_disks` has found this replica intact
     awaited = _awaited(context, shrink, exit, partition)
-    has_other_replica = any(map(context.broker, without(partition.replicas, last_member)))
-    if awaited or (has_other_replica and _may_have_lost_data(context, shrink, exit)):
+    if awaited or _may_have_lost_data(context, shrink, exit):
         return _Wait(shrink, awaited)
     return None
 

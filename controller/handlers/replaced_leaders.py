@@ -45,6 +45,8 @@ class Replacement(NamedTuple):
     """The partitions before the request."""
     followers: frozenset[int] = frozenset()
     """The brokers that it has asked to drop from `partitions`."""
+    is_undo: bool = False
+    """Whether `returned` has partitions whose successors have never taken over."""
 
 
 @attrs.define
@@ -101,7 +103,7 @@ class _Move(NamedTuple):
     """The broker that was replaced, or to which the leadership has returned."""
     is_return: bool
     has_converged: bool = False
-    """Whether that broker has been alone in the ISR since, as it would be under Kafka."""
+    """Whether an undo has given the partition the state that it would have under Kafka."""
 
 
 class _ReplacedBroker(NamedTuple):
@@ -196,8 +198,8 @@ class ReplacedLeaders:
         others = self.broker_ids(now_ms) - {move.broker_id}
         return [move.broker_id, *(replica for replica in partition.replicas if replica in others)]
 
-    def note_alone_in_isr(self, key: PartitionKey) -> None:
-        """Records that the one broker of `affecting` is the partition's only ISR member."""
+    def note_converged(self, key: PartitionKey) -> None:
+        """Records that the partition's only replacement has left no trace."""
         if key in self._moves:
             self._moves[key] = self._moves[key]._replace(has_converged=True)
 

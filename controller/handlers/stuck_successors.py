@@ -80,7 +80,7 @@ class _Undo:
             if target is not None and (change := decisions.decide_for_target(*key, partition, target)):
                 changes[key] = change
         self.count += len(changes)
-        returns = Replacement(broker_id, (), dict.fromkeys(changes, broker_id), topics)
+        returns = Replacement(broker_id, (), dict.fromkeys(changes, broker_id), topics, is_undo=True)
         records = Records(in_runs([*changes.values()]))
         return ControllerResult(records, None, atomic=False, next_step=self.step, replacement=returns)
 

@@ -190,13 +190,15 @@ def test_the_first_intact_broker_that_returns_ends_the_wait():
     assert cluster.state() == leads(4)
 
 
-def test_the_replaced_broker_stays_the_last_member_as_under_kafka():
+def test_the_replaced_broker_waits_too_because_writes_have_resumed():
     cluster = taken_over()
     stop(cluster, 2, 3)
 
     crash(cluster, 1)
+    assert cluster.state() == offline(1)
+    restart(cluster, 3, is_clean=True)
 
-    assert cluster.state() == leads(1)
+    assert cluster.state() == leads(3)
 
 
 def test_nothing_waits_after_the_replacement_was_undone():
@@ -216,8 +218,10 @@ def test_nothing_waits_after_the_replacement_was_undone():
     assert cluster.state() == leads(3)
 
 
-@pytest.mark.parametrize(("before", "after", "state"), [(61, 0, leads(3)), (55, 120, offline(3))])
-def test_the_isr_must_shrink_within_the_hour_but_the_broker_may_return_later(before, after, state):
+@pytest.mark.parametrize(
+    ("before", "after", "state", "leader"), [(61, 0, leads(3), 3), (55, 120, offline(3), 2)]
+)
+def test_the_isr_must_shrink_within_the_hour_but_the_broker_may_return_later(before, after, state, leader):
     cluster = taken_over((1, 2, 3))
     cluster.set_isr("t", (2, 3))
     cluster.send(reassignment("t", (2, 3)))
@@ -227,8 +231,8 @@ def test_the_isr_must_shrink_within_the_hour_but_the_broker_may_return_later(bef
 
     crash(cluster, 3)
     assert cluster.state() == state
-    unregister(cluster, 2)
-    assert (cluster.state(), former_members(cluster)) == (leads(3), set())
+    restart(cluster, 2, is_clean=True)
+    assert (cluster.state(), former_members(cluster)) == (leads(leader), set())
 
 
 # ---- who has lost data

@@ -28,7 +28,7 @@ from tests.controller.engine.after_replacement import (
     taken_over,
     unregister,
 )
-from tests.controller.engine.guarded_cluster import MIN_ISR, Cluster, reassignment
+from tests.controller.engine.guarded_cluster import DELAY, MIN_ISR, Cluster, reassignment
 from tests.controller.stepped_controller import directory, set_config
 
 UNCLEAN = topics.ElectLeadersRequest(election_type=1)
@@ -214,6 +214,25 @@ def test_a_follower_whose_disk_was_replaced_does_not_succeed_a_last_member_with_
     assert "stay offline" in cluster.log_lines
 
 
+def test_the_wait_is_logged_if_the_eligible_replica_returns_without_its_disk():
+    cluster = taken_over()
+    enable_elr(cluster)
+    for broker_id in (2, 3):
+        stop(cluster, broker_id)
+        cluster.run(10, round_ms=1_000)
+        restart(cluster, broker_id, is_clean=True, log_dirs=(directory(broker_id), directory(90 + broker_id)))
+        cluster.set_isr("t", (1, 2, 3))
+    stop(cluster, 1, 2)
+    cluster.heartbeat(3, offline_log_dirs=(directory(3),))
+    cluster.run(10, round_ms=1_000)
+    restart(cluster, 2, is_clean=True, life=2, log_dirs=(directory(92),))
+
+    crash(cluster, 3, life=2, log_dirs=(directory(3), directory(93)))
+
+    assert leader(cluster) == -1
+    assert "stay offline" in cluster.log_lines
+
+
 def test_a_last_member_that_was_unregistered_does_not_lead(alone):
     cluster = alone()
     kill(cluster, 3)
@@ -244,14 +263,49 @@ def test_a_last_member_that_leads_again_may_lose_power_later(alone, first):
 # ---- which partitions wait
 
 
-def test_the_replaced_broker_leads_after_a_power_loss_as_under_kafka(new_cluster):
+def test_the_replaced_broker_waits_if_its_followers_have_left_one_by_one(new_cluster):
     cluster = new_cluster()
-    for broker_id in (2, 3):
-        crash(cluster, broker_id)
+    stop(cluster, 3)
+    crash(cluster, 2)
 
     lose_power(cluster, 1)
 
+    assert leader(cluster) == -1
+
+
+def test_the_replaced_broker_waits_after_a_return_because_writes_may_have_resumed():
+    cluster = taken_over()
+    assert cluster.drop()[0] == 1
+    cluster.run(2)
+    assert cluster.drop() == leads(1)
+
+    lose_power(cluster, 1)
+
+    assert leader(cluster) == -1
+
+
+@pytest.mark.parametrize("has_elr", [True, False])
+@pytest.mark.parametrize(("stopped", "expected"), [((), 1), ((3,), -1)])
+def test_the_replaced_broker_leads_as_under_kafka_if_an_undo_has_dropped_all_followers(
+    has_elr, stopped, expected
+):
+    cluster = Cluster()
+    cluster.configure(DELAY, None)
+    if has_elr:
+        enable_elr(cluster)
+    cluster.stuck = {2, 3}
+    cluster.drop()
+    for broker_id in stopped:
+        cluster.stop(broker_id)
+    cluster.run(10, round_ms=1_000)
     assert cluster.state() == leads(1)
+    cluster.stuck, cluster.stopping = set(), set()
+    for broker_id in (2, 3):
+        crash(cluster, broker_id)
+
+    crash(cluster, 1)
+
+    assert leader(cluster) == expected
 
 
 def test_a_successor_that_was_replaced_too_waits(new_cluster):
@@ -536,13 +590,16 @@ def test_the_wait_goes_on(alone, change):
     assert (leader(cluster), cluster.node.controller.counters.faults) == (-1, 0)
 
 
-def test_the_last_member_leads_when_no_other_replica_is_registered(alone):
+def test_the_operator_also_elects_when_no_other_replica_is_registered(alone):
+    """They may register again with their data."""
     cluster = alone()
     lose_power(cluster, 3)
-
     for broker_id in (1, 2):
         unregister(cluster, broker_id)
     cluster.run(2)
+    assert leader(cluster) == -1
+
+    cluster.send(UNCLEAN)
 
     assert cluster.state() == leads(3)
 

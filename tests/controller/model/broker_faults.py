@@ -301,14 +301,14 @@ def lose_brokers_after_replacement(history) -> None:
             deployment.come_to_rest()
         for key, last_member in last_members.items():
             partition = cluster.partitions[key]
-            has_lost_power = last_member != unreachable and fates[last_member] == "loses power"
+            has_lost_power = fates[last_member] == "loses power"
             if partition.leader == NO_LEADER:
                 may_wait = has_lost_power or last_member in with_failed_disk
                 assert may_wait, f"all brokers are back, and nobody leads {partition}"
                 deployment.marks["a last member that has lost power waits for the operator"] += has_lost_power
             elif has_lost_power and cluster.min_isr(partition.topic) >= 2:
                 assert partition.leader != last_member, f"a truncated log leads {partition}"
-            is_protected = last_member != unreachable and (cluster.has_elr or partition.topic in pinned)
+            is_protected = cluster.has_elr or partition.topic in pinned
             in_sync = {fates[id] for id in last_in_sync[key]}
             if is_protected and ("stops" in in_sync or (cluster.has_elr and "is cut off" in in_sync)):
                 assert fates.get(partition.leader) in ("stops", "is cut off"), (

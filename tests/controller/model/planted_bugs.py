@@ -155,7 +155,7 @@ SICK_BROKER_BUGS = {
         last_isr_member._is_flushed, "return exit.is_clean and", "return False and", 25
     ),
     "the last ISR member leads after a power loss if the other broker has crashed": Bug(
-        last_isr_member._wait_of, "has_other_replica and", "False and", 25
+        last_isr_member._wait_of, "or _may_have_lost_data(context, shrink, exit)", "", 25
     ),
     "a failover elects a replaced broker": Bug(
         context.Context.leads_last.fget, " | self.replaced_brokers", "", 0

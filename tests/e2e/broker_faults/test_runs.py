@@ -98,6 +98,7 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
         ("successor-crashes", OPERATOR),
         ("successor-crashes-elr", OPERATOR),
         ("successor-crashes-after-recovery", OPERATOR),
+        ("replaced-broker-is-last-elr", OPERATOR),
         ("successor-is-cut-off", OPERATOR),
         ("successor-loses-power", OPERATOR),
         ("successor-crashes-twice", OPERATOR),

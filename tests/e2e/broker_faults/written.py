@@ -76,6 +76,15 @@ SCHEDULES: Final = {
     "successor-crashes-elr": attrs.evolve(_SUCCESSOR_CRASHES, has_elr=True),
     "both-leave-after-recovery": _after_recovery(_BOTH_LEAVE),
     "successor-crashes-after-recovery": _after_recovery(_SUCCESSOR_CRASHES),
+    "replaced-broker-is-last-elr": attrs.evolve(
+        _schedule(
+            Fault(Kind.UNREACHABLE, (1,), 0, 45),
+            Fault(Kind.SIGTERM, (3,), 15, 35),
+            Fault(Kind.SIGKILL, (2,), 24, 26),
+            Fault(Kind.POWER_LOSS, (1,), 38, 12),
+        ),
+        has_elr=True,
+    ),
     "successor-is-cut-off": _schedule(
         Fault(Kind.UNREACHABLE, (1,), 0, 45),
         Fault(Kind.SIGTERM, (1,), 14, 31),
