@@ -84,12 +84,15 @@ async def readable_guardrails(session: Session) -> StoredGuardrails:
     return StoredGuardrails()
 
 
-async def may_replace_leaders(session: Session) -> bool:
-    """Tells whether this client can see a guardrail that replaces leaders. Kafka brokers show only the keys."""
+async def may_replace_leaders(session: Session) -> bool | None:
+    """Tells whether a guardrail replaces leaders, or None if this client cannot read that.
+
+    The keys are enough, and Kafka brokers hide the values.
+    """
     with contextlib.suppress(*REQUEST_ERRORS):
-        keys = described(await session.write(node_configs_request(""))) or {}
-        return any(kind in REPLACEMENT_KINDS for kind, _ in filter(None, map(split_key, keys)))
-    return False
+        if (keys := described(await session.write(node_configs_request("")))) is not None:
+            return any(kind in REPLACEMENT_KINDS for kind, _ in filter(None, map(split_key, keys)))
+    return None
 
 
 async def require_replication_floor(session: Session, changes: Iterable[tuple[str, int, int]]) -> None:

@@ -102,7 +102,6 @@ class LogComparison:
         return (epoch, end_offset) if self.ranks_by_epoch else (end_offset, epoch)
 
     def _missing_answers(self, best: ReplicaLog) -> Iterator[str]:
-        is_held_back = self.running_preferred is not None
         for log in self.logs:
             if log.is_online:
                 if log.end_offset is None:
@@ -111,8 +110,16 @@ class LogComparison:
                     yield f"broker {log.broker} did not report its leader epochs ({log.epoch_problem})"
             elif log.end_offset is not None and self._rank(log) > self._rank(best):
                 yield f"broker {log.broker} is running and has more, but is fenced or shutting down"
-            elif log.broker in (self.former_isr or ()) or (is_held_back and log.end_offset is None):
+            elif log.broker in (self.former_isr or ()) or (
+                log.end_offset is None and self._is_needed(log.broker)
+            ):
                 yield f"broker {log.broker} is offline, and may have more"
+
+    def _is_needed(self, broker: int) -> bool:
+        """Tells whether a broker must answer because of a replacement. The operator gives up only the last member."""
+        if self.running_preferred is not None:
+            return True
+        return self.may_follow_replacement and broker not in self.preferred
 
     def _epoch_doubts(self, best: ReplicaLog) -> Iterator[str]:
         for log in self._answered:

@@ -18,10 +18,12 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.guardrails import BROKER_KINDS, Kind
+from quorate.metadata.protocol.configs import DescribeConfigsResult
 from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.records import FeatureLevelRecord
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.admin.commands.documented_json import check_documented
+from tests.admin.replicas import rig
 from tests.admin.replicas.partition_logs import PartitionLog
 from tests.admin.replicas.rig import Killed, LaggingCluster
 from tests.controller.cluster_state import ClusterState
@@ -161,6 +163,30 @@ async def test_an_awaited_eligible_replica_must_answer_or_be_given_up(cluster, m
         await elect_b(cluster)
 
     assert await elect_b(cluster, allows_uncertain=True) == 2
+
+
+async def test_the_deposed_leader_is_not_elected_while_all_others_are_down(cluster, monkeypatch):
+    let_wait(cluster, monkeypatch, "b", [3, 2, 1], has_elr=False)
+    cluster.state.set_broker(2, fenced=True)
+    cluster.logs[2] = None
+
+    with pytest.raises(Refused, match="broker 1 is offline, and may have more") as refusal:
+        await elect_b(cluster)
+
+    assert "broker 2 is offline" not in str(refusal.value)
+
+
+@pytest.mark.parametrize("is_denied", [True, False])
+async def test_the_election_warns_if_it_cannot_read_the_guardrails(cluster, monkeypatch, is_denied):
+    denial = DescribeConfigsResult(
+        error_code=ErrorCode.cluster_authorization_failed, resource_type=4, resource_name=""
+    )
+    if is_denied:
+        monkeypatch.setattr(rig, "_described", lambda *_: denial)
+
+    assert await elect(cluster) == 3
+
+    assert ("guardrails could not be read" in " ".join(cluster.warnings)) == is_denied
 
 
 async def test_without_replacements_a_lost_eligible_replica_needs_no_override(cluster):

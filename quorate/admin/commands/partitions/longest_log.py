@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.output import Printer
@@ -19,6 +19,11 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
+
+_UNREAD_GUARDRAILS: Final = (
+    "the guardrails could not be read, which needs DESCRIBE_CONFIGS on the cluster. If one replaces unreachable "
+    "leaders, the longest log may be a deposed leader's: start all replicas, and do not use --allow-uncertain"
+)
 
 
 async def elect_longest_logs(
@@ -53,7 +58,12 @@ async def elect_longest_logs(
             outcomes[topic_partition] = (ErrorCode.election_not_needed, None)
             if not has_unlisted_leader(partition):
                 leaders[topic_partition] = partition.leader_id
-    comparisons = await _compare(session, {key: partitions[key] for key in leaderless})
+    replaces_leaders = await may_replace_leaders(session) if leaderless else False
+    if replaces_leaders is None:
+        warnings.append(_UNREAD_GUARDRAILS)
+    comparisons = await _compare(
+        session, {key: partitions[key] for key in leaderless}, may_follow_replacement=bool(replaces_leaders)
+    )
     warnings += election_warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)
     election = LongestLogElection(
@@ -70,12 +80,12 @@ async def elect_longest_logs(
 
 
 async def _compare(
-    session: CommandSession, partitions: Mapping[TopicPartition, MetadataResponsePartition]
+    session: CommandSession,
+    partitions: Mapping[TopicPartition, MetadataResponsePartition],
+    *,
+    may_follow_replacement: bool,
 ) -> dict[TopicPartition, LogComparison]:
     """Compares the logs of leaderless partitions, and allows for those that the controller keeps offline."""
-    if not partitions:
-        return {}
-    may_follow_replacement = await may_replace_leaders(session)
     replicas = {key: partition.replica_nodes for key, partition in partitions.items()}
     preferred = {key: partition.isr_nodes for key, partition in partitions.items() if partition.isr_nodes}
     without_isr = partitions.keys() - preferred.keys()
