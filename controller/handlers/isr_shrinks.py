@@ -50,6 +50,8 @@ def track(
     leaders: set[int] = set()
     for change in changes_in(records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
+        if change[NEW_LEADER] is not None or change[NEW_REPLICAS] is not None:
+            context.sessions.replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
         if (shrink := complete.get(key)) is None:
             if isr is not None and len(isr) <= 1:
                 _remember(context, before, key, isr, is_undo=key in undone)
@@ -121,7 +123,9 @@ def _remember(
     if partition.leader == NO_LEADER or last_member not in partition.isr or len(partition.isr) == 1:
         return
     replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
-    if is_undo and replaced == [last_member] and len(partition.isr) == len(partition.replicas):
+    drops_all = replaced == [last_member] and len(partition.isr) == len(partition.replicas)
+    has_delayed_shutdown = context.sessions.shutdown_requested_ms(last_member) is not None
+    if is_undo and drops_all and not has_delayed_shutdown:
         replaced_leaders.note_converged(key)
         return
     if not replaced or context.min_isr(topic.name) < 2:

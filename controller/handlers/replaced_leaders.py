@@ -13,6 +13,7 @@ import attrs
 
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage, TopicsImage
+from quorate.metadata.records import NO_LEADER
 
 REPLACEMENT_INTERVAL_MS: Final = 600_000
 """The minimum time between two replacements in one partition, whose followers may be the ones at fault."""
@@ -112,6 +113,8 @@ class _ReplacedBroker(NamedTuple):
     """The partitions when it began to lead last. They show which leaders were elected since."""
     usual_leaders: dict[PartitionKey, int]
     """Later knowledge than `topics`. The broker was not passed over for the leader that is noted here."""
+    once_passed_over: set[PartitionKey]
+    """The partitions in which it was passed over, whoever leads them now."""
 
 
 class ReplacedLeaders:
@@ -133,7 +136,8 @@ class ReplacedLeaders:
             self._moves.move_to_end(key)
         self.expire(now_ms)
         if replacement.partitions:
-            broker = self._brokers.get(replacement.broker_id, _ReplacedBroker(0, replacement.topics, {}))
+            new = _ReplacedBroker(0, replacement.topics, {}, set())
+            broker = self._brokers.get(replacement.broker_id, new)
             self._brokers = self._brokers | {
                 replacement.broker_id: broker._replace(until_ms=now_ms + MEMORY_MS)
             }
@@ -191,12 +195,22 @@ class ReplacedLeaders:
         self, topic: TopicImage, index: int, partition: PartitionRegistration, now_ms: int
     ) -> list[int]:
         """Returns the replaced brokers that Kafka might have left alone in this ISR, even if they have left it."""
-        move = self._move_within(MEMORY_MS, (topic.key, index), now_ms)
+        key = (topic.key, index)
+        move = self._move_within(MEMORY_MS, key, now_ms)
         if move is None or move.has_converged:
-            return self.passed_over(topic, index, partition, now_ms)
+            earlier = (id for id in self.broker_ids(now_ms) if key in self._brokers[id].once_passed_over)
+            return sorted({*earlier, *self.passed_over(topic, index, partition, now_ms)})
         # The partition remembers only its last move, which may have followed another broker's replacement.
         others = self.broker_ids(now_ms) - {move.broker_id}
         return [move.broker_id, *(replica for replica in partition.replicas if replica in others)]
+
+    def keep_passed_over(self, topics: TopicsImage, key: PartitionKey, now_ms: int) -> None:
+        """Records for `affecting` who is passed over, before a new leader or a new order of the replicas hides it."""
+        located = find_partition(topics, key) if self._brokers else None
+        if located is not None and located[1].leader != NO_LEADER:
+            topic, partition = located
+            for broker_id in self.passed_over(topic, key[1], partition, now_ms):
+                self._brokers[broker_id].once_passed_over.add(key)
 
     def note_converged(self, key: PartitionKey) -> None:
         """Records that the partition's only replacement has left no trace."""

@@ -308,6 +308,23 @@ def test_the_replaced_broker_leads_as_under_kafka_if_an_undo_has_dropped_all_fol
     assert leader(cluster) == expected
 
 
+@pytest.mark.parametrize(("is_clean", "expected"), [(True, 1), (False, -1)])
+def test_a_shutdown_that_has_waited_for_an_undo_must_finish(is_clean, expected):
+    """Under Kafka it would have finished before the power loss."""
+    cluster = Cluster()
+    cluster.configure(DELAY, None)
+    cluster.stuck = {2, 3}
+    cluster.drop()
+    stop(cluster, 1)
+    assert cluster.state() == (-1, (1,))
+    cluster.stuck = set()
+    cluster.run(10, round_ms=1_000)
+
+    restart(cluster, 1, is_clean=is_clean)
+
+    assert leader(cluster) == expected
+
+
 def test_a_successor_that_was_replaced_too_waits(new_cluster):
     cluster = new_cluster((1, 2, 3, 4))
     stop(cluster, 1)
@@ -350,6 +367,40 @@ def test_only_the_first_replaced_broker_ends_the_protection_by_being_alone(new_c
     lose_power(cluster, 2)
 
     assert leader(cluster) == -1
+
+
+@pytest.mark.parametrize("how", ["failover", "preferred election", "reassignment"])
+def test_a_partition_that_has_passed_over_the_replaced_broker_waits_whoever_leads_later(new_cluster, how):
+    cluster = new_cluster()
+    cluster.create("u", (4, 1, 3))
+    crash(cluster, 4)
+    cluster.set_isr("u", (3, 1, 4))
+    assert cluster.state(0, "u")[0] == 3
+    if how == "preferred election":
+        cluster.send(
+            topics.ElectLeadersRequest(topic_partitions=(topics.TopicPartitions(topic="u", partitions=(0,)),))
+        )
+    elif how == "reassignment":
+        cluster.send(reassignment("u", (3, 4, 1)))
+    for broker_id in (3, 1):
+        crash(cluster, broker_id)
+    assert cluster.state(0, "u") == leads(4)
+
+    lose_power(cluster, 4, life=2)
+
+    assert cluster.state(0, "u")[0] == -1
+
+
+def test_a_new_partition_that_has_passed_over_the_replaced_broker_waits_after_a_reassignment(new_cluster):
+    cluster = new_cluster()
+    cluster.create("u", (1, 4, 3))
+    cluster.send(reassignment("u", (4, 3, 1)))
+    for broker_id in (3, 1):
+        crash(cluster, broker_id)
+
+    lose_power(cluster, 4)
+
+    assert cluster.state(0, "u")[0] == -1
 
 
 def test_other_partitions_do_not_wait(new_cluster):

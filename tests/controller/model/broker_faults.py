@@ -308,7 +308,11 @@ def lose_brokers_after_replacement(history) -> None:
                 deployment.marks["a last member that has lost power waits for the operator"] += has_lost_power
             elif has_lost_power and cluster.min_isr(partition.topic) >= 2:
                 assert partition.leader != last_member, f"a truncated log leads {partition}"
-            is_protected = cluster.has_elr or partition.topic in pinned
+            is_protected = partition.topic in pinned
+            if (
+                cluster.has_elr
+            ):  # as in Kafka, the first partition's replicas limit the minimum for eligibility
+                is_protected = len(cluster.partitions[partition.topic, 0].replicas) > 1
             in_sync = {fates[id] for id in last_in_sync[key]}
             if is_protected and ("stops" in in_sync or (cluster.has_elr and "is cut off" in in_sync)):
                 assert fates.get(partition.leader) in ("stops", "is cut off"), (

@@ -94,6 +94,7 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
         ("both-leave", "last ISR member passed over"),
         ("last-member-loses-power", "last ISR member passed over"),
         ("both-leave-after-recovery", "last ISR member passed over"),
+        ("passed-over", "last ISR member passed over"),
         ("both-leave-inherited", OPERATOR),
         ("successor-crashes", OPERATOR),
         ("successor-crashes-elr", OPERATOR),

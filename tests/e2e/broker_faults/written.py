@@ -1,6 +1,6 @@
 """Schedules for the rules that a drawn one hardly ever reaches, because they need faults within seconds of each other.
 
-Broker 1 leads all partitions. It drops its followers 6 to 9 s after they have stopped fetching.
+Broker 1 leads the partitions. It drops its followers 6 to 9 s after they have stopped fetching.
 It may leave before it has dropped them from `ledger`, whose transactions stall. So `forced-undo` can lose messages
 of that topic under Kafka's controllers too. A loss in `orders` is a bug.
 """
@@ -84,6 +84,16 @@ SCHEDULES: Final = {
             Fault(Kind.POWER_LOSS, (1,), 38, 12),
         ),
         has_elr=True,
+    ),
+    "passed-over": attrs.evolve(  # broker 2 leads orders-5, and again after broker 3
+        _schedule(
+            Fault(Kind.UNREACHABLE, (1,), 0, 70),
+            Fault(Kind.SIGKILL, (2,), 15, 1),
+            Fault(Kind.SIGTERM, (3,), 48, 24),
+            Fault(Kind.SIGTERM, (1,), 54, 18),
+            Fault(Kind.POWER_LOSS, (2,), 63, 7),
+        ),
+        replicas=((1, 2, 3),) * 5 + ((2, 1, 3),),
     ),
     "successor-is-cut-off": _schedule(
         Fault(Kind.UNREACHABLE, (1,), 0, 45),
