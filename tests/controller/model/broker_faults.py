@@ -308,11 +308,7 @@ def lose_brokers_after_replacement(history) -> None:
                 deployment.marks["a last member that has lost power waits for the operator"] += has_lost_power
             elif has_lost_power and cluster.min_isr(partition.topic) >= 2:
                 assert partition.leader != last_member, f"a truncated log leads {partition}"
-            is_protected = partition.topic in pinned
-            if (
-                cluster.has_elr
-            ):  # as in Kafka, the first partition's replicas limit the minimum for eligibility
-                is_protected = len(cluster.partitions[partition.topic, 0].replicas) > 1
+            is_protected = _knows_complete_replicas(cluster, partition.topic, pinned)
             in_sync = {fates[id] for id in last_in_sync[key]}
             if is_protected and ("stops" in in_sync or (cluster.has_elr and "is cut off" in in_sync)):
                 assert fates.get(partition.leader) in ("stops", "is cut off"), (
@@ -320,6 +316,12 @@ def lose_brokers_after_replacement(history) -> None:
                 )
                 is_saved = fates[last_member] == "loses power" and not cluster.has_elr
                 deployment.marks["an intact replica leads instead of the last member"] += is_saved
+
+
+def _knows_complete_replicas(cluster, topic: str, with_own_min_isr) -> bool:
+    if cluster.has_elr:  # as in Kafka, the first partition's replicas limit the minimum for eligibility
+        return len(cluster.partitions[topic, 0].replicas) > 1
+    return topic in with_own_min_isr
 
 
 def _leave(deployment: Deployment, host: Host) -> str:
