@@ -245,7 +245,9 @@ class BrokerSessions:
         if not self.replaced_leaders.is_any_displaced(now_ms):
             return
         judged = [replacement.partitions for replacement in self.unconfirmed_replacements]
-        elected = (key for key, _ in _elections_in(records) if not any(key in keys for keys in judged))
+        elected = [key for key, _ in _elections_in(records) if not any(key in keys for keys in judged)]
+        for key in elected:
+            self.replaced_leaders.note_election(topics, key)
         until_ms = now_ms + self._timeout_ms
         for broker_id, leaders in elected_instead(elected, topics, self.replaced_leaders, now_ms).items():
             if broker_id in self._active:

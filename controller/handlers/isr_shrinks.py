@@ -43,6 +43,7 @@ def track(
     The context's image has its records.
     """
     complete, before = context.sessions.complete_replicas, deltas[0].image
+    replaced_leaders = context.sessions.replaced_leaders
     has_changed_brokers = any(delta.changed_brokers for delta in deltas)
     effects = Effects(may_end_waits=bool(complete.by_topic) and has_changed_brokers)
     effects.may_end_waits |= _follow_settings(context, deltas)
@@ -50,8 +51,7 @@ def track(
     leaders: set[int] = set()
     for change in changes_in(records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
-        if change[NEW_LEADER] is not None or change[NEW_REPLICAS] is not None:
-            context.sessions.replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
+        replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
         if (shrink := complete.get(key)) is None:
             if isr is not None and len(isr) <= 1:
                 _remember(context, before, key, isr, is_undo=key in undone)

@@ -205,12 +205,23 @@ class ReplacedLeaders:
         return [move.broker_id, *(replica for replica in partition.replicas if replica in others)]
 
     def keep_passed_over(self, topics: TopicsImage, key: PartitionKey, now_ms: int) -> None:
-        """Records for `affecting` who is passed over, before a new leader or a new order of the replicas hides it."""
+        """Records for `affecting` which in-sync brokers are passed over, before the partition's change hides it."""
         located = find_partition(topics, key) if self._brokers else None
         if located is not None and located[1].leader != NO_LEADER:
             topic, partition = located
             for broker_id in self.passed_over(topic, key[1], partition, now_ms):
-                self._brokers[broker_id].once_passed_over.add(key)
+                if broker_id in partition.isr:
+                    self._brokers[broker_id].once_passed_over.add(key)
+
+    def note_election(self, topics: TopicsImage, key: PartitionKey) -> None:
+        """Records the replaced brokers that an election has just passed over. It may have restored an old leader."""
+        _, partition = (find_partition(topics, key) if self._brokers else None) or (None, None)
+        if partition is None or partition.leader == NO_LEADER:
+            return
+        for replica in partition.replicas[: partition.replicas.index(partition.leader)]:
+            if replica in self._brokers and replica in (*partition.isr, *partition.eligible_leader_replicas):
+                self._brokers[replica].usual_leaders[key] = replica
+                self._brokers[replica].once_passed_over.add(key)
 
     def note_converged(self, key: PartitionKey) -> None:
         """Records that the partition's only replacement has left no trace."""

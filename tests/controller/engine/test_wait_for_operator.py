@@ -403,6 +403,67 @@ def test_a_new_partition_that_has_passed_over_the_replaced_broker_waits_after_a_
     assert cluster.state(0, "u")[0] == -1
 
 
+@pytest.mark.parametrize("replicas", [(4, 1, 3), (1, 3, 4)], ids=["failover", "new partition"])
+def test_a_partition_still_waits_after_the_passed_over_broker_has_rejoined(new_cluster, replicas):
+    cluster = new_cluster()
+    cluster.create("u", replicas)
+    for broker_id in (4, 1):
+        crash(cluster, broker_id)
+    cluster.set_isr("u", (3, 1))
+    crash(cluster, 1, life=2)
+
+    lose_power(cluster, 3)
+
+    assert cluster.state(0, "u")[0] == -1
+
+
+def test_a_broker_that_was_down_during_the_election_was_not_passed_over(new_cluster):
+    cluster = new_cluster()
+    cluster.create("u", (4, 1, 3))
+    for broker_id in (1, 4):
+        crash(cluster, broker_id)
+    cluster.set_isr("u", (3, 4))
+    cluster.send(reassignment("u", (4, 3, 1)))
+    crash(cluster, 3)
+
+    crash(cluster, 4, life=2)
+
+    assert cluster.state(0, "u") == leads(4)
+
+
+def about_to_elect_its_former_leader():
+    """Broker 4 led topic u when broker 1 was replaced. Now broker 2 leads, and the order is 2, 1, 4."""
+    cluster = Cluster()
+    cluster.configure(DELAY, None)
+    cluster.create("u", (4, 2, 1))
+    assert cluster.drop()[0] == 2
+    cluster.run(2)
+    crash(cluster, 4)
+    cluster.set_isr("u", (2, 1, 4))
+    cluster.send(reassignment("u", (2, 1, 4)))
+    return cluster
+
+
+def test_the_election_of_the_former_leader_passes_over_the_replaced_broker_too():
+    cluster = about_to_elect_its_former_leader()
+    for broker_id in (2, 1):
+        crash(cluster, broker_id)
+
+    lose_power(cluster, 4, life=2)
+
+    assert cluster.state(0, "u")[0] == -1
+
+
+def test_that_election_is_undone_if_the_former_leader_hangs():
+    cluster = about_to_elect_its_former_leader()
+    cluster.stuck = {4}
+
+    kill(cluster, 2)
+    cluster.run(10, round_ms=1_000)
+
+    assert cluster.state(0, "u")[0] == 1
+
+
 def test_other_partitions_do_not_wait(new_cluster):
     cluster = new_cluster()
     cluster.create("u", (2, 3, 1))
