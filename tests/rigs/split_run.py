@@ -159,6 +159,7 @@ class _Scheduler:
             return
         indices = list(itertools.islice(self._unsent[node], _QUEUED_TESTS))
         self._sent[node].extend(indices)
-        node.send_runtest_some(indices)
+        with contextlib.suppress(OSError):  # the worker has crashed, and `remove_node` follows
+            node.send_runtest_some(indices)
         if len(indices) < _QUEUED_TESTS:
             node.shutdown()  # after the tests that it has
