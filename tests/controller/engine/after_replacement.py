@@ -80,6 +80,13 @@ def lose_power(cluster, broker_id, **options):
     restart(cluster, broker_id, is_clean=False, **options)
 
 
+def add_disk_to_3(cluster):
+    stop(cluster, 3)
+    cluster.run(10, round_ms=1_000)
+    restart(cluster, 3, is_clean=True, log_dirs=(directory(3), *NEW_DISK))
+    cluster.set_isr("t", (1, 2, 3))
+
+
 def unregister(cluster, broker_id):
     cluster.responding.discard(broker_id)
     cluster.send(brokers.UnregisterBrokerRequest(broker_id=broker_id))

@@ -9,6 +9,7 @@ from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.protocol import topics
 from tests.controller.engine.after_replacement import (
     NEW_DISK,
+    add_disk_to_3,
     assign,
     crash,
     cut_off,
@@ -31,7 +32,7 @@ from tests.controller.engine.after_replacement import (
     with_dropped_followers,
 )
 from tests.controller.engine.guarded_cluster import DELAY, MIN_ISR, Cluster, reassignment
-from tests.controller.stepped_controller import directory, set_config
+from tests.controller.stepped_controller import set_config
 
 # ---- who leads
 
@@ -264,10 +265,7 @@ def test_a_last_member_that_was_only_cut_off_leads_and_may_still_lose_data():
 
 def left_to_3_with_two_disks():
     cluster = taken_over()
-    stop(cluster, 3)
-    cluster.run(10, round_ms=1_000)
-    restart(cluster, 3, is_clean=True, log_dirs=(directory(3), *NEW_DISK))
-    cluster.set_isr("t", (1, 2, 3))
+    add_disk_to_3(cluster)
     stop(cluster, 1, 2)
     return cluster
 
@@ -308,10 +306,7 @@ def test_only_the_operator_elects_if_the_other_has_lost_data_too(loss, returns_f
 def test_a_former_member_that_has_lost_another_disk_is_not_trusted():
     """The replica may have moved to that disk."""
     cluster = taken_over()
-    stop(cluster, 3)
-    cluster.run(10, round_ms=1_000)
-    restart(cluster, 3, is_clean=True, log_dirs=(directory(3), *NEW_DISK))
-    cluster.set_isr("t", (1, 2, 3))
+    add_disk_to_3(cluster)
     stop(cluster, 1, 3)
     crash(cluster, 2)
 

@@ -12,6 +12,7 @@ from quorate.metadata.protocol import topics
 from quorate.metadata.records import RecoveryStateRecord
 from tests.controller.engine.after_replacement import (
     NEW_DISK,
+    add_disk_to_3,
     assign,
     crash,
     cut_off,
@@ -178,10 +179,7 @@ def test_a_last_member_whose_disk_has_failed_does_not_lead_after_the_repair(alon
 def test_a_replica_that_stays_eligible_leads_although_another_disk_is_missing():
     cluster = taken_over()
     enable_elr(cluster)
-    stop(cluster, 3)
-    cluster.run(10, round_ms=1_000)
-    restart(cluster, 3, is_clean=True, log_dirs=(directory(3), *NEW_DISK))
-    cluster.set_isr("t", (1, 2, 3))
+    add_disk_to_3(cluster)
     stop(cluster, 1, 2, 3)
     cluster.run(10, round_ms=1_000)
 
