@@ -338,10 +338,9 @@ class Operations(abc.ABC, Generic[U]):
         self, result: ControllerResult[Any], deltas: Sequence[MetadataDelta], outcome: Outcome
     ) -> None:
         sessions, now_ms = self.sessions, outcome.now_ms
-        is_relevant = sessions.complete_replicas.by_topic or sessions.replaced_leaders.is_any_displaced(
-            now_ms
-        )
-        if not deltas or not is_relevant:
+        complete = sessions.complete_replicas
+        is_any_displaced = sessions.replaced_leaders.is_any_displaced(now_ms)
+        if not deltas or not (complete.by_topic or is_any_displaced or complete.delayed_brokers(now_ms)):
             return
         undone = result.replacement.returned if result.replacement and result.replacement.is_undo else ()
         effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result.records, deltas, undone)

@@ -71,6 +71,8 @@ class _Session:
     """The directories that the session's first heartbeat has reported as failed, or None before it."""
     metadata_offset: int = NO_METADATA_OFFSET
     """The highest published offset that the broker has reported."""
+    succession_offset: int = NO_METADATA_OFFSET
+    """The offset of the last election that it has to apply only because a leader was replaced."""
     handed_over: _Handover | None = None
     shutdown_requested_ms: int | None = None
     is_shutdown_inherited: bool = False
@@ -203,6 +205,7 @@ class BrokerSessions:
     def note_replacement(self, replacement: Replacement, offset: int, now_ms: int) -> None:
         """Records a replacement whose last record has this offset. The followers get a session timeout to apply it."""
         self.replaced_leaders.add(replacement, now_ms)
+        self._note_successors(replacement.followers.union(replacement.returned.values()), offset)
         if replacement.partitions:
             partitions = frozenset(replacement.partitions)
             until_ms = self._decision_due_ms(replacement.broker_id, now_ms)
@@ -210,6 +213,10 @@ class BrokerSessions:
                 replacement.broker_id, partitions, replacement.followers, offset, until_ms
             )
             self.unconfirmed_replacements += (added,)
+
+    def _note_successors(self, broker_ids: Iterable[int], offset: int) -> None:
+        for session in filter(None, map(self._sessions.get, broker_ids)):
+            session.succession_offset = offset
 
     def _decision_due_ms(self, broker_id: int, now_ms: int) -> int:
         until_ms, requested_ms = now_ms + self._timeout_ms, self.shutdown_requested_ms(broker_id)
@@ -237,6 +244,7 @@ class BrokerSessions:
             for replacement in self.unconfirmed_replacements:
                 if key in replacement.partitions:
                     replacement.later_elections[leader] = offset
+                    self._note_successors((leader,), offset)
 
     def note_later_elections(
         self, records: Iterable[AnyDataRecord], topics: TopicsImage, offset: int, now_ms: int
@@ -250,6 +258,7 @@ class BrokerSessions:
             self.replaced_leaders.note_election(topics, key)
         until_ms = now_ms + self._timeout_ms
         for broker_id, leaders in elected_instead(elected, topics, self.replaced_leaders, now_ms).items():
+            self._note_successors(leaders, offset)
             if broker_id in self._active:
                 is_late = self._decision_due_ms(broker_id, now_ms) < until_ms
                 added = UnconfirmedElection(broker_id, leaders, offset, until_ms, is_late)
@@ -426,6 +435,8 @@ class BrokerSessions:
             session.is_shutdown_inherited = not session.gaps_ms
         if broker_id in self._active and not session.is_lightweight:
             self.asking_to_stop |= {broker_id}
+            if self.awaits_successors(broker_id):
+                self.complete_replicas.note_delayed_shutdown(broker_id, session.broker_epoch, now_ms)
 
     def shutdown_wait_left_ms(self, broker_id: int, limit_ms: int, now_ms: int) -> int:
         """Returns how much longer a broker that is `asking_to_stop` may be kept waiting."""
@@ -443,7 +454,8 @@ class BrokerSessions:
     def may_shut_down(self, broker_id: int, now_ms: int) -> bool:
         """Whether the active brokers have the records that moved the partitions of a broker in controlled shutdown.
 
-        A broker that cannot catch up delays the shutdown by a session timeout at most; in Kafka for ever.
+        A broker that cannot catch up delays the shutdown by a session timeout at most; in Kafka for ever. One that has
+        yet to apply an election after a replacement does not delay it: under Kafka, its hung disk would not block it.
         """
         session = self._sessions.get(broker_id)
         if session is None or session.handed_over is None:
@@ -451,7 +463,8 @@ class BrokerSessions:
         handover = session.handed_over
         if now_ms >= handover.since_ms + self._timeout_ms:
             return True
-        return all(self._sessions[other].metadata_offset >= handover.offset for other in self._active)
+        others = map(self._sessions.__getitem__, self._active)
+        return not any(other.succession_offset <= other.metadata_offset < handover.offset for other in others)
 
     def expired(self, now_ms: int) -> Iterator[int]:
         """The unfenced brokers whose session has expired, the oldest contact first."""

@@ -2,6 +2,9 @@
 
 A shrink is remembered until the ISR has several members again, and only while min.insync.replicas is at least 2.
 
+A broker whose shutdown has waited for a replacement may be killed or lose power in that time, where Kafka's would have
+stopped cleanly. That affects all its partitions, so those are followed too, even if their ISR has shrunk earlier.
+
 Safety rule: a former member counts as complete only under a topic's own min.insync.replicas. A restarting broker can
 reject all dynamic defaults, and then commits messages alone.
 """
@@ -47,14 +50,16 @@ def track(
     has_changed_brokers = any(delta.changed_brokers for delta in deltas)
     effects = Effects(may_end_waits=bool(complete.by_topic) and has_changed_brokers)
     effects.may_end_waits |= _follow_settings(context, deltas)
+    delayed = complete.delayed_brokers(context.now_ms)
     yielded: list[PartitionKey] = []
     leaders: set[int] = set()
     for change in changes_in(records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
         replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
         if (shrink := complete.get(key)) is None:
-            if isr is not None and len(isr) <= 1:
-                _remember(context, before, key, isr, is_undo=key in undone)
+            is_alone = len(isr) <= 1 if isr is not None else delayed and change[NEW_LEADER] == NO_LEADER
+            if is_alone:
+                _remember(context, before, key, isr or (), delayed, is_undo=key in undone)
             continue
         effects.may_end_waits |= change[NEW_REPLICAS] is not None
         if (leader := _leader_instead(context, key, shrink, change)) is not None:
@@ -108,7 +113,13 @@ def _member(context: Context, broker: BrokerRegistration) -> Member:
 
 
 def _remember(
-    context: Context, before: MetadataImage, key: PartitionKey, isr: Sequence[int], *, is_undo: bool
+    context: Context,
+    before: MetadataImage,
+    key: PartitionKey,
+    isr: Sequence[int],
+    delayed: set[int],
+    *,
+    is_undo: bool,
 ) -> None:
     """Remembers an ISR that has shrunk to one member or none, unless Kafka would have the same state.
 
@@ -120,20 +131,21 @@ def _remember(
         return
     topic, partition = located
     last_member = isr[0] if isr else partition.leader
-    if partition.leader == NO_LEADER or last_member not in partition.isr or len(partition.isr) == 1:
+    if partition.leader == NO_LEADER or last_member not in partition.isr or len(partition.replicas) == 1:
         return
-    replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
-    drops_all = replaced == [last_member] and len(partition.isr) == len(partition.replicas)
-    has_delayed_shutdown = context.sessions.shutdown_requested_ms(last_member) is not None
-    if is_undo and drops_all and not has_delayed_shutdown:
-        replaced_leaders.note_converged(key)
-        return
-    if not replaced or context.min_isr(topic.name) < 2:
+    if delayed.isdisjoint(partition.replicas):
+        replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
+        if not replaced or len(partition.isr) == 1:
+            return
+        if is_undo and replaced == [last_member] and len(partition.isr) == len(partition.replicas):
+            replaced_leaders.note_converged(key)
+            return
+    if context.min_isr(topic.name) < 2:
         return
     _, after = find_partition(context.image.topics, key) or located
     members: dict[int, Member] = {}
     trusted = partition.isr if _trusts_former_members(context, topic.name) else (last_member,)
-    for broker in filter(None, map(context.broker, trusted)):
+    for broker in filter(None, (context.broker(id) or before.cluster.broker(id) for id in trusted)):
         # An unassigned replica may be in a directory that has failed.
         is_located = broker.id == last_member or after.directory(broker.id) in broker.log_dirs
         if is_located and not broker.is_lightweight:
