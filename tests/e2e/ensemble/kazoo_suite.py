@@ -12,6 +12,7 @@ import os
 import pathlib
 import random
 import sys
+import threading
 from typing import Any, Final
 from unittest import mock
 
@@ -19,6 +20,8 @@ sys.modules["hypothesis"] = None  # trio would import it; kazoo counts all objec
 
 import kazoo
 import pytest
+from kazoo.client import KazooClient
+from kazoo.protocol.connection import ConnectionHandler
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.rigs import pki
@@ -55,6 +58,7 @@ def pytest_configure(config: pytest.Config) -> None:
     common.ManagedZooKeeper.run = _run
     common.ManagedZooKeeper.stop = _stop
     common.ManagedZooKeeper.get_logs = lambda self: self.server.log.read_text().splitlines()[-30:]
+    _log_in_after_first_request()
     stack = contextlib.ExitStack()
     stack.enter_context(forking(even_at_full_size=True))
     config.add_cleanup(stack.close)
@@ -81,6 +85,29 @@ def _dial_only_our_servers(event: str, arguments: tuple[Any, ...]) -> None:
         host, port = arguments[1][:2]
         if host != LOOPBACK or port not in _OURS:
             raise PermissionError(f"{host}:{port} is not a server of this run")
+
+
+def _log_in_after_first_request() -> None:
+    """Removes a race from the tests of a wrong password.
+
+    They expect AuthFailedError from `start`, which gets it as the result of its first request. If the connection's
+    thread has finished the login before that request is queued, `start` reports a timeout instead.
+    """
+    call, log_in = KazooClient._call, ConnectionHandler._authenticate_with_sasl
+
+    def first_request(client: KazooClient) -> threading.Event:
+        return vars(client).setdefault("first_request", threading.Event())
+
+    def call_and_tell(client: KazooClient, *arguments: Any) -> Any:
+        is_queued = call(client, *arguments)
+        first_request(client).set()
+        return is_queued
+
+    def wait_and_log_in(connection: ConnectionHandler, *arguments: Any) -> None:
+        first_request(connection.client).wait(5)
+        log_in(connection, *arguments)
+
+    KazooClient._call, ConnectionHandler._authenticate_with_sasl = call_and_tell, wait_and_log_in
 
 
 def _reserve() -> int:
