@@ -524,14 +524,17 @@ async def elect_leaders(
     longest_log: Annotated[
         bool,
         typer.Option(
-            "--longest-log", help="In an unclean election, compare the replicas and elect the longest log."
+            "--longest-log",
+            help="In an unclean election, compare the replicas and elect the longest log. Where a deposed leader's "
+            "log may be the longest, the latest leader epoch wins.",
         ),
     ] = False,
     allow_uncertain: Annotated[
         bool,
         typer.Option(
             "--allow-uncertain",
-            help="Elect the longest log even if a running replica does not respond, or may be newer.",
+            help="Elect the longest log even if another replica may be better: it does not respond, is offline, "
+            "or may be newer.",
         ),
     ] = False,
     dry_run: DryRunOption = False,
