@@ -100,6 +100,7 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
         ("successor-crashes-elr", OPERATOR),
         ("successor-crashes-after-recovery", OPERATOR),
         ("replaced-broker-is-last-elr", OPERATOR),
+        ("delayed-shutdown", OPERATOR),
         ("successor-is-cut-off", OPERATOR),
         ("successor-loses-power", OPERATOR),
         ("successor-crashes-twice", OPERATOR),
