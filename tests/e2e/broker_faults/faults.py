@@ -117,7 +117,7 @@ class Injector:
         assert ran.code in _MOVE_EXIT_CODES, ran.transcript
         self.moves.append(ran.code)
         if ran.code:
-            print(ran.transcript, end="", flush=True)
+            print(ran.transcript, end="", flush=True)  # noqa: T201
 
     async def _hang_disks(self, broker: Node, end: float) -> None:
         with self._servers.hosts[broker.id].hanging(broker.files.data):  # a prefix of both directories
