@@ -72,7 +72,6 @@ class DelayedShutdowns:
             broker is None
             or not self._is_waiting(broker_id)
             or heartbeats.must_stay_active(context, broker_id)
-            or self._sessions.held_shrinks  # they come first, and the next heartbeat repeats the check
         ):
             return ControllerResult((), None)
         limit_ms = context.guardrails.shutdown_delay_ms or 0

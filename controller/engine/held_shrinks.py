@@ -2,9 +2,6 @@
 are alive. They do so by fetching a *barrier*, as for early fencing. The request then runs again, with all its checks.
 
 Nothing of a held request is written, so a controller failover only makes the leader send it again.
-
-Safety rule: a held request is written before any broker shuts down, is removed, or loses its session. Kafka would have
-written it first, and the order decides which replicas become eligible leaders.
 """
 
 from collections.abc import Callable, Iterator
@@ -55,11 +52,10 @@ class HeldShrinks:
     def next_deadline_ms(self) -> int | None:
         return min((hold.until_ms for hold in self._holds.values()), default=None)
 
-    def give_up(self) -> list[PendingRequest]:
-        """Removes and returns all requests. They will replace no leader."""
-        released = [attrs.evolve(pending, live_followers=frozenset()) for pending in self]
-        self._holds.clear()
-        return released
+    def give_up(self, broker_id: int) -> PendingRequest | None:
+        """Removes and returns the broker's request, if it is held. It will replace no leader."""
+        hold = self._holds.pop(broker_id, None)
+        return None if hold is None else attrs.evolve(hold.pending, live_followers=frozenset())
 
     def release(self, alive_after: Callable[[int, int], set[int]], outcome: Outcome) -> list[PendingRequest]:
         """Removes and returns the requests whose followers have all fetched the barrier, or whose time is up."""

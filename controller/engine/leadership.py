@@ -73,20 +73,18 @@ class Leadership(Operations[UncommittedState]):
             self.idle_until_ms = 0
 
     def force_replacement(self, broker_id: int) -> None:
-        """Ends the waits for followers that must not outlast this broker. The next turn decides without them."""
+        """Ends the wait for the followers of a broker that is being replaced. The next turn decides without them."""
         self.sessions.force_replacements(broker_id)
-        for pending in self.held_shrinks.give_up():
+        if (pending := self.held_shrinks.give_up(broker_id)) is not None:
             self.queue.append(pending)
 
     def must_follow_replacement(self, pending: PendingRequest, outcome: Outcome) -> bool:
-        """Tells whether the request would remove a broker too soon, and then forces the decisions that come first."""
+        """Tells whether the request would remove a broker that is being replaced, and then forces that decision."""
         if not self.sessions.unconfirmed_replacements and not self.sessions.held_shrinks:
             return False
         context = self.context(outcome.now_ms, outcome.wall_ms)
         removed = stuck_successors.brokers_removed_by(pending.request, context)
         undecided = sorted(filter(self.sessions.is_being_replaced, removed))
-        if not undecided and self.sessions.held_shrinks:
-            undecided = sorted(filter(context.is_active, removed))
         for broker_id in undecided:
             self.force_replacement(broker_id)
         return bool(undecided)

@@ -198,7 +198,7 @@ class Operations(abc.ABC, Generic[U]):
         if context.violations and not getattr(pending.request, "validate_only", False):
             self.counters.guardrail_refusals += len(context.violations)
             outcome.refusals.append(Refusal(pending, context.violations))
-        self._end_hold(pending)
+        self._end_hold(pending, outcome.now_ms)
         self._quotas.store(context.budget)
         outcome.operations += 1
         self.counters.operations_started += 1
@@ -221,12 +221,14 @@ class Operations(abc.ABC, Generic[U]):
         """Rejects a request whose deadline passed in the queue."""
         self.counters.operations_timed_out += 1
         self.counters.heartbeats_timed_out += isinstance(pending.request, BrokerHeartbeatRequest)
-        self._end_hold(pending)
+        self._end_hold(pending, pending.deadline_ms)
         return pending.reject_for(Situation.EXPIRED)
 
-    def _end_hold(self, pending: PendingRequest) -> None:
+    def _end_hold(self, pending: PendingRequest, now_ms: int) -> None:
         if pending.live_followers is not None:
             self.sessions.held_shrinks.pop(pending.request.broker_id, None)
+            began_ms = now_ms if pending.received_ms is None else pending.received_ms
+            self.sessions.delayed_steps.note_end_of_hold(pending.request.broker_id, began_ms, now_ms)
 
     def run_tasks(self, tasks: Iterable[Task], outcome: Outcome) -> None:
         """Runs tasks and logs their names. A job is logged only at its first slice."""
@@ -338,12 +340,10 @@ class Operations(abc.ABC, Generic[U]):
         self, result: ControllerResult[Any], deltas: Sequence[MetadataDelta], outcome: Outcome
     ) -> None:
         sessions, now_ms = self.sessions, outcome.now_ms
-        complete = sessions.complete_replicas
-        is_any_displaced = sessions.replaced_leaders.is_any_displaced(now_ms)
-        if not deltas or not (complete.by_topic or is_any_displaced or complete.delayed_brokers(now_ms)):
+        has_state = sessions.complete_replicas.by_topic or sessions.held_shrinks or sessions.delayed_steps
+        if not deltas or not (has_state or sessions.replaced_leaders.is_any_displaced(now_ms)):
             return
-        undone = result.replacement.returned if result.replacement and result.replacement.is_undo else ()
-        effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result.records, deltas, undone)
+        effects = isr_shrinks.track(self.context(now_ms, outcome.wall_ms), result, deltas)
         if effects.warning is not None:
             outcome.warnings.append(effects.warning)
         if effects.may_end_waits:

@@ -84,7 +84,7 @@ class PendingRequest:
     elements: int = 0
     """See `protocol.sizes`."""
     received_ms: int | None = None
-    """When it arrived, for metrics; monotonic."""
+    """When it arrived; monotonic."""
     live_followers: frozenset[int] | None = None
     """See `Context`."""
 

@@ -20,6 +20,7 @@ from uuid import UUID
 import attrs
 
 from quorate.controller.handlers.complete_replicas import CompleteReplicas
+from quorate.controller.handlers.delayed_steps import DelayedSteps
 from quorate.controller.handlers.later_successors import elected_instead
 from quorate.controller.handlers.replaced_leaders import (
     PartitionKey,
@@ -109,6 +110,7 @@ class BrokerSessions:
         self._departure_counter = itertools.count(1)
         self.replaced_leaders = ReplacedLeaders()
         self.complete_replicas = CompleteReplicas()
+        self.delayed_steps = DelayedSteps()
         self.unconfirmed_replacements: tuple[UnconfirmedReplacement, ...] = ()
         """The oldest comes first."""
         self.unconfirmed_elections: tuple[UnconfirmedElection, ...] = ()
@@ -131,6 +133,7 @@ class BrokerSessions:
         self.unconfirmed_replacements = ()
         self.unconfirmed_elections = ()
         self.complete_replicas = CompleteReplicas()
+        self.delayed_steps = DelayedSteps()
         self.held_shrinks.clear()
         self.asking_to_stop = frozenset()
 
@@ -192,6 +195,7 @@ class BrokerSessions:
         if broker_id in self._unfenced:
             self._unfenced.move_to_end(broker_id)
         self.replaced_leaders.expire(now_ms)
+        self.delayed_steps.note_contact(broker_id, now_ms)
         self.unconfirmed_replacements = tuple(
             itertools.filterfalse(self._is_confirmed, self.unconfirmed_replacements)
         )
@@ -436,7 +440,8 @@ class BrokerSessions:
         if broker_id in self._active and not session.is_lightweight:
             self.asking_to_stop |= {broker_id}
             if self.awaits_successors(broker_id):
-                self.complete_replicas.note_delayed_shutdown(broker_id, session.broker_epoch, now_ms)
+                process = self.complete_replicas.process_of(broker_id)
+                self.delayed_steps.note_shutdown(broker_id, session.broker_epoch, process, now_ms)
 
     def shutdown_wait_left_ms(self, broker_id: int, limit_ms: int, now_ms: int) -> int:
         """Returns how much longer a broker that is `asking_to_stop` may be kept waiting."""

@@ -218,9 +218,8 @@ class Tasks:
                 yield task
         yield from self._successor_checks(now_ms)  # before any fence
         for number, broker_id in enumerate(list(self._sessions.expired(now_ms))):
-            is_too_soon = self._sessions.held_shrinks or self._sessions.is_being_replaced(broker_id)
-            if number == FENCED_PER_TURN or is_too_soon:
-                break  # the engine runs the held shrinks first, and the fences keep their order
+            if number == FENCED_PER_TURN or self._sessions.is_being_replaced(broker_id):
+                break  # the engine runs its held shrink first, and the fences keep their order
             yield Task(f"fence broker {broker_id}", partial(fence_broker, broker_id), ends_session=True)
         if self.shutdowns.is_due:
             yield Task("check a controlled shutdown", self.shutdowns.check, is_logged=False)

@@ -9,7 +9,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers.replaced_leaders import MEMORY_MS, PartitionKey
+from quorate.controller.handlers.replaced_leaders import PartitionKey
 
 
 class Exit(NamedTuple):
@@ -56,8 +56,6 @@ class CompleteReplicas:
     def __init__(self) -> None:
         self.by_topic: dict[bytes, dict[int, Shrink]] = {}
         self._processes: dict[int, Process] = {}
-        self._delayed: dict[tuple[int, int], tuple[Process, int]] = {}
-        """The processes whose shutdown has waited for a replacement, and when it last did, by broker id and epoch."""
 
     def get(self, key: PartitionKey) -> Shrink | None:
         topic_id, index = key
@@ -83,18 +81,6 @@ class CompleteReplicas:
         process = self.process_of(broker_id)
         if process.exit is None:
             process.exit = exit
-
-    def note_delayed_shutdown(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
-        recent = {key: value for key, value in self._delayed.items() if now_ms < value[1] + MEMORY_MS}
-        self._delayed = recent | {(broker_id, broker_epoch): (self.process_of(broker_id), now_ms)}
-
-    def delayed_brokers(self, now_ms: int) -> set[int]:
-        """Returns the brokers that Kafka would have let shut down sooner, unless that shutdown has turned out clean."""
-        return {
-            broker_id
-            for (broker_id, _), (process, at_ms) in self._delayed.items()
-            if now_ms < at_ms + MEMORY_MS and not (process.exit and process.exit.is_clean)
-        }
 
     def note_unfenced(self, broker_id: int) -> None:
         process = self._processes.get(broker_id)

@@ -1,28 +1,27 @@
-"""Follows the ISRs that shrink to one member after a replacement, for `last_isr_member`.
+"""Follows the ISRs that shrink to one member after a replacement or one of its `delayed_steps`, for `last_isr_member`.
 
 A shrink is remembered until the ISR has several members again, and only while min.insync.replicas is at least 2.
-
-A broker whose shutdown has waited for a replacement may be killed or lose power in that time, where Kafka's would have
-stopped cleanly. That affects all its partitions, so those are followed too, even if their ISR has shrunk earlier.
 
 Safety rule: a former member counts as complete only under a topic's own min.insync.replicas. A restarting broker can
 reject all dynamic defaults, and then commits messages alone.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
+from typing import Any
 
 import attrs
 
 from quorate.controller.handlers.complete_replicas import Member, Shrink
 from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.replaced_leaders import PartitionKey, find_partition
-from quorate.controller.handlers.result import changes_in
+from quorate.controller.handlers.result import ControllerResult, changes_in
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.layout import INDEX, NEW_ISR, NEW_LEADER, NEW_REPLICAS, TOPIC_ID, FlatChange
+from quorate.metadata.protocol.brokers import AlterPartitionResponse
 from quorate.metadata.records import NO_LEADER, RECOVERING, AnyDataRecord
 
 
@@ -35,29 +34,25 @@ class Effects:
     warning: str | None = None
 
 
-def track(
-    context: Context,
-    records: Sequence[AnyDataRecord],
-    deltas: Sequence[MetadataDelta],
-    undone: Collection[PartitionKey] = (),
-) -> Effects:
-    """Updates the remembered shrinks after an operation, which has undone the replacements of these partitions.
-
-    The context's image has its records.
-    """
+def track(context: Context, result: ControllerResult[Any], deltas: Sequence[MetadataDelta]) -> Effects:
+    """Updates the remembered shrinks after an operation. The context's image has its records."""
+    undone = result.replacement.returned if result.replacement and result.replacement.is_undo else ()
+    if not undone and not isinstance(result.response, AlterPartitionResponse):
+        _note_overtaken(context, deltas[0].image, result.records)
     complete, before = context.sessions.complete_replicas, deltas[0].image
     replaced_leaders = context.sessions.replaced_leaders
     has_changed_brokers = any(delta.changed_brokers for delta in deltas)
     effects = Effects(may_end_waits=bool(complete.by_topic) and has_changed_brokers)
     effects.may_end_waits |= _follow_settings(context, deltas)
-    delayed = complete.delayed_brokers(context.now_ms)
+    steps = context.sessions.delayed_steps
+    delayed = steps.brokers_with_late_shutdown()
     yielded: list[PartitionKey] = []
     leaders: set[int] = set()
-    for change in changes_in(records):
+    for change in changes_in(result.records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
         replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
         if (shrink := complete.get(key)) is None:
-            is_alone = len(isr) <= 1 if isr is not None else delayed and change[NEW_LEADER] == NO_LEADER
+            is_alone = len(isr) <= 1 if isr is not None else steps and change[NEW_LEADER] == NO_LEADER
             if is_alone:
                 _remember(context, before, key, isr or (), delayed, is_undo=key in undone)
             continue
@@ -75,6 +70,19 @@ def track(
             f"{listed(sorted(leaders))}. Messages that the last member acknowledged with acks=1 may be lost."
         )
     return effects
+
+
+def _note_overtaken(context: Context, before: MetadataImage, records: Sequence[AnyDataRecord]) -> None:
+    """Records the partitions whose ISR or leader the controller changes while that leader may want to shrink it."""
+    steps = context.sessions.delayed_steps
+    leaders = steps.leaders_after_hold().union(context.sessions.held_shrinks)
+    for change in changes_in(records) if leaders else ():
+        key = (change[TOPIC_ID], change[INDEX])
+        _, partition = find_partition(before.topics, key) or (None, None)
+        if partition is None or partition.leader not in leaders or len(partition.isr) == 1:
+            continue
+        if change[NEW_ISR] is not None or change[NEW_LEADER] is not None:
+            steps.note_overtaken(key, partition.leader, context.now_ms)
 
 
 def _follow_settings(context: Context, deltas: Sequence[MetadataDelta]) -> bool:
@@ -133,9 +141,13 @@ def _remember(
     last_member = isr[0] if isr else partition.leader
     if partition.leader == NO_LEADER or last_member not in partition.isr or len(partition.replicas) == 1:
         return
-    if delayed.isdisjoint(partition.replicas):
+    steps = context.sessions.delayed_steps
+    may_have_grown = not isr and steps.is_after_long_hold(last_member)
+    if delayed.isdisjoint(partition.replicas) and not may_have_grown:
         replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
-        if not replaced or len(partition.isr) == 1:
+        overtaken = steps.overtaken_leader(key)
+        is_reordered = overtaken is not None and (overtaken != last_member or context.keeps_eligible_leaders)
+        if not (replaced or is_reordered) or len(partition.isr) == 1:
             return
         if is_undo and replaced == [last_member] and len(partition.isr) == len(partition.replicas):
             replaced_leaders.note_converged(key)

@@ -40,8 +40,6 @@ def brokers_removed_by(request: object, context: Context) -> set[int]:
             return {request.broker_id}
         case brokers.BrokerHeartbeatRequest() if request.want_fence or request.offline_log_dirs:
             return {request.broker_id}
-        case brokers.BrokerHeartbeatRequest() if request.want_shut_down:
-            return set() if context.sessions.awaits_successors(request.broker_id) else {request.broker_id}
         case brokers.AssignReplicasToDirsRequest() if not all(
             context.is_online(request.broker_id, directory.id) for directory in request.directories
         ):

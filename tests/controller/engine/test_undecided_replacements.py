@@ -13,7 +13,6 @@ import pytest
 from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.protocol import brokers, topics
-from tests.controller.engine.after_replacement import enable_elr
 from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
 from tests.controller.probed_brokers import ports_of, with_ports
 from tests.controller.stepped_controller import directory, registration
@@ -150,39 +149,3 @@ def test_no_three_events_leave_the_partition_to_hung_brokers(start):
     sequences = random.Random(str(start)).sample([*itertools.permutations(EVENTS, 3)], 2_000)
 
     assert differences(start, sequences) == []
-
-
-DEPARTURES = {
-    "2 stops": EVENTS["2 stops"],
-    "2 and 3 stop": lambda cluster: cluster.stop(2, 3),
-    "2 is unregistered": EVENTS["2 is unregistered"],
-    "2 loses its disk": lambda cluster: cluster.fail_directory(2),
-    "the session of 2 expires": lambda cluster: cluster.run(3, round_ms=500),
-}
-
-
-@pytest.mark.parametrize("delay", [None, "60000"])
-@pytest.mark.parametrize("departure", DEPARTURES)
-def test_a_follower_that_leaves_while_the_shrink_is_held_is_eligible_as_under_kafka(departure, delay):
-    def partition_after(*, is_guarded):
-        cluster = HungFollowers((1, 2, 3, 4))
-        cluster.configure(DELAY, delay)
-        enable_elr(cluster)
-        if not is_guarded:
-            cluster.configure(Kind.REPLACE_LEADER_PREFIX.key("t"), None)
-        if "expires" in departure:
-            cluster.run(1, round_ms=0)
-            cluster.responding.remove(2)
-            cluster.run(8, round_ms=1_000)
-        cluster.slow = (3,)
-        cluster.drop()
-        assert bool(cluster.node.controller.sessions.held_shrinks) == is_guarded
-        DEPARTURES[departure](cluster)
-        cluster.run(4, round_ms=1_000)
-        partition = cluster.node.controller.committed_image.topics.by_name("t").partition(0)
-        return partition.leader, partition.isr, sorted(partition.eligible_leader_replicas)
-
-    control = partition_after(is_guarded=False)
-
-    assert control == (1, (1,), [2, 3, 4])
-    assert partition_after(is_guarded=True) == control

@@ -1,0 +1,83 @@
+"""Remembers the steps that Kafka takes at once, but that have waited for a replacement. This state is not in the log.
+
+Another fault can come first then, and cost more than under Kafka. So `isr_shrinks` follows these partitions too:
+
+- Those of a broker whose shutdown has waited. It may be killed or lose power, where Kafka's would have stopped cleanly.
+- Those that lose an ISR member while a request of their leader is held. The leader may have queued their shrinks behind
+  that request. Kafka would have written these first, and the order decides who stays in the ISR or becomes eligible.
+- Those that go offline with their leader just after a long hold. Under Kafka, a follower might have rejoined by then.
+"""
+
+from collections import OrderedDict
+from typing import Final, NamedTuple
+
+from quorate.controller.handlers.complete_replicas import Process
+from quorate.controller.handlers.replaced_leaders import MEMORY_MS, PartitionKey
+
+QUEUED_REQUEST_MS: Final = 500
+"""The time that a leader may take to send its next AlterPartition request. A hold that exceeds it counts as long."""
+
+
+class _Hold(NamedTuple):
+    end_ms: int
+    is_long: bool
+
+
+class DelayedSteps:
+    """The delayed steps of the last hour."""
+
+    def __init__(self) -> None:
+        self._shutdowns: dict[tuple[int, int], tuple[Process, int]] = {}
+        """The process, and when its shutdown last waited, by broker id and epoch."""
+        self._holds: dict[int, _Hold] = {}
+        """Each leader's last hold, from its end until that leader has had the time to send its queued changes."""
+        self._overtaken: OrderedDict[PartitionKey, tuple[int, int]] = OrderedDict()
+        """The leader whose shrink may have been overtaken, and the time."""
+
+    def __bool__(self) -> bool:
+        return bool(self._shutdowns or self._holds or self._overtaken)
+
+    def note_shutdown(self, broker_id: int, broker_epoch: int, process: Process, now_ms: int) -> None:
+        self._shutdowns[broker_id, broker_epoch] = (process, now_ms)
+
+    def note_end_of_hold(self, broker_id: int, began_ms: int, now_ms: int) -> None:
+        is_long = now_ms - began_ms >= QUEUED_REQUEST_MS or self.is_after_long_hold(broker_id)
+        self._holds[broker_id] = _Hold(now_ms, is_long)
+
+    def note_overtaken(self, key: PartitionKey, leader: int, now_ms: int) -> None:
+        first_leader, _ = self._overtaken.get(key, (leader, now_ms))
+        self._overtaken[key] = (first_leader, now_ms)
+        self._overtaken.move_to_end(key)
+
+    def note_contact(self, broker_id: int, now_ms: int) -> None:
+        """Takes a heartbeat or a registration, and forgets what is older than an hour."""
+        if not self:
+            return
+        since_ms = now_ms - MEMORY_MS
+        self._shutdowns = {key: value for key, value in self._shutdowns.items() if value[1] > since_ms}
+        self._holds = {
+            id: hold
+            for id, hold in self._holds.items()
+            if hold.end_ms > (now_ms - QUEUED_REQUEST_MS if id == broker_id else since_ms)
+        }
+        while self._overtaken and next(iter(self._overtaken.values()))[1] <= since_ms:
+            self._overtaken.popitem(last=False)
+
+    def brokers_with_late_shutdown(self) -> set[int]:
+        """Returns the brokers whose shutdown has waited, unless it has turned out clean."""
+        return {
+            broker_id
+            for (broker_id, _), (process, _) in self._shutdowns.items()
+            if not (process.exit and process.exit.is_clean)
+        }
+
+    def leaders_after_hold(self) -> set[int]:
+        """Returns the brokers that may not have sent the shrinks that they had queued behind a held request."""
+        return set(self._holds)
+
+    def is_after_long_hold(self, broker_id: int) -> bool:
+        return broker_id in self._holds and self._holds[broker_id].is_long
+
+    def overtaken_leader(self, key: PartitionKey) -> int | None:
+        """Returns the leader that Kafka might have left alone in this ISR, if any."""
+        return self._overtaken[key][0] if key in self._overtaken else None

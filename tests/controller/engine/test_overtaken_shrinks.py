@@ -1,0 +1,171 @@
+"""A leader queues its other shrinks behind a held request, so a broker that leaves meanwhile overtakes them.
+
+Broker 1 asks to drop its followers in `t`, and has yet to ask for the topic `other`.
+"""
+
+import pytest
+
+from quorate.controller.handlers.replaced_leaders import MEMORY_MS
+from tests.controller.engine.after_replacement import (
+    crash,
+    enable_elr,
+    restart,
+    stop,
+)
+from tests.controller.engine.guarded_cluster import DELAY, Cluster
+
+
+class SlowFollower(Cluster):
+    """Broker 3 does not fetch the barrier, so the request is held for two seconds."""
+
+    is_slow = False
+
+    def fetch(self, broker_id, **changes):
+        if broker_id != 3 or not self.is_slow:
+            super().fetch(broker_id, **changes)
+
+
+def held(replicas=(1, 2, 3), *, has_elr=True):
+    cluster = SlowFollower()
+    cluster.configure(DELAY, None)
+    if has_elr:
+        enable_elr(cluster)
+    cluster.create("other", replicas)
+    cluster.is_slow = True
+    assert cluster.drop() == (1, (1, 2, 3))
+    return cluster
+
+
+def end_hold(cluster):
+    cluster.run(1, round_ms=2_000)
+    cluster.is_slow = False
+    assert not cluster.node.controller.sessions.held_shrinks
+
+
+def lose_last_member(cluster):
+    """Broker 1 drops the rest, and then both it and broker 3 stop uncleanly."""
+    cluster.drop("other")
+    crash(cluster, 3)
+    crash(cluster, 1)
+
+
+def leader(cluster, name="other"):
+    return cluster.state(0, name)[0]
+
+
+@pytest.mark.parametrize("name", ["t", "other"])
+def test_a_follower_that_stops_during_the_hold_is_not_passed_over_for_an_incomplete_replica(name):
+    """Under Kafka it would be eligible."""
+    cluster = held()
+    cluster.stop(2)
+    end_hold(cluster)
+
+    lose_last_member(cluster)
+
+    assert leader(cluster, name) == -1
+    assert "stay offline" in cluster.log_lines
+
+
+@pytest.mark.parametrize(("rounds", "waits"), [(0, True), (2, True), (3, False)])
+def test_that_holds_until_the_leader_has_had_the_time_for_its_next_request(rounds, waits):
+    cluster = held()
+    end_hold(cluster)
+    cluster.run(rounds)
+    cluster.stopping.add(2)
+    cluster.heartbeat(2)
+
+    lose_last_member(cluster)
+
+    assert (leader(cluster) == -1) == waits
+
+
+@pytest.mark.parametrize("has_elr", [False, True])
+@pytest.mark.parametrize("replicas", [(1, 2, 3), (1, 3)])
+def test_a_follower_does_not_lead_after_a_power_loss_if_the_leader_crashed_during_the_hold(replicas, has_elr):
+    """Under Kafka the leader would be the last member."""
+    cluster = held(replicas, has_elr=has_elr)
+    cluster.kill(1)
+    end_hold(cluster)
+    cluster.run(10, round_ms=1_000)
+    restart(cluster, 1, is_clean=False)
+    crash(cluster, 2)
+    assert cluster.state(0, "other") == (3, (3,))
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == -1
+
+
+@pytest.mark.parametrize(("rounds", "expected"), [(0, -1), (3, 1)])
+def test_a_leader_that_fails_just_after_a_long_hold_waits(rounds, expected):
+    """Under Kafka a follower might have rejoined in those two seconds."""
+    cluster = held(has_elr=False)
+    end_hold(cluster)
+    cluster.run(rounds)
+    cluster.responding -= {1, 2, 3}
+    cluster.run(10, round_ms=1_000)
+
+    for broker_id in (2, 3, 1):
+        restart(cluster, broker_id, is_clean=False)
+
+    assert leader(cluster, "t") == expected
+
+
+def test_an_early_fence_overtakes_a_held_shrink_too():
+    cluster = Cluster()
+    enable_elr(cluster)
+    cluster.run(2)
+    cluster.kill(2)
+    cluster.send()
+    cluster.run(16)
+    assert (cluster.fenced, cluster.state()) == ([2], (1, (1,)))
+    crash(cluster, 3)
+
+    crash(cluster, 1)
+
+    assert leader(cluster, "t") == -1
+
+
+def test_nothing_waits_if_the_leader_is_the_last_member_and_no_replica_can_be_eligible():
+    cluster = held(has_elr=False)
+    cluster.stop(2)
+    end_hold(cluster)
+    cluster.drop("other")
+    cluster.run(3)
+
+    crash(cluster, 1)
+
+    assert (leader(cluster, "t"), leader(cluster)) == (1, 1)
+
+
+def test_nothing_waits_if_nobody_has_left_during_the_hold():
+    cluster = held()
+    end_hold(cluster)
+    cluster.drop("other", keeping=(3,))
+    cluster.drop("other")
+    for broker_id in (2, 3, 1):
+        crash(cluster, broker_id)
+
+    assert (leader(cluster, "t"), leader(cluster)) == (1, 1)
+
+
+def test_the_partitions_of_other_leaders_do_not_wait():
+    cluster = held((4, 2, 1))
+    stop(cluster, 2)
+    crash(cluster, 1)
+
+    crash(cluster, 4)
+
+    assert leader(cluster) == 4
+
+
+def test_an_overtaken_shrink_is_forgotten_after_an_hour():
+    cluster = held()
+    cluster.stop(2)
+    end_hold(cluster)
+    cluster.run(MEMORY_MS // 8_000 + 1, round_ms=8_000)
+    assert not cluster.node.controller.sessions.delayed_steps
+
+    lose_last_member(cluster)
+
+    assert leader(cluster) != -1
