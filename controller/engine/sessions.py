@@ -257,12 +257,13 @@ class BrokerSessions:
         if not self.replaced_leaders.is_any_displaced(now_ms):
             return
         judged = [replacement.partitions for replacement in self.unconfirmed_replacements]
-        elected = [key for key, _ in _elections_in(records) if not any(key in keys for keys in judged)]
+        elected = {key: id for key, id in _elections_in(records) if not any(key in keys for keys in judged)}
         for key in elected:
             self.replaced_leaders.note_election(topics, key)
+        affected = {id for key, id in elected.items() if self.replaced_leaders.has_changed(key, now_ms)}
+        self._note_successors(affected, offset)
         until_ms = now_ms + self._timeout_ms
         for broker_id, leaders in elected_instead(elected, topics, self.replaced_leaders, now_ms).items():
-            self._note_successors(leaders, offset)
             if broker_id in self._active:
                 is_late = self._decision_due_ms(broker_id, now_ms) < until_ms
                 added = UnconfirmedElection(broker_id, leaders, offset, until_ms, is_late)

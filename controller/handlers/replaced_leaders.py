@@ -204,6 +204,13 @@ class ReplacedLeaders:
         others = self.broker_ids(now_ms) - {move.broker_id}
         return [move.broker_id, *(replica for replica in partition.replicas if replica in others)]
 
+    def has_changed(self, key: PartitionKey, now_ms: int) -> bool:
+        """Tells whether the partition may have another leader under Kafka, even if the replaced broker has left."""
+        move = self._move_within(MEMORY_MS, key, now_ms)
+        if move is not None and not move.has_converged:
+            return True
+        return any(key in broker.once_passed_over for broker in self._brokers.values())
+
     def keep_passed_over(self, topics: TopicsImage, key: PartitionKey, now_ms: int) -> None:
         """Records for `affecting` which in-sync brokers are passed over, before the partition's change hides it."""
         located = find_partition(topics, key) if self._brokers else None

@@ -187,3 +187,16 @@ def test_a_successor_that_has_taken_over_delays_it_as_any_broker_does():
     cluster.stop(4)
 
     assert cluster.fenced == []
+
+
+def test_a_hung_successor_does_not_delay_it_after_the_replaced_broker_has_left():
+    cluster = cluster_with((2, 4), (2,))
+    assert cluster.drop()[0] == 2
+    cluster.run(2)
+    stop(cluster, 1)
+    cluster.stuck = {3}
+
+    cluster.stop(2)
+
+    assert cluster.state()[0] == 3
+    assert cluster.fenced == [1, 2]
