@@ -327,9 +327,11 @@ class Operations(abc.ABC, Generic[U]):
                 self._follow_former_isrs(delta.image, outcome.now_ms)
             if delta.image.recovery_state is not self.uncommitted.image.recovery_state:
                 self._follow_recovery(delta.image, outcome.now_ms)
-        self.sessions.note_later_elections(
-            result.records, self.uncommitted.image.topics, self.uncommitted.next_offset - 1, outcome.now_ms
-        )
+        if deltas:
+            before, after = deltas[0].image.topics, self.uncommitted.image.topics
+            self.sessions.note_later_elections(
+                result.records, before, after, self.uncommitted.next_offset - 1, outcome.now_ms
+            )
         self._follow_shrinks(result, deltas, outcome)
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)

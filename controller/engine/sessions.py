@@ -251,7 +251,12 @@ class BrokerSessions:
                     self._note_successors((leader,), offset)
 
     def note_later_elections(
-        self, records: Iterable[AnyDataRecord], topics: TopicsImage, offset: int, now_ms: int
+        self,
+        records: Iterable[AnyDataRecord],
+        before: TopicsImage,
+        topics: TopicsImage,
+        offset: int,
+        now_ms: int,
     ) -> None:
         """Records the other elections that pass over a replaced broker."""
         if not self.replaced_leaders.is_any_displaced(now_ms):
@@ -259,7 +264,7 @@ class BrokerSessions:
         judged = [replacement.partitions for replacement in self.unconfirmed_replacements]
         elected = {key: id for key, id in _elections_in(records) if not any(key in keys for keys in judged)}
         for key in elected:
-            self.replaced_leaders.note_election(topics, key)
+            self.replaced_leaders.note_election(before, topics, key)
         affected = {id for key, id in elected.items() if self.replaced_leaders.has_changed(key, now_ms)}
         self._note_successors(affected, offset)
         until_ms = now_ms + self._timeout_ms

@@ -220,13 +220,15 @@ class ReplacedLeaders:
                 if broker_id in partition.isr:
                     self._brokers[broker_id].once_passed_over.add(key)
 
-    def note_election(self, topics: TopicsImage, key: PartitionKey) -> None:
+    def note_election(self, before: TopicsImage, topics: TopicsImage, key: PartitionKey) -> None:
         """Records the replaced brokers that an election has just passed over. It may have restored an old leader."""
         _, partition = (find_partition(topics, key) if self._brokers else None) or (None, None)
         if partition is None or partition.leader == NO_LEADER:
             return
         for replica in partition.replicas[: partition.replicas.index(partition.leader)]:
             if replica in self._brokers and replica in (*partition.isr, *partition.eligible_leader_replicas):
+                if (old := find_partition(before, key)) and old[1].leader == partition.leader:
+                    return  # the record has only raised the leader epoch
                 self._brokers[replica].usual_leaders[key] = replica
                 self._brokers[replica].once_passed_over.add(key)
 

@@ -788,3 +788,21 @@ def test_a_partition_that_a_recovery_holds_elects_no_former_member(has_former_is
     restart(cluster, 2, is_clean=True)
 
     assert (leader(cluster), cluster.node.controller.counters.faults) == (expected, 0)
+
+
+def test_a_new_leader_epoch_for_the_same_leader_passes_over_nobody():
+    cluster = Cluster(auto_leader_rebalance_enable=False)
+    cluster.configure(DELAY, None)
+    cluster.create("u", (4, 1, 3, 2))
+    for broker_id in (1, 4):
+        crash(cluster, broker_id)
+    cluster.set_isr("u", (3, 1, 4, 2))
+    cluster.create("t2", (1, 2, 3))
+    assert cluster.drop("t2")[0] == 2
+    cluster.run(2)
+    cluster.send(reassignment("u", (4, 1, 3)))
+    stop(cluster, 1, 4)
+
+    crash(cluster, 3)
+
+    assert cluster.state(0, "u") == leads(3)
