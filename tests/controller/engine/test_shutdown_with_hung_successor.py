@@ -200,3 +200,25 @@ def test_a_hung_successor_does_not_delay_it_after_the_replaced_broker_has_left()
 
     assert cluster.state()[0] == 3
     assert cluster.fenced == [1, 2]
+
+
+def test_a_shutdown_that_has_not_waited_causes_no_wait():
+    cluster = cluster_with((4, 1), (4,))
+    stop(cluster, 1)
+
+    crash(cluster, 4)
+
+    assert leader(cluster) == 4
+
+
+def test_a_shutdown_that_has_waited_for_a_later_successor_counts_too():
+    cluster = cluster_with((1, 4), (1,))
+    assert cluster.drop()[0] == 2
+    cluster.run(4)
+    cluster.stuck = {3}
+    cluster.reassign("t", (3, 1))
+    interrupt_shutdown_of_1(cluster)
+
+    restart(cluster, 1, is_clean=False)
+
+    assert leader(cluster) == -1
