@@ -195,7 +195,8 @@ class BrokerSessions:
         if broker_id in self._unfenced:
             self._unfenced.move_to_end(broker_id)
         self.replaced_leaders.expire(now_ms)
-        self.delayed_steps.note_contact(broker_id, now_ms)
+        if self.are_partitions_done(broker_id):  # the later slices of a restart still need its last hold
+            self.delayed_steps.note_contact(broker_id, now_ms)
         self.unconfirmed_replacements = tuple(
             itertools.filterfalse(self._is_confirmed, self.unconfirmed_replacements)
         )

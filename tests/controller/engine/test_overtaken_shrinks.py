@@ -169,3 +169,18 @@ def test_an_overtaken_shrink_is_forgotten_after_an_hour():
     lose_last_member(cluster)
 
     assert leader(cluster) != -1
+
+
+def test_a_leader_that_restarts_before_it_is_fenced_waits_in_every_slice_of_its_partitions():
+    cluster = SlowFollower(*[(1, 2, 3)] * 3)
+    cluster.is_slow = True
+    cluster.drop()
+    end_hold(cluster)
+    cluster.node.use_slices_of(1)
+    cluster.responding.remove(1)
+    cluster.run(2, round_ms=1_000)
+    cluster.disconnect(1)
+
+    restart(cluster, 1, is_clean=False)
+
+    assert [cluster.state(index)[0] for index in range(3)] == [-1, -1, -1]
