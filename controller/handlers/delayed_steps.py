@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from quorate.controller.handlers.complete_replicas import Process
 from quorate.controller.handlers.replaced_leaders import MEMORY_MS, PartitionKey
+from quorate.metadata.records import NO_LEADER
 
 QUEUED_REQUEST_MS: Final = 500
 """The time that a leader may take to send its next AlterPartition request. A hold that exceeds it counts as long."""
@@ -46,7 +47,7 @@ class DelayedSteps:
 
     def note_overtaken(self, key: PartitionKey, leader: int, now_ms: int) -> None:
         first_leader, _ = self._overtaken.get(key, (leader, now_ms))
-        self._overtaken[key] = (first_leader, now_ms)
+        self._overtaken[key] = (leader if leader == first_leader else NO_LEADER, now_ms)
         self._overtaken.move_to_end(key)
 
     def note_contact(self, broker_id: int, now_ms: int) -> None:
@@ -79,5 +80,5 @@ class DelayedSteps:
         return broker_id in self._holds and self._holds[broker_id].is_long
 
     def overtaken_leader(self, key: PartitionKey) -> int | None:
-        """Returns the leader that Kafka might have left alone in this ISR, if any."""
+        """Returns the leader that Kafka might have left alone in this ISR, if any. NO_LEADER stands for several."""
         return self._overtaken[key][0] if key in self._overtaken else None

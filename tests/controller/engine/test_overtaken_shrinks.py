@@ -9,6 +9,7 @@ from quorate.controller.handlers.replaced_leaders import MEMORY_MS
 from tests.controller.engine.after_replacement import (
     crash,
     enable_elr,
+    kill,
     restart,
     stop,
 )
@@ -184,3 +185,32 @@ def test_a_leader_that_restarts_before_it_is_fenced_waits_in_every_slice_of_its_
     restart(cluster, 1, is_clean=False)
 
     assert [cluster.state(index)[0] for index in range(3)] == [-1, -1, -1]
+
+
+@pytest.mark.parametrize("last_member", [1, 2])
+def test_the_shrinks_of_two_leaders_are_overtaken_within_an_hour(last_member):
+    """Each of them might be the last member under Kafka."""
+    cluster = held(has_elr=False)
+    cluster.stop(3)
+    end_hold(cluster)
+    cluster.stopping.clear()
+    kill(cluster, 3)
+    restart(cluster, 3, is_clean=True)
+    cluster.set_isr("other", (1, 2, 3))
+    crash(cluster, 1)
+    cluster.set_isr("other", (2, 3, 1))
+    cluster.create("t2", (2, 3, 4))
+    cluster.is_slow = True
+    assert cluster.drop("t2") == (2, (2, 3, 4))
+    leaving = 3 - last_member
+    cluster.kill(leaving)
+    cluster.run(1, round_ms=500)
+    cluster.run(1, round_ms=500)
+    cluster.stop(3)
+    end_hold(cluster)
+    cluster.run(10, round_ms=1_000)
+    assert cluster.state(0, "other") == (last_member, (last_member,))
+
+    crash(cluster, last_member, life=2)
+
+    assert leader(cluster) == -1
