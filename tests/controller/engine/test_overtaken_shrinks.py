@@ -5,7 +5,9 @@ Broker 1 asks to drop its followers in `t`, and has yet to ask for the topic `ot
 
 import pytest
 
+from quorate.controller.handlers.delayed_steps import DelayedSteps
 from quorate.controller.handlers.replaced_leaders import MEMORY_MS
+from quorate.metadata.protocol import topics
 from tests.controller.engine.after_replacement import (
     crash,
     enable_elr,
@@ -13,7 +15,7 @@ from tests.controller.engine.after_replacement import (
     restart,
     stop,
 )
-from tests.controller.engine.guarded_cluster import DELAY, Cluster
+from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
 
 
 class SlowFollower(Cluster):
@@ -214,3 +216,81 @@ def test_the_shrinks_of_two_leaders_are_overtaken_within_an_hour(last_member):
     crash(cluster, last_member, life=2)
 
     assert leader(cluster) == -1
+
+
+def test_an_election_during_the_hold_overtakes_a_shrink_too():
+    cluster = held(has_elr=False)
+    cluster.send(reassignment("other", (2, 1, 3)))
+    cluster.send(topics.ElectLeadersRequest(election_type=0))
+    assert cluster.state(0, "other") == (2, (1, 2, 3))
+    end_hold(cluster)
+    stop(cluster, 1, 3)
+
+    crash(cluster, 2)
+
+    assert leader(cluster) == -1
+
+
+def test_a_new_order_of_the_replicas_overtakes_nothing():
+    cluster = held()
+    cluster.send(reassignment("other", (1, 3, 2)))
+    end_hold(cluster)
+    cluster.run(4)
+    cluster.drop("other")
+
+    for broker_id in (2, 3, 1):
+        crash(cluster, broker_id)
+
+    assert leader(cluster) == 1
+
+
+def test_a_leader_that_was_alone_before_a_short_hold_does_not_wait():
+    cluster = Cluster()
+    cluster.create("other", (1, 4))
+    cluster.set_isr("other", (1,))
+    cluster.drop()
+
+    crash(cluster, 1)
+
+    assert leader(cluster) == 1
+    assert cluster.node.controller.sessions.delayed_steps.overtaken_leader(key_of(cluster)) is None
+
+
+def key_of(cluster):
+    return cluster.node.controller.newest_image.topics.by_name("other").key, 0
+
+
+def test_a_controller_failover_forgets_the_delayed_steps():
+    cluster = held()
+    end_hold(cluster)
+    sessions = cluster.node.controller.sessions
+    assert sessions.delayed_steps
+
+    sessions.clear()
+
+    assert not sessions.delayed_steps
+
+
+def test_a_short_hold_directly_after_a_long_one_counts_as_long():
+    steps = DelayedSteps()
+    steps.note_end_of_hold(1, 0, 2_000)
+    steps.note_end_of_hold(1, 2_000, 2_010)
+
+    assert steps.is_after_long_hold(1)
+
+
+def test_the_hold_of_a_broker_that_never_returns_is_forgotten_after_an_hour():
+    steps = DelayedSteps()
+    steps.note_end_of_hold(1, 0, 0)
+    steps.note_contact(2, MEMORY_MS)
+
+    assert not steps
+
+
+def test_a_partition_that_is_overtaken_again_does_not_keep_older_ones_in_memory():
+    steps = DelayedSteps()
+    for index, now_ms in [(0, 0), (1, 0), (0, 1)]:
+        steps.note_overtaken((b"t", index), 1, now_ms)
+    steps.note_contact(1, MEMORY_MS)
+
+    assert [steps.overtaken_leader((b"t", index)) for index in (0, 1)] == [1, None]

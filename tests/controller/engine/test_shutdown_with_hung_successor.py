@@ -222,3 +222,16 @@ def test_a_shutdown_that_has_waited_for_a_later_successor_counts_too():
     restart(cluster, 1, is_clean=False)
 
     assert leader(cluster) == -1
+
+
+@pytest.mark.parametrize(("replicas", "waits"), [((4, 1, 3), False), ((4, 3), True)])
+def test_a_shutdown_waits_for_its_own_successor_unless_a_replaced_broker_is_passed_over(replicas, waits):
+    cluster = cluster_with(replicas, replicas)
+    assert cluster.drop()[0] == 2
+    cluster.run(2)
+    cluster.stuck = {3}
+
+    cluster.stop(4)
+
+    assert leader(cluster) == 3
+    assert cluster.fenced == ([] if waits else [4])
