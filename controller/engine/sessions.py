@@ -165,6 +165,7 @@ class BrokerSessions:
             session.extended_ms = 0
             self._unfenced[broker_id] = session
             self.complete_replicas.note_unfenced(broker_id)
+            self.delayed_steps.note_unfenced(broker_id)
         if broker.is_active:
             self._active.add(broker_id)
             session.handed_over = None

@@ -22,6 +22,8 @@ QUEUED_REQUEST_MS: Final = 500
 class _Hold(NamedTuple):
     end_ms: int
     is_long: bool
+    due_ms: int | None = None
+    """When the queued changes will have arrived. It is known from the leader's first contact after the hold."""
 
 
 class DelayedSteps:
@@ -45,6 +47,10 @@ class DelayedSteps:
         is_long = now_ms - began_ms >= QUEUED_REQUEST_MS or self.is_after_long_hold(broker_id)
         self._holds[broker_id] = _Hold(now_ms, is_long)
 
+    def note_unfenced(self, broker_id: int) -> None:
+        """Forgets the broker's last hold. Its fence has outdated whatever it had queued."""
+        self._holds.pop(broker_id, None)
+
     def note_overtaken(self, key: PartitionKey, leader: int, now_ms: int) -> None:
         first_leader, _ = self._overtaken.get(key, (leader, now_ms))
         self._overtaken[key] = (leader if leader == first_leader else NO_LEADER, now_ms)
@@ -56,11 +62,14 @@ class DelayedSteps:
             return
         since_ms = now_ms - MEMORY_MS
         self._shutdowns = {key: value for key, value in self._shutdowns.items() if value[1] > since_ms}
-        self._holds = {
-            id: hold
-            for id, hold in self._holds.items()
-            if hold.end_ms > (now_ms - QUEUED_REQUEST_MS if id == broker_id else since_ms)
-        }
+        self._holds = {id: hold for id, hold in self._holds.items() if hold.end_ms > since_ms}
+        if (hold := self._holds.get(broker_id)) is not None and now_ms > hold.end_ms:
+            if hold.due_ms is None:
+                # It may have been paused or cut off until now, and TCP's backoff can take as long again.
+                due_ms = now_ms + (now_ms - hold.end_ms) + QUEUED_REQUEST_MS
+                self._holds[broker_id] = hold._replace(due_ms=due_ms)
+            elif now_ms >= hold.due_ms:
+                del self._holds[broker_id]
         while self._overtaken and next(iter(self._overtaken.values()))[1] <= since_ms:
             self._overtaken.popitem(last=False)
 

@@ -37,7 +37,7 @@ class Effects:
 def track(context: Context, result: ControllerResult[Any], deltas: Sequence[MetadataDelta]) -> Effects:
     """Updates the remembered shrinks after an operation. The context's image has its records."""
     undone = result.replacement.returned if result.replacement and result.replacement.is_undo else ()
-    if not undone and not isinstance(result.response, AlterPartitionResponse):
+    if not isinstance(result.response, AlterPartitionResponse):
         _note_overtaken(context, deltas[0].image, result.records)
     complete, before = context.sessions.complete_replicas, deltas[0].image
     replaced_leaders = context.sessions.replaced_leaders

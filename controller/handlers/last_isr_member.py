@@ -164,8 +164,8 @@ def wait_warning(context: Context, rows: Iterable[int]) -> str | None:
         )
     return (
         f"At least {len(names)} partition(s), such as {names[0]}, stay offline after the replacement of an "
-        "unreachable leader, because their last ISR member has stopped uncleanly or lost a disk: broker "
-        f"{listed(sorted(last_members))}. {first_step} `quorate partitions elect-leaders --election-type unclean "
-        "--longest-log --all-topic-partitions --dry-run`. Any other unclean election, and a new active controller, may "
-        "choose a replica that lacks messages."
+        "unreachable leader, or an attempt at one, because their last ISR member has stopped uncleanly or lost a disk: "
+        f"broker {listed(sorted(last_members))}. {first_step} `quorate partitions elect-leaders --election-type "
+        "unclean --longest-log --all-topic-partitions --dry-run`. Any other unclean election, and a new active "
+        "controller, may choose a replica that lacks messages."
     )
