@@ -22,8 +22,10 @@ QUEUED_REQUEST_MS: Final = 500
 class _Hold(NamedTuple):
     end_ms: int
     is_long: bool
+    was_heard: bool = False
+    """A contact has followed. That alone does not show that responses reach the leader."""
     due_ms: int | None = None
-    """When the queued changes will have arrived. It is known from the leader's first contact after the hold."""
+    """When the queued changes will have arrived. It is known from the leader's second contact after the hold."""
 
 
 class DelayedSteps:
@@ -64,7 +66,9 @@ class DelayedSteps:
         self._shutdowns = {key: value for key, value in self._shutdowns.items() if value[1] > since_ms}
         self._holds = {id: hold for id, hold in self._holds.items() if hold.end_ms > since_ms}
         if (hold := self._holds.get(broker_id)) is not None and now_ms > hold.end_ms:
-            if hold.due_ms is None:
+            if not hold.was_heard:
+                self._holds[broker_id] = hold._replace(was_heard=True)
+            elif hold.due_ms is None:
                 # It may have been paused or cut off until now, and TCP's backoff can take as long again.
                 due_ms = now_ms + (now_ms - hold.end_ms) + QUEUED_REQUEST_MS
                 self._holds[broker_id] = hold._replace(due_ms=due_ms)

@@ -69,7 +69,7 @@ def test_a_follower_that_stops_during_the_hold_is_not_passed_over_for_an_incompl
     assert "stay offline" in cluster.log_lines
 
 
-@pytest.mark.parametrize(("rounds", "waits"), [(0, True), (4, True), (5, False)])
+@pytest.mark.parametrize(("rounds", "waits"), [(0, True), (6, True), (7, False)])
 def test_that_holds_until_the_leader_has_had_the_time_for_its_next_request(rounds, waits):
     cluster = held()
     end_hold(cluster)
@@ -99,7 +99,7 @@ def test_a_follower_does_not_lead_after_a_power_loss_if_the_leader_crashed_durin
     assert leader(cluster) == -1
 
 
-@pytest.mark.parametrize(("rounds", "expected"), [(0, -1), (4, -1), (5, 1)])
+@pytest.mark.parametrize(("rounds", "expected"), [(0, -1), (6, -1), (7, 1)])
 def test_a_leader_that_fails_just_after_a_long_hold_waits(rounds, expected):
     """Under Kafka a follower might have rejoined in those two seconds."""
     cluster = held(has_elr=False)
@@ -134,7 +134,7 @@ def test_nothing_waits_if_the_leader_is_the_last_member_and_no_replica_can_be_el
     cluster.stop(2)
     end_hold(cluster)
     cluster.drop("other")
-    cluster.run(5)
+    cluster.run(7)
 
     crash(cluster, 1)
 
@@ -296,7 +296,7 @@ def test_a_partition_that_is_overtaken_again_does_not_keep_older_ones_in_memory(
     assert [steps.overtaken_leader((b"t", index)) for index in (0, 1)] == [1, None]
 
 
-@pytest.mark.parametrize(("seconds_back", "expected"), [(0, -1), (5, -1), (7, 3)])
+@pytest.mark.parametrize(("seconds_back", "expected"), [(0, -1), (5, -1), (9, 3)])
 def test_a_leader_that_was_cut_off_gets_as_long_again_to_send_its_queued_shrinks(seconds_back, expected):
     cluster = held(has_elr=False)
     cluster.responding.remove(1)
@@ -322,3 +322,23 @@ def test_a_hold_is_forgotten_when_its_leader_returns_from_a_fence():
     crash(cluster, 1, life=2)
 
     assert leader(cluster, "later") == 1
+
+
+@pytest.mark.parametrize("has_elr", [False, True])
+@pytest.mark.parametrize("heartbeats", [0, 1])
+def test_one_heartbeat_does_not_show_that_the_leader_has_received_the_response(heartbeats, has_elr):
+    """In a one-way cut, the leader's next heartbeat still arrives."""
+    cluster = held(has_elr=has_elr)
+    cluster.responding.remove(1)
+    end_hold(cluster)
+    cluster.run(1)
+    for _ in range(heartbeats):
+        cluster.heartbeat(1)
+    cluster.run(5, round_ms=1_000)
+    cluster.responding.add(1)
+    stop(cluster, 1)
+    crash(cluster, 2)
+
+    crash(cluster, 3)
+
+    assert leader(cluster) == -1
