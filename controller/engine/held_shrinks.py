@@ -36,12 +36,13 @@ class HeldShrinks:
     def hold(
         self, pending: PendingRequest, followers: frozenset[int], barrier_offset: int, outcome: Outcome
     ) -> None:
-        """Holds a request. A retry takes the place of the previous request, and keeps its deadline."""
+        """Holds a request. A retry takes the place of the previous request, and keeps its start and deadline."""
         until_ms = outcome.now_ms + HOLD_MS
         previous = self._holds.pop(pending.request.broker_id, None)
         if previous is not None:
             outcome.responses.append(previous.pending.reject_for(Situation.EXPIRED))
             until_ms = previous.until_ms
+            pending = attrs.evolve(pending, received_ms=previous.pending.received_ms)
         if sum(held.memory_bytes for held in self) >= MAX_QUEUED_BYTES:
             until_ms = outcome.now_ms
         self._holds[pending.request.broker_id] = _Hold(pending, followers, barrier_offset, until_ms)

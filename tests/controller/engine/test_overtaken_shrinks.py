@@ -342,3 +342,22 @@ def test_one_heartbeat_does_not_show_that_the_leader_has_received_the_response(h
     crash(cluster, 3)
 
     assert leader(cluster) == -1
+
+
+@pytest.mark.parametrize("is_retried", [False, True])
+def test_a_retry_does_not_make_a_long_hold_short(is_retried):
+    cluster = SlowFollower()
+    cluster.create("other", (1, 4))
+    cluster.set_isr("other", (1,))
+    cluster.is_slow = True
+    cluster.drop()
+    cluster.run(7)
+    if is_retried:
+        cluster.send()
+    cluster.responding.remove(1)
+    cluster.run(10, round_ms=1_000)
+    cluster.is_slow = False
+
+    restart(cluster, 1, is_clean=False)
+
+    assert leader(cluster) == -1
