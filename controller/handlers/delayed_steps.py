@@ -93,5 +93,5 @@ class DelayedSteps:
         return broker_id in self._holds and self._holds[broker_id].is_long
 
     def overtaken_leader(self, key: PartitionKey) -> int | None:
-        """Returns the leader that Kafka might have left alone in this ISR, if any. NO_LEADER stands for several."""
+        """Returns the leader that Kafka might have left alone in this ISR, if any. NO_LEADER: it is unknown which."""
         return self._overtaken[key][0] if key in self._overtaken else None

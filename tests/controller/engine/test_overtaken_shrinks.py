@@ -361,3 +361,17 @@ def test_a_retry_does_not_make_a_long_hold_short(is_retried):
     restart(cluster, 1, is_clean=False)
 
     assert leader(cluster) == -1
+
+
+def test_a_reassignment_that_ends_during_the_hold_may_remove_the_only_healthy_follower():
+    """Under Kafka the hung broker 2 has left the ISR first, so the reassignment waits and broker 4 stays."""
+    cluster = held((1, 2, 4), has_elr=False)
+    cluster.send(reassignment("other", (1, 2)))
+    assert cluster.state(0, "other") == (1, (1, 2))
+    end_hold(cluster)
+    cluster.drop("other")
+    cluster.run(12)
+
+    crash(cluster, 1)
+
+    assert leader(cluster) == -1
