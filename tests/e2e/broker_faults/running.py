@@ -96,16 +96,15 @@ class _Run:
         """Follows the controller's advice if partitions stay offline although all brokers are back."""
         servers = self._servers
         deadline = trio.current_time() + _SERVE_WITHIN_S
-        while not await servers.are_all_listed():
-            if trio.current_time() > deadline or not all(node.running for node in servers.brokers):
+        offline_s = 0
+        # A restarted broker is listed, and leads, until the session of its previous process has expired.
+        while offline_s < _OPERATOR_WAITS_S or self._logged_rules()[WAIT] == earlier_waits:
+            is_stuck = trio.current_time() > deadline or not all(node.running for node in servers.brokers)
+            if is_stuck or not await servers.irregularities():
                 return False
+            is_offline = await servers.are_all_listed() and await servers.has_offline_partitions()
+            offline_s = offline_s + 1 if is_offline else 0
             await trio.sleep(1)
-        for _ in range(_OPERATOR_WAITS_S):
-            if not await servers.has_offline_partitions():
-                return False
-            await trio.sleep(1)
-        if self._logged_rules()[WAIT] == earlier_waits:
-            return False
         self._trial.say(await servers.elect_longest_logs())
         return True
 
