@@ -14,6 +14,7 @@ from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.requests import reassign
 from quorate.controller.handlers import isr_shrinks
 from quorate.controller.handlers.complete_replicas import Exit, Member, Process, Shrink
+from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
@@ -94,7 +95,7 @@ def let_wait(cluster, monkeypatch, name, replicas, *, has_elr, **state):
     def replay_and_track(state, records):
         records, before = [*records], state.image
         replay(records)
-        isr_shrinks.track(state.context(), records, [MetadataDelta(before)])
+        isr_shrinks.track(state.context(), ControllerResult(records, None), [MetadataDelta(before)])
 
     monkeypatch.setattr(ClusterState, "replay", replay_and_track)
 
