@@ -89,6 +89,9 @@ class DelayedSteps:
         """Returns the brokers that may not have sent the shrinks that they had queued behind a held request."""
         return set(self._holds)
 
+    def is_after_hold(self, broker_id: int) -> bool:
+        return broker_id in self._holds
+
     def is_after_long_hold(self, broker_id: int) -> bool:
         return broker_id in self._holds and self._holds[broker_id].is_long
 

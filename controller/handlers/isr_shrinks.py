@@ -82,9 +82,7 @@ def _note_overtaken(context: Context, before: MetadataImage, records: Sequence[A
         if partition is None or partition.leader not in leaders or len(partition.isr) == 1:
             continue
         if change[NEW_ISR] is not None or change[NEW_LEADER] is not None:
-            # After the shrink, a reassignment might not have ended, and so might have kept another member.
-            is_moved = change[NEW_REPLICAS] is not None and change[NEW_ISR] is not None
-            steps.note_overtaken(key, NO_LEADER if is_moved else partition.leader, context.now_ms)
+            steps.note_overtaken(key, partition.leader, context.now_ms)
 
 
 def _follow_settings(context: Context, deltas: Sequence[MetadataDelta]) -> bool:

@@ -29,6 +29,7 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import LeaderEligibility
 from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, change_partition, without
+from quorate.controller.handlers.replaced_leaders import find_partition
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.partition import PartitionRegistration, merge
@@ -40,7 +41,7 @@ from quorate.metadata.protocol.topics import (
     ReassignablePartitionResponse,
     ReassignableTopicResponse,
 )
-from quorate.metadata.records import RECOVERING, AnyDataRecord, PartitionChangeRecord
+from quorate.metadata.records import RECOVERING, UNCHANGED, AnyDataRecord, PartitionChangeRecord
 
 _ANY_REPLICA_COUNT: Final = None
 """Accepts any number of replicas, because the assignments in one request may differ in size."""
@@ -69,6 +70,7 @@ def alter_partition_reassignments(
                 changes = _alter(
                     context, topic.name, requested, may_resize=request.allow_replication_factor_change
                 )
+                _require_current_isr(context, changes)
                 context.check_record_limit(records, len(changes), "this reassignment")
                 records += changes
             except TooLarge:
@@ -92,6 +94,28 @@ def alter_partition_reassignments(
             responses=tuple(responses),
         ),
     )
+
+
+def _require_current_isr(context: Context, changes: list[PartitionChangeRecord]) -> None:
+    """Rejects the removal of an in-sync replica while the leader may have queued a shrink behind a held request.
+
+    Kafka would have written that shrink first, and might then keep the replica. A removed one deletes its log.
+    """
+    sessions = context.sessions
+    for change in changes:
+        key = (change.topic_id.bytes, change.partition_id)
+        _, partition = find_partition(context.image.topics, key) or (None, None)
+        if partition is None or change.replicas is UNCHANGED or set(partition.isr).issubset(change.replicas):
+            continue
+        if partition.leader in sessions.held_shrinks or sessions.delayed_steps.is_after_hold(
+            partition.leader
+        ):
+            reject(
+                ErrorCode.request_timed_out,
+                f"The partition's leader, broker {partition.leader}, has just lost contact with some followers, so "
+                "this ISR may be out of date. Removing an in-sync replica now could delete the only complete log. "
+                "Nothing was done; send the request again in ten seconds.",
+            )
 
 
 def brokers_removed_at_once(context: Context, request: AlterPartitionReassignmentsRequest) -> set[int]:

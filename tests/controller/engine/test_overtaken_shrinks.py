@@ -7,6 +7,7 @@ import pytest
 
 from quorate.controller.handlers.delayed_steps import DelayedSteps
 from quorate.controller.handlers.replaced_leaders import MEMORY_MS
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import topics
 from tests.controller.engine.after_replacement import (
     crash,
@@ -363,15 +364,64 @@ def test_a_retry_does_not_make_a_long_hold_short(is_retried):
     assert leader(cluster) == -1
 
 
-def test_a_reassignment_that_ends_during_the_hold_may_remove_the_only_healthy_follower():
-    """Under Kafka the hung broker 2 has left the ISR first, so the reassignment waits and broker 4 stays."""
-    cluster = held((1, 2, 4), has_elr=False)
-    cluster.send(reassignment("other", (1, 2)))
-    assert cluster.state(0, "other") == (1, (1, 2))
+def reassign(cluster, replicas):
+    token = cluster.send(reassignment("other", replicas))
+    (topic,) = cluster.node.responses[token].responses
+    return topic.partitions[0]
+
+
+def replicas_of(cluster):
+    return cluster.node.controller.newest_image.topics.by_name("other").partition(0).replicas
+
+
+@pytest.mark.parametrize("rounds", [None, 0, 6])
+@pytest.mark.parametrize("target", [(2, 4), (1, 2)], ids=["leader", "follower"])
+def test_a_reassignment_removes_no_in_sync_replica_while_a_shrink_may_be_queued(target, rounds):
+    """Under Kafka the hung broker 2 has left the ISR first, so the reassignment waits, and no log is deleted."""
+    cluster = held((1, 2, 4))
+    if rounds is not None:
+        end_hold(cluster)
+        cluster.run(rounds)
+
+    result = reassign(cluster, target)
+
+    assert result.error_code is ErrorCode.request_timed_out
+    assert "broker 1, has just lost contact" in result.error_message
+    assert (replicas_of(cluster), cluster.state(0, "other")) == ((1, 2, 4), (1, (1, 2, 4)))
+
+
+@pytest.mark.parametrize(("is_shrunk", "expected"), [(False, {2, 4}), (True, {1, 2, 4})])
+def test_the_repeated_reassignment_acts_as_under_kafka(is_shrunk, expected):
+    cluster = held((1, 2, 4))
     end_hold(cluster)
-    cluster.drop("other")
-    cluster.run(12)
+    if is_shrunk:
+        cluster.drop("other", keeping=(4,))
+    else:
+        cluster.run(7)
 
-    crash(cluster, 1)
+    assert reassign(cluster, (2, 4)).error_code is ErrorCode.none
+    assert set(replicas_of(cluster)) == expected
 
-    assert leader(cluster) == -1
+
+def test_a_cancellation_removes_no_in_sync_replica_during_the_hold():
+    cluster = SlowFollower()
+    cluster.create("other", (1, 2))
+    cluster.send(reassignment("other", (3, 4)))
+    cluster.set_isr("other", (1, 2, 4))
+    cluster.is_slow = True
+    cluster.drop()
+
+    assert reassign(cluster, None).error_code is ErrorCode.request_timed_out
+    assert 4 in replicas_of(cluster)
+
+
+@pytest.mark.parametrize(
+    ("replicas", "target"),
+    [((1, 2, 3), (1, 3, 2)), ((1, 2, 3), (2, 3, 4)), ((4, 2, 1), (4, 2))],
+    ids=["order", "copy", "other leader"],
+)
+def test_other_reassignments_are_accepted_during_the_hold(replicas, target):
+    cluster = held(replicas)
+
+    assert reassign(cluster, target).error_code is ErrorCode.none
+    assert replicas_of(cluster)[: len(target)] == target

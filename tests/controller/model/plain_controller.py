@@ -51,10 +51,13 @@ class PlainController:
             case topics.DeleteTopicsRequest():
                 self.cluster.remove_topic(request.topics[0].name)
             case topics.AlterPartitionReassignmentsRequest(topics=(topic,)):
-                for wanted in topic.partitions:
-                    self._reassign(
-                        self.cluster.partitions[topic.name, wanted.partition_index], wanted.replicas
-                    )
+                for wanted, result in zip(topic.partitions, response.responses[0].partitions, strict=True):
+                    one = self.cluster.partitions[topic.name, wanted.partition_index]
+                    if result.error_code is ErrorCode.request_timed_out:  # as just after a held shrink
+                        staying = wanted.replicas or without(one.replicas, *one.adding)
+                        assert without(one.isr, *staying), f"this removes no in-sync replica: {wanted}"
+                    else:
+                        self._reassign(one, wanted.replicas)
             case topics.ElectLeadersRequest(election_type=0):
                 self.elect_preferred()
             case topics.ElectLeadersRequest():
