@@ -3,8 +3,8 @@
 Another fault can come first then, and cost more than under Kafka. So `isr_shrinks` follows these partitions too:
 
 - Those of a broker whose shutdown has waited. It may be killed or lose power, where Kafka's would have stopped cleanly.
-- Those that lose an ISR member while a request of their leader is held. The leader may have queued their shrinks behind
-  that request. Kafka would have written these first, and the order decides who stays in the ISR or becomes eligible.
+- Those that change while a request of their leader is held. The leader may have queued their shrinks behind that
+  request. Kafka would have written these first, and the order decides who stays in the ISR or becomes eligible.
 - Those that go offline with their leader just after a long hold. Under Kafka, a follower might have rejoined by then.
 """
 

@@ -66,22 +66,20 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
         effects.warning = (
             f"{len(yielded)} partition(s), such as {context.image.topics.by_key[topic_id].name}-{index}, did not "
             "elect their last ISR member, because it has stopped uncleanly or lost a disk after the replacement of an "
-            f"unreachable leader. These brokers have shut down cleanly, and lead instead: "
+            "unreachable leader, or an attempt at one. These brokers have shut down cleanly, and lead instead: "
             f"{listed(sorted(leaders))}. Messages that the last member acknowledged with acks=1 may be lost."
         )
     return effects
 
 
 def _note_overtaken(context: Context, before: MetadataImage, records: Sequence[AnyDataRecord]) -> None:
-    """Records the partitions whose ISR or leader the controller changes while that leader may want to shrink it."""
+    """Records the partitions whose leader may have queued a shrink. Any change raises the epoch, and outdates it."""
     steps = context.sessions.delayed_steps
     leaders = steps.leaders_after_hold().union(context.sessions.held_shrinks)
     for change in changes_in(records) if leaders else ():
         key = (change[TOPIC_ID], change[INDEX])
         _, partition = find_partition(before.topics, key) or (None, None)
-        if partition is None or partition.leader not in leaders or len(partition.isr) == 1:
-            continue
-        if change[NEW_ISR] is not None or change[NEW_LEADER] is not None:
+        if partition is not None and partition.leader in leaders and len(partition.isr) > 1:
             steps.note_overtaken(key, partition.leader, context.now_ms)
 
 

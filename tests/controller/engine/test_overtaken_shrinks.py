@@ -232,17 +232,25 @@ def test_an_election_during_the_hold_overtakes_a_shrink_too():
     assert leader(cluster) == -1
 
 
-def test_a_new_order_of_the_replicas_overtakes_nothing():
-    cluster = held()
-    cluster.send(reassignment("other", (1, 3, 2)))
+@pytest.mark.parametrize("has_elr", [False, True])
+@pytest.mark.parametrize("replicas", [(1, 3, 2), (1, 2, 4)], ids=["order", "copy"])
+def test_a_change_that_only_raises_the_partition_epoch_outdates_a_queued_shrink(replicas, has_elr):
+    """The leader would ask again at its next check. Under Kafka it would be the last member already."""
+    cluster = held(has_elr=has_elr)
+    queued = cluster.shrink("other")
+    cluster.send(reassignment("other", replicas))
     end_hold(cluster)
-    cluster.run(4)
-    cluster.drop("other")
+    assert cluster.errors(cluster.send(queued)) == ["invalid_update_version"]
+    cluster.run(5, round_ms=2_000)
+    stop(cluster, 1)
+    for broker_id in (2, 3):
+        kill(cluster, broker_id)
 
     for broker_id in (2, 3, 1):
-        crash(cluster, broker_id)
+        restart(cluster, broker_id, is_clean=broker_id == 1)
 
-    assert leader(cluster) == 1
+    assert leader(cluster) == -1
+    assert "or an attempt at one" in cluster.log_lines
 
 
 def test_a_leader_that_was_alone_before_a_short_hold_does_not_wait():
