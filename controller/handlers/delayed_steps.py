@@ -17,6 +17,8 @@ from quorate.metadata.records import NO_LEADER
 
 QUEUED_REQUEST_MS: Final = 500
 """The time that a leader may take to send its next AlterPartition request. A hold that exceeds it counts as long."""
+REPEATED_SHRINK_MS: Final = 60_000
+"""The time that a leader may take to repeat an outdated shrink. It checks its ISRs every 15 s by default."""
 
 
 class _Hold(NamedTuple):
@@ -89,8 +91,10 @@ class DelayedSteps:
         """Returns the brokers that may not have sent the shrinks that they had queued behind a held request."""
         return set(self._holds)
 
-    def is_after_hold(self, broker_id: int) -> bool:
-        return broker_id in self._holds
+    def may_lack_shrink(self, key: PartitionKey, leader: int, now_ms: int) -> bool:
+        """Tells whether a shrink of this partition may still be queued, or was outdated and is not yet repeated."""
+        overtaken = self._overtaken.get(key)
+        return leader in self._holds or (overtaken is not None and now_ms < overtaken[1] + REPEATED_SHRINK_MS)
 
     def is_after_long_hold(self, broker_id: int) -> bool:
         return broker_id in self._holds and self._holds[broker_id].is_long

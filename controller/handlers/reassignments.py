@@ -107,14 +107,13 @@ def _require_current_isr(context: Context, changes: list[PartitionChangeRecord])
         _, partition = find_partition(context.image.topics, key) or (None, None)
         if partition is None or change.replicas is UNCHANGED or set(partition.isr).issubset(change.replicas):
             continue
-        if partition.leader in sessions.held_shrinks or sessions.delayed_steps.is_after_hold(
-            partition.leader
-        ):
+        is_held = partition.leader in sessions.held_shrinks
+        if is_held or sessions.delayed_steps.may_lack_shrink(key, partition.leader, context.now_ms):
             reject(
                 ErrorCode.request_timed_out,
-                f"The partition's leader, broker {partition.leader}, has just lost contact with some followers, so "
-                "this ISR may be out of date. Removing an in-sync replica now could delete the only complete log. "
-                "Nothing was done; send the request again in ten seconds.",
+                "A leader of this partition has just lost contact with some followers, so the ISR may be out of date. "
+                "Removing an in-sync replica now could delete the only complete log. Nothing was done; send the "
+                "request again in a minute.",
             )
 
 

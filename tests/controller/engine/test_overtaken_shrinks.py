@@ -394,7 +394,7 @@ def test_a_reassignment_removes_no_in_sync_replica_while_a_shrink_may_be_queued(
     result = reassign(cluster, target)
 
     assert result.error_code is ErrorCode.request_timed_out
-    assert "broker 1, has just lost contact" in result.error_message
+    assert "the ISR may be out of date" in result.error_message
     assert (replicas_of(cluster), cluster.state(0, "other")) == ((1, 2, 4), (1, (1, 2, 4)))
 
 
@@ -409,6 +409,26 @@ def test_the_repeated_reassignment_acts_as_under_kafka(is_shrunk, expected):
 
     assert reassign(cluster, (2, 4)).error_code is ErrorCode.none
     assert set(replicas_of(cluster)) == expected
+
+
+@pytest.mark.parametrize("is_elected", [False, True])
+@pytest.mark.parametrize(
+    ("seconds", "expected"),
+    [(57, ErrorCode.request_timed_out), (58, ErrorCode.none)],
+    ids=["within", "after"],
+)
+def test_that_lasts_a_minute_if_a_change_has_outdated_the_shrink(seconds, expected, is_elected):
+    """The leader asks again only at its next check, and an election may have chosen a hung follower."""
+    cluster = held((1, 2, 4))
+    cluster.send(reassignment("other", (2, 1, 4)))
+    if is_elected:
+        cluster.send(topics.ElectLeadersRequest(election_type=0))
+    end_hold(cluster)
+    cluster.run(seconds, round_ms=1_000)
+    assert leader(cluster) == (2 if is_elected else 1)
+
+    assert reassign(cluster, (2, 4)).error_code is expected
+    assert (1 in replicas_of(cluster)) == (expected is not ErrorCode.none)
 
 
 def test_a_cancellation_removes_no_in_sync_replica_during_the_hold():
