@@ -30,6 +30,14 @@ class _Hold(NamedTuple):
     """When the queued changes will have arrived. It is known from the leader's second contact after the hold."""
 
 
+class _Overtaken(NamedTuple):
+    leader: int
+    """The leader whose shrink may have been overtaken, or NO_LEADER if there were several."""
+    time_ms: int
+    offset: int
+    """The offset of that change, or of an election that came before the shrink could be repeated."""
+
+
 class DelayedSteps:
     """The delayed steps of the last hour."""
 
@@ -38,8 +46,7 @@ class DelayedSteps:
         """The process, and when its shutdown last waited, by broker id and epoch."""
         self._holds: dict[int, _Hold] = {}
         """Each leader's last hold, from its end until that leader has had the time to send its queued changes."""
-        self._overtaken: OrderedDict[PartitionKey, tuple[int, int]] = OrderedDict()
-        """The leader whose shrink may have been overtaken, and the time."""
+        self._overtaken: OrderedDict[PartitionKey, _Overtaken] = OrderedDict()
 
     def __bool__(self) -> bool:
         return bool(self._shutdowns or self._holds or self._overtaken)
@@ -55,10 +62,15 @@ class DelayedSteps:
         """Forgets the broker's last hold. Its fence has outdated whatever it had queued."""
         self._holds.pop(broker_id, None)
 
-    def note_overtaken(self, key: PartitionKey, leader: int, now_ms: int) -> None:
-        first_leader, _ = self._overtaken.get(key, (leader, now_ms))
-        self._overtaken[key] = (leader if leader == first_leader else NO_LEADER, now_ms)
+    def note_overtaken(self, key: PartitionKey, leader: int, now_ms: int, offset: int) -> None:
+        is_same = self.overtaken_leader(key) in (None, leader)
+        self._overtaken[key] = _Overtaken(leader if is_same else NO_LEADER, now_ms, offset)
         self._overtaken.move_to_end(key)
+
+    def note_election(self, key: PartitionKey, now_ms: int, offset: int) -> None:
+        overtaken = self._overtaken.get(key)
+        if overtaken is not None and now_ms < overtaken.time_ms + REPEATED_SHRINK_MS:
+            self._overtaken[key] = overtaken._replace(offset=offset)
 
     def note_contact(self, broker_id: int, now_ms: int) -> None:
         """Takes a heartbeat or a registration, and forgets what is older than an hour."""
@@ -76,7 +88,7 @@ class DelayedSteps:
                 self._holds[broker_id] = hold._replace(due_ms=due_ms)
             elif now_ms >= hold.due_ms:
                 del self._holds[broker_id]
-        while self._overtaken and next(iter(self._overtaken.values()))[1] <= since_ms:
+        while self._overtaken and next(iter(self._overtaken.values())).time_ms <= since_ms:
             self._overtaken.popitem(last=False)
 
     def brokers_with_late_shutdown(self) -> set[int]:
@@ -91,14 +103,21 @@ class DelayedSteps:
         """Returns the brokers that may not have sent the shrinks that they had queued behind a held request."""
         return set(self._holds)
 
-    def may_lack_shrink(self, key: PartitionKey, leader: int, now_ms: int) -> bool:
-        """Tells whether a shrink of this partition may still be queued, or was outdated and is not yet repeated."""
-        overtaken = self._overtaken.get(key)
-        return leader in self._holds or (overtaken is not None and now_ms < overtaken[1] + REPEATED_SHRINK_MS)
+    def may_lack_shrink(self, key: PartitionKey, leader: int, now_ms: int, loaded_offset: int) -> bool:
+        """Tells whether a shrink of this partition may still be queued, or was outdated and may not be repeated yet.
+
+        After an election nobody repeats it, if the new leader hangs. So time alone does not end this: `loaded_offset`,
+        the highest among the replicas that would stay in sync, must show that one of them works.
+        """
+        if leader in self._holds:
+            return True
+        if (overtaken := self._overtaken.get(key)) is None:
+            return False
+        return now_ms < overtaken.time_ms + REPEATED_SHRINK_MS or loaded_offset < overtaken.offset
 
     def is_after_long_hold(self, broker_id: int) -> bool:
         return broker_id in self._holds and self._holds[broker_id].is_long
 
     def overtaken_leader(self, key: PartitionKey) -> int | None:
         """Returns the leader that Kafka might have left alone in this ISR, if any. NO_LEADER: it is unknown which."""
-        return self._overtaken[key][0] if key in self._overtaken else None
+        return self._overtaken[key].leader if key in self._overtaken else None

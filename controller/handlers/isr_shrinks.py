@@ -51,6 +51,8 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
     for change in changes_in(result.records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
         replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
+        if change[NEW_LEADER] is not None:
+            steps.note_election(key, context.now_ms, context.image.offset)
         if (shrink := complete.get(key)) is None:
             is_alone = len(isr) <= 1 if isr is not None else steps and change[NEW_LEADER] == NO_LEADER
             if is_alone:
@@ -80,7 +82,7 @@ def _note_overtaken(context: Context, before: MetadataImage, records: Sequence[A
         key = (change[TOPIC_ID], change[INDEX])
         _, partition = find_partition(before.topics, key) or (None, None)
         if partition is not None and partition.leader in leaders and len(partition.isr) > 1:
-            steps.note_overtaken(key, partition.leader, context.now_ms)
+            steps.note_overtaken(key, partition.leader, context.now_ms, context.image.offset)
 
 
 def _follow_settings(context: Context, deltas: Sequence[MetadataDelta]) -> bool:

@@ -107,13 +107,17 @@ def _require_current_isr(context: Context, changes: list[PartitionChangeRecord])
         _, partition = find_partition(context.image.topics, key) or (None, None)
         if partition is None or change.replicas is UNCHANGED or set(partition.isr).issubset(change.replicas):
             continue
-        is_held = partition.leader in sessions.held_shrinks
-        if is_held or sessions.delayed_steps.may_lack_shrink(key, partition.leader, context.now_ms):
+        staying = set(partition.isr).intersection(change.replicas)
+        loaded_offset = max(map(sessions.loaded_offset, staying), default=context.image.offset)
+        if partition.leader in sessions.held_shrinks or sessions.delayed_steps.may_lack_shrink(
+            key, partition.leader, context.now_ms, loaded_offset
+        ):
             reject(
                 ErrorCode.request_timed_out,
-                "A leader of this partition has just lost contact with some followers, so the ISR may be out of date. "
-                "Removing an in-sync replica now could delete the only complete log. Nothing was done; send the "
-                "request again in a minute.",
+                "A leader of this partition has lost contact with some followers, so the ISR may be out of date. "
+                "Removing an in-sync replica now could delete the only complete log. The partition was not "
+                "reassigned. Send the request again in a minute; if this repeats, check whether the brokers that "
+                "would stay hang.",
             )
 
 

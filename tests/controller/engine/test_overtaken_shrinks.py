@@ -299,7 +299,7 @@ def test_the_hold_of_a_broker_that_never_returns_is_forgotten_after_an_hour():
 def test_a_partition_that_is_overtaken_again_does_not_keep_older_ones_in_memory():
     steps = DelayedSteps()
     for index, now_ms in [(0, 0), (1, 0), (0, 1)]:
-        steps.note_overtaken((b"t", index), 1, now_ms)
+        steps.note_overtaken((b"t", index), 1, now_ms, offset=0)
     steps.note_contact(1, MEMORY_MS)
 
     assert [steps.overtaken_leader((b"t", index)) for index in (0, 1)] == [1, None]
@@ -429,6 +429,58 @@ def test_that_lasts_a_minute_if_a_change_has_outdated_the_shrink(seconds, expect
 
     assert reassign(cluster, (2, 4)).error_code is expected
     assert (1 in replicas_of(cluster)) == (expected is not ErrorCode.none)
+
+
+def elect_after_reordering(delay_s, hung):
+    """Broker 2 comes to lead before broker 1 has repeated its shrink. Only the election blocks the hung brokers."""
+    cluster = held((1, 2, 4))
+    cluster.send(reassignment("other", (2, 1, 4)))
+    if delay_s:
+        end_hold(cluster)
+        cluster.run(delay_s, round_ms=1_000)
+    cluster.stuck = hung
+    cluster.send(topics.ElectLeadersRequest(election_type=0))
+    if not delay_s:
+        end_hold(cluster)
+    cluster.run(90, round_ms=1_000)
+    assert cluster.state(0, "other") == (2, (1, 2, 4))
+    return cluster
+
+
+@pytest.mark.parametrize("delay_s", [0, 20])
+@pytest.mark.parametrize(
+    ("hung", "target", "is_accepted"),
+    [({2, 4}, (2, 4), False), ({2, 4}, (1, 4), True), ({2}, (2, 4), True), ({2}, (2,), False)],
+)
+def test_after_that_minute_a_replica_that_works_must_stay(hung, target, is_accepted, delay_s):
+    """Under Kafka the hung brokers have left the ISR before the election."""
+    cluster = elect_after_reordering(delay_s, hung)
+
+    assert (reassign(cluster, target).error_code is ErrorCode.none) == is_accepted
+    assert replicas_of(cluster) == (target if is_accepted else (2, 1, 4))
+
+
+def test_an_election_after_the_time_to_repeat_the_shrink_is_as_under_kafka():
+    cluster = elect_after_reordering(60, {2, 4})
+
+    assert reassign(cluster, (2, 4)).error_code is ErrorCode.none
+
+
+def test_the_change_of_one_partition_delays_no_other():
+    cluster = held((1, 2, 4))
+    cluster.send(reassignment("t", (1, 3, 2)))
+    end_hold(cluster)
+    cluster.run(7)
+
+    assert reassign(cluster, (2, 4)).error_code is ErrorCode.none
+
+
+def test_a_replica_that_is_out_of_sync_can_be_removed_at_once():
+    cluster = held((1, 2, 4))
+    cluster.set_isr("other", (1, 2))
+    end_hold(cluster)
+
+    assert reassign(cluster, (1, 2)).error_code is ErrorCode.none
 
 
 def test_a_cancellation_removes_no_in_sync_replica_during_the_hold():
