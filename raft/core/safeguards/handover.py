@@ -254,7 +254,7 @@ def _own_obstacle(core: CoreState) -> str | None:
 
 def _rank_obstacle(rank: Rank) -> str | None:
     if rank.declines:
-        return "declines the leadership, for example because of configuration drift"
+        return "declines the leadership, for example because of a recent start or configuration drift"
     if rank.replaying:
         return "still replays its log, and would hand the leadership on"
     return "is short of disk space, and would hand the leadership on" if rank.short_of_space else None

@@ -136,7 +136,10 @@ def test_no_automatic_handover_overtakes_a_move():
 @pytest.mark.parametrize(
     ("arguments", "why"),
     [
-        ({"unfit": True}, "declines the leadership, for example because of configuration drift"),
+        (
+            {"unfit": True},
+            "declines the leadership, for example because of a recent start or configuration drift",
+        ),
         ({"replaying": True}, "still replays its log, and would hand the leadership on"),
         ({"short_of_space": True}, "is short of disk space, and would hand the leadership on"),
         ({"fetching": (2,)}, "lags behind the leader"),
