@@ -38,6 +38,15 @@ def first_update(bootstrap, position):
         return feed.poll(WITHIN_S)
 
 
+def read_a_change(model, feed, ask):
+    """Creates topics until one arrives as a change. With `SHORT_LOG`, a snapshot can overtake even a waiting reader."""
+    for attempt in range(20):
+        ask(f"topics create --topic awaited-{attempt} --replication-factor 1")
+        if model.read_topic(feed, f"awaited-{attempt}").reason == "change":
+            return
+    pytest.fail(f"no topic has arrived as a change: {model.reasons}")
+
+
 def restore(running, backup, *options):
     """Replaces the quorum by one whose only voter is controller 1."""
     for node_id in running.controllers:
@@ -66,8 +75,9 @@ def test_a_feed_follows_failovers_snapshots_and_a_restore(tmp_path):
             change_everything(ask, name)  # the reader lags meanwhile
             model.read_topic(feed, name)
             running.start(killed)
+        read_a_change(model, feed, ask)
         check_ends_with_the_clusters_metadata(model, feed, asking(running.bootstrap_servers))
-        assert {"change", "compacted"} <= set(model.reasons)
+        assert "compacted" in model.reasons
 
         ask(f"snapshot save {tmp_path / 'backup'}")
         ask("topics create --topic lost --replication-factor 1")
