@@ -35,7 +35,7 @@ class _Overtaken(NamedTuple):
     """The leader whose shrink may have been overtaken, or NO_LEADER if there were several."""
     time_ms: int
     offset: int
-    """The offset of that change, or of an election that came before the shrink could be repeated."""
+    """The offset of that change, or of the last election that came before a leader could repeat the shrink."""
 
 
 class DelayedSteps:
@@ -67,10 +67,10 @@ class DelayedSteps:
         self._overtaken[key] = _Overtaken(leader if is_same else NO_LEADER, now_ms, offset)
         self._overtaken.move_to_end(key)
 
-    def note_election(self, key: PartitionKey, now_ms: int, offset: int) -> None:
-        overtaken = self._overtaken.get(key)
-        if overtaken is not None and now_ms < overtaken.time_ms + REPEATED_SHRINK_MS:
-            self._overtaken[key] = overtaken._replace(offset=offset)
+    def note_election(self, key: PartitionKey, now_ms: int, offset: int, loaded_offset: int) -> None:
+        """Takes an election at `offset`. `loaded_offset` is that of the leader before it."""
+        if self._is_unrepeated(key, now_ms, loaded_offset):
+            self._overtaken[key] = self._overtaken[key]._replace(offset=offset)
 
     def note_contact(self, broker_id: int, now_ms: int) -> None:
         """Takes a heartbeat or a registration, and forgets what is older than an hour."""
@@ -106,11 +106,12 @@ class DelayedSteps:
     def may_lack_shrink(self, key: PartitionKey, leader: int, now_ms: int, loaded_offset: int) -> bool:
         """Tells whether a shrink of this partition may still be queued, or was outdated and may not be repeated yet.
 
-        After an election nobody repeats it, if the new leader hangs. So time alone does not end this: `loaded_offset`,
-        the highest among the replicas that would stay in sync, must show that one of them works.
+        After an election nobody repeats it, if the new leader hangs. So time alone does not end this: `loaded_offset`
+        must show that the brokers on which the partition would depend have applied the change or the election.
         """
-        if leader in self._holds:
-            return True
+        return leader in self._holds or self._is_unrepeated(key, now_ms, loaded_offset)
+
+    def _is_unrepeated(self, key: PartitionKey, now_ms: int, loaded_offset: int) -> bool:
         if (overtaken := self._overtaken.get(key)) is None:
             return False
         return now_ms < overtaken.time_ms + REPEATED_SHRINK_MS or loaded_offset < overtaken.offset

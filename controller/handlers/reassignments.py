@@ -41,7 +41,7 @@ from quorate.metadata.protocol.topics import (
     ReassignablePartitionResponse,
     ReassignableTopicResponse,
 )
-from quorate.metadata.records import RECOVERING, UNCHANGED, AnyDataRecord, PartitionChangeRecord
+from quorate.metadata.records import NO_LEADER, RECOVERING, UNCHANGED, AnyDataRecord, PartitionChangeRecord
 
 _ANY_REPLICA_COUNT: Final = None
 """Accepts any number of replicas, because the assignments in one request may differ in size."""
@@ -100,24 +100,33 @@ def _require_current_isr(context: Context, changes: list[PartitionChangeRecord])
     """Rejects the removal of an in-sync replica while the leader may have queued a shrink behind a held request.
 
     Kafka would have written that shrink first, and might then keep the replica. A removed one deletes its log.
+    The leader whose shrink was overtaken counts as in sync, even if it has left the ISR since. It is removed only once
+    the current leader has applied its election: a follower flushes nothing for that, so its offset hides a hung disk.
     """
     sessions = context.sessions
     for change in changes:
         key = (change.topic_id.bytes, change.partition_id)
         _, partition = find_partition(context.image.topics, key) or (None, None)
-        if partition is None or change.replicas is UNCHANGED or set(partition.isr).issubset(change.replicas):
+        if partition is None or change.replicas is UNCHANGED:
+            continue
+        removed = set(partition.replicas).difference(change.replicas)
+        former_leader = sessions.delayed_steps.overtaken_leader(key)
+        removes_former_leader = bool(removed) and former_leader in (*removed, NO_LEADER)
+        if removed.isdisjoint(partition.isr) and not removes_former_leader:
             continue
         staying = set(partition.isr).intersection(change.replicas)
         loaded_offset = max(map(sessions.loaded_offset, staying), default=context.image.offset)
+        if removes_former_leader:
+            loaded_offset = min(loaded_offset, sessions.loaded_offset(partition.leader))
         if partition.leader in sessions.held_shrinks or sessions.delayed_steps.may_lack_shrink(
             key, partition.leader, context.now_ms, loaded_offset
         ):
             reject(
                 ErrorCode.request_timed_out,
                 "A leader of this partition has lost contact with some followers, so the ISR may be out of date. "
-                "Removing an in-sync replica now could delete the only complete log. The partition was not "
-                "reassigned. Send the request again in a minute; if this repeats, check whether the brokers that "
-                "would stay hang.",
+                "Removing this replica now could delete the only complete log. The partition was not "
+                "reassigned. Send the request again in a minute; if this repeats, check whether the leader or "
+                "the brokers that would stay hang.",
             )
 
 

@@ -450,7 +450,15 @@ def elect_after_reordering(delay_s, hung):
 @pytest.mark.parametrize("delay_s", [0, 20])
 @pytest.mark.parametrize(
     ("hung", "target", "is_accepted"),
-    [({2, 4}, (2, 4), False), ({2, 4}, (1, 4), True), ({2}, (2, 4), True), ({2}, (2,), False)],
+    [
+        ({2, 4}, (2, 4), False),
+        ({2, 4}, (1, 4), True),
+        ({2}, (2, 4), False),
+        ({2}, (4,), False),
+        ({2}, (2,), False),
+        ({4}, (2, 4), True),
+        ({4}, (4,), False),
+    ],
 )
 def test_after_that_minute_a_replica_that_works_must_stay(hung, target, is_accepted, delay_s):
     """Under Kafka the hung brokers have left the ISR before the election."""
@@ -458,6 +466,45 @@ def test_after_that_minute_a_replica_that_works_must_stay(hung, target, is_accep
 
     assert (reassign(cluster, target).error_code is ErrorCode.none) == is_accepted
     assert replicas_of(cluster) == (target if is_accepted else (2, 1, 4))
+
+
+@pytest.mark.parametrize("leave", [kill, stop])
+@pytest.mark.parametrize("hung", [{2, 4}, set()], ids=["hung", "working"])
+def test_the_former_leader_is_kept_even_if_it_has_left_the_isr(leave, hung):
+    cluster = elect_after_reordering(0, hung)
+    leave(cluster, 1)
+    assert cluster.state(0, "other") == (2, (2, 4))
+
+    assert reassign(cluster, (2, 4)).error_code is (ErrorCode.request_timed_out if hung else ErrorCode.none)
+    assert (1 in replicas_of(cluster)) == bool(hung)
+
+
+@pytest.mark.parametrize("hung", [{2, 4}, {2}], ids=["hung", "working"])
+def test_the_successor_of_a_hung_leader_must_apply_its_own_election(hung):
+    cluster = held((1, 2, 4))
+    cluster.send(reassignment("other", (2, 4, 1)))
+    cluster.stuck = {2}
+    cluster.send(topics.ElectLeadersRequest(election_type=0))
+    end_hold(cluster)
+    cluster.run(90, round_ms=1_000)
+    cluster.stuck = hung
+    kill(cluster, 2)
+    cluster.run(30, round_ms=1_000)
+    assert leader(cluster) == 4
+
+    reassign(cluster, (4,))
+
+    assert (1 in replicas_of(cluster)) == (4 in hung)
+
+
+def test_any_replica_may_be_the_former_leader_if_the_shrinks_of_two_were_overtaken():
+    cluster = elect_after_reordering(0, {2})
+    steps = cluster.node.controller.sessions.delayed_steps
+    now_ms = steps._overtaken[key_of(cluster)].time_ms
+    steps.note_overtaken(key_of(cluster), 4, now_ms, cluster.node.controller.newest_image.offset)
+
+    assert reassign(cluster, (2, 1)).error_code is ErrorCode.request_timed_out
+    assert reassign(cluster, (1, 2, 4)).error_code is ErrorCode.none
 
 
 def test_an_election_after_the_time_to_repeat_the_shrink_is_as_under_kafka():
