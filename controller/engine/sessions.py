@@ -294,11 +294,6 @@ class BrokerSessions:
             return True
         return any(each.broker_id == broker_id for each in self.unconfirmed_elections if not each.is_late)
 
-    def undecided_partitions(self) -> set[PartitionKey]:
-        """Returns the partitions of all brokers that are being replaced."""
-        unconfirmed = [replacement.partitions for replacement in self.unconfirmed_replacements]
-        return set[PartitionKey]().union(*unconfirmed, *self.held_shrinks.values())
-
     def take_overdue_replacement(self, now_ms: int) -> UnconfirmedReplacement | None:
         """Removes and returns an unconfirmed replacement whose time is up, or whose old leader must leave."""
         unconfirmed = self.unconfirmed_replacements

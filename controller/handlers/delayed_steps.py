@@ -6,19 +6,25 @@ Another fault can come first then, and cost more than under Kafka. So `isr_shrin
 - Those that change while a request of their leader is held. The leader may have queued their shrinks behind that
   request. Kafka would have written these first, and the order decides who stays in the ISR or becomes eligible.
 - Those that go offline with their leader just after a long hold. Under Kafka, a follower might have rejoined by then.
+
+A replacement overtakes a shrink too: the one that the replaced leader has asked for.
 """
 
 from collections import OrderedDict
+from collections.abc import Callable
+from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
 from quorate.controller.handlers.complete_replicas import Process
-from quorate.controller.handlers.replaced_leaders import MEMORY_MS, PartitionKey
+from quorate.controller.handlers.replaced_leaders import MEMORY_MS, PartitionKey, find_partition
+from quorate.metadata.image.topics import TopicsImage
 from quorate.metadata.records import NO_LEADER
 
 QUEUED_REQUEST_MS: Final = 500
 """The time that a leader may take to send its next AlterPartition request. A hold that exceeds it counts as long."""
 REPEATED_SHRINK_MS: Final = 60_000
 """The time that a leader may take to repeat an outdated shrink. It checks its ISRs every 15 s by default."""
+_EXPIRED_PER_HEARTBEAT: Final = 500
 
 
 class _Hold(NamedTuple):
@@ -36,10 +42,12 @@ class _Overtaken(NamedTuple):
     time_ms: int
     offset: int
     """The offset of that change, or of the last election that came before a leader could repeat the shrink."""
+    is_replacement: bool
+    """Whether nothing but replacements has overtaken it."""
 
 
 class DelayedSteps:
-    """The delayed steps of the last hour."""
+    """The delayed steps of the last hour, and the older shrinks that a hung broker may not have let anyone repeat."""
 
     def __init__(self) -> None:
         self._shutdowns: dict[tuple[int, int], tuple[Process, int]] = {}
@@ -62,18 +70,26 @@ class DelayedSteps:
         """Forgets the broker's last hold. Its fence has outdated whatever it had queued."""
         self._holds.pop(broker_id, None)
 
-    def note_overtaken(self, key: PartitionKey, leader: int, now_ms: int, offset: int) -> None:
-        is_same = self.overtaken_leader(key) in (None, leader)
-        self._overtaken[key] = _Overtaken(leader if is_same else NO_LEADER, now_ms, offset)
-        self._overtaken.move_to_end(key)
+    def note_overtaken(
+        self, key: PartitionKey, leader: int, now_ms: int, offset: int, *, is_replacement: bool = False
+    ) -> None:
+        if (earlier := self._overtaken.pop(key, None)) is not None:
+            leader = leader if earlier.leader == leader else NO_LEADER
+            is_replacement &= earlier.is_replacement
+        self._overtaken[key] = _Overtaken(leader, now_ms, offset, is_replacement)
+
+    def note_last_member(self, key: PartitionKey, broker_id: int) -> None:
+        """Forgets a replacement once the shrink that the replaced leader had asked for is written."""
+        if self.is_only_replaced(key) and self.overtaken_leader(key) == broker_id:
+            del self._overtaken[key]
 
     def note_election(self, key: PartitionKey, now_ms: int, offset: int, loaded_offset: int) -> None:
         """Takes an election at `offset`. `loaded_offset` is that of the leader before it."""
-        if self._is_unrepeated(key, now_ms, loaded_offset):
+        if self.is_unrepeated(key, now_ms, loaded_offset):
             self._overtaken[key] = self._overtaken[key]._replace(offset=offset)
 
     def note_contact(self, broker_id: int, now_ms: int) -> None:
-        """Takes a heartbeat or a registration, and forgets what is older than an hour."""
+        """Takes a heartbeat or a registration, and forgets the shutdowns and holds that are older than an hour."""
         if not self:
             return
         since_ms = now_ms - MEMORY_MS
@@ -88,8 +104,18 @@ class DelayedSteps:
                 self._holds[broker_id] = hold._replace(due_ms=due_ms)
             elif now_ms >= hold.due_ms:
                 del self._holds[broker_id]
-        while self._overtaken and next(iter(self._overtaken.values())).time_ms <= since_ms:
-            self._overtaken.popitem(last=False)
+
+    def expire_overtaken(self, topics: TopicsImage, loaded_offset: Callable[[int], int], now_ms: int) -> None:
+        """Forgets some shrinks that were overtaken an hour ago.
+
+        The hour starts again if the partition is offline, or an in-sync replica has not applied the change yet.
+        """
+        oldest = islice(self._overtaken.items(), _EXPIRED_PER_HEARTBEAT)
+        for key, overtaken in list(takewhile(lambda item: now_ms >= item[1].time_ms + MEMORY_MS, oldest)):
+            del self._overtaken[key]
+            _, partition = find_partition(topics, key) or (None, None)
+            if partition and min(map(loaded_offset, (partition.leader, *partition.isr))) < overtaken.offset:
+                self._overtaken[key] = overtaken._replace(time_ms=now_ms)
 
     def brokers_with_late_shutdown(self) -> set[int]:
         """Returns the brokers whose shutdown has waited, unless it has turned out clean."""
@@ -103,18 +129,21 @@ class DelayedSteps:
         """Returns the brokers that may not have sent the shrinks that they had queued behind a held request."""
         return set(self._holds)
 
-    def may_lack_shrink(self, key: PartitionKey, leader: int, now_ms: int, loaded_offset: int) -> bool:
-        """Tells whether a shrink of this partition may still be queued, or was outdated and may not be repeated yet.
+    def is_unrepeated(self, key: PartitionKey, now_ms: int, loaded_offset: int) -> bool:
+        """Tells whether a shrink of this partition was overtaken, and may not be repeated yet.
 
         After an election nobody repeats it, if the new leader hangs. So time alone does not end this: `loaded_offset`
         must show that the brokers on which the partition would depend have applied the change or the election.
         """
-        return leader in self._holds or self._is_unrepeated(key, now_ms, loaded_offset)
+        is_recent = key in self._overtaken and now_ms < self._overtaken[key].time_ms + REPEATED_SHRINK_MS
+        return is_recent or self.is_unapplied(key, loaded_offset)
 
-    def _is_unrepeated(self, key: PartitionKey, now_ms: int, loaded_offset: int) -> bool:
-        if (overtaken := self._overtaken.get(key)) is None:
-            return False
-        return now_ms < overtaken.time_ms + REPEATED_SHRINK_MS or loaded_offset < overtaken.offset
+    def is_unapplied(self, key: PartitionKey, loaded_offset: int) -> bool:
+        """Tells whether a broker with this metadata offset has yet to apply what has overtaken a shrink."""
+        return key in self._overtaken and loaded_offset < self._overtaken[key].offset
+
+    def is_only_replaced(self, key: PartitionKey) -> bool:
+        return key in self._overtaken and self._overtaken[key].is_replacement
 
     def is_after_long_hold(self, broker_id: int) -> bool:
         return broker_id in self._holds and self._holds[broker_id].is_long

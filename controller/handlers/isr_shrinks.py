@@ -45,6 +45,10 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
     effects = Effects(may_end_waits=bool(complete.by_topic) and has_changed_brokers)
     effects.may_end_waits |= _follow_settings(context, deltas)
     steps = context.sessions.delayed_steps
+    if (replacement := result.replacement) is not None:
+        for key in replacement.partitions:
+            offset = context.image.offset
+            steps.note_overtaken(key, replacement.broker_id, context.now_ms, offset, is_replacement=True)
     delayed = steps.brokers_with_late_shutdown()
     yielded: list[PartitionKey] = []
     leaders: set[int] = set()
@@ -55,6 +59,8 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
             _, earlier = find_partition(before.topics, key) or (None, None)
             loaded_offset = context.sessions.loaded_offset(earlier.leader if earlier else NO_LEADER)
             steps.note_election(key, context.now_ms, context.image.offset, loaded_offset)
+        if isr is not None and len(isr) == 1:
+            steps.note_last_member(key, isr[0])
         if (shrink := complete.get(key)) is None:
             is_alone = len(isr) <= 1 if isr is not None else steps and change[NEW_LEADER] == NO_LEADER
             if is_alone:

@@ -18,7 +18,6 @@ election as unclean.
 """
 
 import functools
-from contextlib import suppress
 from typing import Final
 
 import attrs
@@ -29,7 +28,7 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import LeaderEligibility
 from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, change_partition, without
-from quorate.controller.handlers.replaced_leaders import find_partition
+from quorate.controller.handlers.replaced_leaders import PartitionKey, find_partition
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.partition import PartitionRegistration, merge
@@ -97,71 +96,46 @@ def alter_partition_reassignments(
 
 
 def _require_current_isr(context: Context, changes: list[PartitionChangeRecord]) -> None:
-    """Rejects the removal of an in-sync replica while the leader may have queued a shrink behind a held request.
-
-    Kafka would have written that shrink first, and might then keep the replica. A removed one deletes its log.
-    The leader whose shrink was overtaken counts as in sync, even if it has left the ISR since. It is removed only once
-    the current leader has applied its election: a follower flushes nothing for that, so its offset hides a hung disk.
-    """
-    sessions = context.sessions
+    """Rejects the removal of a replica that Kafka might keep, because it would have written a shrink first."""
     for change in changes:
         key = (change.topic_id.bytes, change.partition_id)
         _, partition = find_partition(context.image.topics, key) or (None, None)
         if partition is None or change.replicas is UNCHANGED:
             continue
-        removed = set(partition.replicas).difference(change.replicas)
-        former_leader = sessions.delayed_steps.overtaken_leader(key)
-        removes_former_leader = bool(removed) and former_leader in (*removed, NO_LEADER)
-        if removed.isdisjoint(partition.isr) and not removes_former_leader:
-            continue
-        staying = set(partition.isr).intersection(change.replicas)
-        loaded_offset = max(map(sessions.loaded_offset, staying), default=context.image.offset)
-        if removes_former_leader:
-            loaded_offset = min(loaded_offset, sessions.loaded_offset(partition.leader))
-        if partition.leader in sessions.held_shrinks or sessions.delayed_steps.may_lack_shrink(
-            key, partition.leader, context.now_ms, loaded_offset
-        ):
+        if _may_delete_only_log(context, key, partition, set(partition.replicas).difference(change.replicas)):
             reject(
                 ErrorCode.request_timed_out,
                 "A leader of this partition has lost contact with some followers, so the ISR may be out of date. "
                 "Removing this replica now could delete the only complete log. The partition was not "
-                "reassigned. Send the request again in a minute; if this repeats, check whether the leader or "
-                "the brokers that would stay hang.",
+                "reassigned. Send the request again in a minute; if this repeats, check that the partition has a "
+                "leader, and that neither it nor the brokers that would stay hang.",
             )
 
 
-def brokers_removed_at_once(context: Context, request: AlterPartitionReassignmentsRequest) -> set[int]:
-    """Returns the brokers that this request takes out of the ISR of a partition whose replacement is undecided.
+def _may_delete_only_log(
+    context: Context, key: PartitionKey, partition: PartitionRegistration, removed: set[int]
+) -> bool:
+    """Tells whether the replicas that would stay may all hang, although they are in the ISR.
 
-    It runs in the event loop, also for a long request, so it tries only the changes that may add to the result.
+    The leader whose shrink was overtaken counts as in sync, even if it has left the ISR since. It is removed only once
+    the current leader has applied its election: a follower flushes nothing for that, so its offset hides a hung disk.
     """
-    undecided = context.sessions.undecided_partitions()
-    removed: set[int] = set()
-    for requested_topic in request.topics:
-        topic = context.image.topics.by_name(requested_topic.name)
-        if topic is None:
-            continue
-        for requested in requested_topic.partitions:
-            index = requested.partition_index
-            if (topic.key, index) not in undecided or (partition := topic.partition(index)) is None:
-                continue
-            leaving = _leaving_at_once(context, partition, requested.replicas)
-            if leaving <= removed:
-                continue
-            with suppress(RequestRejected):
-                _alter(context, topic.name, requested, may_resize=request.allow_replication_factor_change)
-                removed |= leaving
-    return removed
-
-
-def _leaving_at_once(
-    context: Context, partition: PartitionRegistration, replicas: tuple[int, ...] | None
-) -> set[int]:
-    """Returns the in-sync replicas that a reassignment, or a cancellation, may remove without waiting for a copy."""
-    if replicas is None:
-        return set(partition.isr).intersection(partition.adding_replicas)
-    present = {*partition.replicas, *_in_sync_at_once(context, partition, replicas)}
-    return set(partition.isr).difference(replicas) if present.issuperset(replicas) else set()
+    sessions, steps, leader = context.sessions, context.sessions.delayed_steps, partition.leader
+    former_leader, staying = steps.overtaken_leader(key), set(partition.isr).difference(removed)
+    removes_former_leader = bool(removed) and former_leader in (*removed, NO_LEADER)
+    if removed.isdisjoint(partition.isr) and not removes_former_leader:
+        return False
+    if leader in sessions.held_shrinks or leader in steps.leaders_after_hold():
+        return True
+    if steps.is_only_replaced(key):  # the operator may remove a sick broker as soon as a working one stays
+        if former_leader in staying:
+            return False
+        if leader not in removed:
+            return steps.is_unapplied(key, sessions.loaded_offset(leader))
+    loaded_offset = max(map(sessions.loaded_offset, staying), default=context.image.offset)
+    if removes_former_leader:
+        loaded_offset = min(loaded_offset, sessions.loaded_offset(leader))
+    return steps.is_unrepeated(key, context.now_ms, loaded_offset)
 
 
 def _alter(

@@ -9,13 +9,14 @@ slow. `later_successors` does the same for the elections after a confirmed repla
 Safety rule: until that is decided, the old leader stays in its ISRs. Otherwise the hung replicas would be the last
 ones, and a reset would lose their messages. Its shutdown, an early fence and the registration of its next process wait.
 What cannot wait forces the decision first: the end of its session, and the requests that `brokers_removed_by` finds.
+A reassignment that would remove it is rejected instead (`reassignments`).
 """
 
 from collections.abc import Iterator
 
 import attrs
 
-from quorate.controller.handlers import isr, reassignments
+from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.partition_change import Target
@@ -27,15 +28,12 @@ from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.runs import in_runs
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol import brokers
-from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
 from quorate.metadata.records import NO_LEADER
 
 
 def brokers_removed_by(request: object, context: Context) -> set[int]:
     """Returns the brokers that this request may take out of an ISR without waiting for a replacement."""
     match request:
-        case AlterPartitionReassignmentsRequest():
-            return reassignments.brokers_removed_at_once(context, request)
         case brokers.UnregisterBrokerRequest():
             return {request.broker_id}
         case brokers.BrokerHeartbeatRequest() if request.want_fence or request.offline_log_dirs:

@@ -525,7 +525,6 @@ def test_an_inherited_minimum_below_two_leaves_nothing_to_remember(value):
             lambda cluster: cluster.send(set_config("t", UNCLEAN_ELECTION, "true")), id="allow unclean"
         ),
         pytest.param(lambda cluster: cluster.send(set_config("t", MIN_ISR, "1")), id="lower the minimum"),
-        pytest.param(lambda cluster: cluster.send(reassignment("t", (3,))), id="remove the replica"),
         pytest.param(Cluster.fail_over, id="failover"),
     ],
 )

@@ -155,11 +155,7 @@ def test_followers_that_have_stayed_in_sync_for_ten_minutes_are_not_dropped(minu
     assert cluster.state() == state
 
 
-@pytest.mark.parametrize(
-    "leave",
-    [unregister, fail_directory, lambda cluster, _: cluster.send(reassignment("t", (3,)))],
-    ids=["unregister", "fail_directory", "reassign"],
-)
+@pytest.mark.parametrize("leave", [unregister, fail_directory])
 def test_a_replaced_broker_that_cannot_wait_does_not_take_the_partition_offline(leave):
     cluster = taken_over()
     crash(cluster)

@@ -8,6 +8,7 @@ import pytest
 from quorate.controller.handlers.delayed_steps import DelayedSteps
 from quorate.controller.handlers.replaced_leaders import MEMORY_MS
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.topics import TopicsImage
 from quorate.metadata.protocol import topics
 from tests.controller.engine.after_replacement import (
     crash,
@@ -300,7 +301,7 @@ def test_a_partition_that_is_overtaken_again_does_not_keep_older_ones_in_memory(
     steps = DelayedSteps()
     for index, now_ms in [(0, 0), (1, 0), (0, 1)]:
         steps.note_overtaken((b"t", index), 1, now_ms, offset=0)
-    steps.note_contact(1, MEMORY_MS)
+    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
 
     assert [steps.overtaken_leader((b"t", index)) for index in (0, 1)] == [1, None]
 
@@ -505,6 +506,60 @@ def test_any_replica_may_be_the_former_leader_if_the_shrinks_of_two_were_overtak
 
     assert reassign(cluster, (2, 1)).error_code is ErrorCode.request_timed_out
     assert reassign(cluster, (1, 2, 4)).error_code is ErrorCode.none
+
+
+def pass_an_hour(cluster):
+    cluster.run(MEMORY_MS // 8_000 + 1, round_ms=8_000)
+
+
+@pytest.mark.parametrize(("hung", "target"), [({2, 4}, (2, 4)), ({2}, (2, 4)), ({4}, (4,))])
+def test_the_hour_does_not_end_while_an_in_sync_replica_has_not_applied_the_election(hung, target):
+    cluster = elect_after_reordering(0, hung)
+    pass_an_hour(cluster)
+    cluster.run(10, round_ms=8_000)
+    assert reassign(cluster, target).error_code is ErrorCode.request_timed_out
+
+    cluster.stuck = set()
+    cluster.run(2)
+
+    assert reassign(cluster, target).error_code is ErrorCode.none
+
+
+def test_a_last_member_that_has_hung_for_an_hour_does_not_lead_after_a_power_loss():
+    cluster = elect_after_reordering(0, {2, 4})
+    stop(cluster, 1)
+    pass_an_hour(cluster)
+    cluster.stuck = set()
+
+    crash(cluster, 2)
+    crash(cluster, 4)
+
+    assert leader(cluster) == -1
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_the_shrink_is_forgotten_once_the_brokers_work_or_the_topic_is_deleted(is_deleted):
+    cluster = elect_after_reordering(0, {2, 4})
+    pass_an_hour(cluster)
+    if is_deleted:
+        deleted = (topics.DeleteTopicState(name="other"),)
+        cluster.node.call(topics.DeleteTopicsRequest(topics=deleted, timeout_ms=30_000))
+    else:
+        cluster.stuck = set()
+
+    pass_an_hour(cluster)
+
+    assert not cluster.node.controller.sessions.delayed_steps
+
+
+def test_a_heartbeat_forgets_a_bounded_number_of_shrinks():
+    steps, keys = DelayedSteps(), [(b"t", index) for index in range(600)]
+    for key in keys:
+        steps.note_overtaken(key, 1, 0, offset=0)
+
+    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
+
+    assert sum(steps.overtaken_leader(key) is not None for key in keys) == 100
 
 
 def test_an_election_after_the_time_to_repeat_the_shrink_is_as_under_kafka():

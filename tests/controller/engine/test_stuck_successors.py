@@ -297,16 +297,6 @@ def test_a_successor_that_has_left_is_awaited_until_its_last_slice():
     assert cluster.state(0, "t2") == UNDONE
 
 
-def test_a_reassignment_that_would_remove_the_old_leader_undoes_the_replacement_first():
-    cluster = with_stuck(2, 3)
-
-    cluster.send(reassignment("t", (2, 3)))
-
-    partition = cluster.node.controller.committed_image.topics.by_name("t").partition(0)
-    assert (cluster.state(), partition.removing_replicas) == (UNDONE, (1,))
-    assert "undone in 1 partition(s), because it is about to leave an ISR" in cluster.log_lines
-
-
 def test_a_cancellation_does_not_remove_an_old_leader_that_is_still_being_added():
     cluster = Cluster((4, 2, 3))
     cluster.start(5)
@@ -321,7 +311,7 @@ def test_a_cancellation_does_not_remove_an_old_leader_that_is_still_being_added(
     token = cluster.send(reassignment("t", None))
 
     error = cluster.node.responses[token].responses[0].partitions[0].error_code
-    assert (error, cluster.state()) == (ErrorCode.invalid_replica_assignment, UNDONE)
+    assert (error, cluster.state()) == (ErrorCode.request_timed_out, (2, (2, 3, 1)))
 
 
 @pytest.mark.parametrize(
@@ -397,6 +387,7 @@ def test_a_stopping_successor_is_awaited_until_its_last_step_in_a_mixed_quorum(m
     ("request_", "error"),
     [
         (reassignment("other", (2, 3)), ErrorCode.none),
+        (reassignment("t", (2, 3)), ErrorCode.request_timed_out),
         (reassignment("t", ()), ErrorCode.invalid_replica_assignment),
         (reassignment("t", (2, 3, 3)), ErrorCode.invalid_replica_assignment),
         (
@@ -421,12 +412,13 @@ def test_a_request_that_waits_for_the_decision_stays_ahead_of_its_connection():
     cluster = with_stuck(2, 3)
     connection = Connection()
 
-    for replicas in ((2, 3), None):
-        cluster.node.submit(reassignment("t", replicas), connected=connection)
+    cluster.node.submit(brokers.UnregisterBrokerRequest(broker_id=1), connected=connection)
+    token = cluster.node.submit(reassignment("t", (1, 2, 3, 4)), connected=connection)
     cluster.node.pass_time(0)
 
-    partition = cluster.node.controller.committed_image.topics.by_name("t").partition(0)
-    assert (cluster.state(), partition.is_reassigning) == (UNDONE, False)
+    assert cluster.state() == OFFLINE
+    assert "undone in 1 partition(s), because it is about to leave an ISR" in cluster.log_lines
+    assert list(cluster.node.responses)[-1] == token
 
 
 def test_a_long_held_shrink_is_not_starved_by_the_request_that_waits_for_it(monkeypatch):
@@ -435,7 +427,7 @@ def test_a_long_held_shrink_is_not_starved_by_the_request_that_waits_for_it(monk
     node.controller._has_worker = True
     monkeypatch.setattr(Leadership, "cost", lambda _, pending: 1 if pending.live_followers is None else 2_000)
 
-    token = node.submit(reassignment("t", (2, 3)), connected=Connection())
+    token = node.submit(brokers.UnregisterBrokerRequest(broker_id=1), connected=Connection())
     started = 0
     for _ in range(6):
         if (long_request := node.turn().run) is not None:
@@ -443,7 +435,7 @@ def test_a_long_held_shrink_is_not_starved_by_the_request_that_waits_for_it(monk
             started += 1
         node.commit()
 
-    assert (started, token in node.responses, cluster.state()) == (1, True, UNDONE)
+    assert (started, token in node.responses, cluster.state()) == (1, True, OFFLINE)
 
 
 def held_shrink(*replica_lists):

@@ -55,7 +55,7 @@ class PlainController:
                     one = self.cluster.partitions[topic.name, wanted.partition_index]
                     if result.error_code is ErrorCode.request_timed_out:  # as just after a held shrink
                         staying = wanted.replicas or without(one.replicas, *one.adding)
-                        assert without(one.isr, *staying), f"this removes no in-sync replica: {wanted}"
+                        assert without(one.replicas, *staying), f"this removes no replica: {wanted}"
                     else:
                         self._reassign(one, wanted.replicas)
             case topics.ElectLeadersRequest(election_type=0):
