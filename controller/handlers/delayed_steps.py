@@ -47,7 +47,7 @@ class _Overtaken(NamedTuple):
 
 
 class DelayedSteps:
-    """The delayed steps of the last hour, and the older shrinks that a hung broker may not have let anyone repeat."""
+    """The recent delayed steps. A worker thread may read them while heartbeats make them expire."""
 
     def __init__(self) -> None:
         self._shutdowns: dict[tuple[int, int], tuple[Process, int]] = {}
@@ -112,10 +112,12 @@ class DelayedSteps:
         """
         oldest = islice(self._overtaken.items(), _EXPIRED_PER_HEARTBEAT)
         for key, overtaken in list(takewhile(lambda item: now_ms >= item[1].time_ms + MEMORY_MS, oldest)):
-            del self._overtaken[key]
             _, partition = find_partition(topics, key) or (None, None)
             if partition and min(map(loaded_offset, (partition.leader, *partition.isr))) < overtaken.offset:
                 self._overtaken[key] = overtaken._replace(time_ms=now_ms)
+                self._overtaken.move_to_end(key)
+            else:
+                del self._overtaken[key]
 
     def brokers_with_late_shutdown(self) -> set[int]:
         """Returns the brokers whose shutdown has waited, unless it has turned out clean."""
@@ -135,19 +137,20 @@ class DelayedSteps:
         After an election nobody repeats it, if the new leader hangs. So time alone does not end this: `loaded_offset`
         must show that the brokers on which the partition would depend have applied the change or the election.
         """
-        is_recent = key in self._overtaken and now_ms < self._overtaken[key].time_ms + REPEATED_SHRINK_MS
+        overtaken = self._overtaken.get(key)
+        is_recent = overtaken is not None and now_ms < overtaken.time_ms + REPEATED_SHRINK_MS
         return is_recent or self.is_unapplied(key, loaded_offset)
 
     def is_unapplied(self, key: PartitionKey, loaded_offset: int) -> bool:
         """Tells whether a broker with this metadata offset has yet to apply what has overtaken a shrink."""
-        return key in self._overtaken and loaded_offset < self._overtaken[key].offset
+        return (overtaken := self._overtaken.get(key)) is not None and loaded_offset < overtaken.offset
 
     def is_only_replaced(self, key: PartitionKey) -> bool:
-        return key in self._overtaken and self._overtaken[key].is_replacement
+        return (overtaken := self._overtaken.get(key)) is not None and overtaken.is_replacement
 
     def is_after_long_hold(self, broker_id: int) -> bool:
         return broker_id in self._holds and self._holds[broker_id].is_long
 
     def overtaken_leader(self, key: PartitionKey) -> int | None:
         """Returns the leader that Kafka might have left alone in this ISR, if any. NO_LEADER: it is unknown which."""
-        return self._overtaken[key].leader if key in self._overtaken else None
+        return None if (overtaken := self._overtaken.get(key)) is None else overtaken.leader

@@ -5,10 +5,8 @@ Broker 1 asks to drop its followers in `t`, and has yet to ask for the topic `ot
 
 import pytest
 
-from quorate.controller.handlers.delayed_steps import DelayedSteps
 from quorate.controller.handlers.replaced_leaders import MEMORY_MS
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.topics import TopicsImage
 from quorate.metadata.protocol import topics
 from tests.controller.engine.after_replacement import (
     crash,
@@ -281,31 +279,6 @@ def test_a_controller_failover_forgets_the_delayed_steps():
     assert not sessions.delayed_steps
 
 
-def test_a_short_hold_directly_after_a_long_one_counts_as_long():
-    steps = DelayedSteps()
-    steps.note_end_of_hold(1, 0, 2_000)
-    steps.note_end_of_hold(1, 2_000, 2_010)
-
-    assert steps.is_after_long_hold(1)
-
-
-def test_the_hold_of_a_broker_that_never_returns_is_forgotten_after_an_hour():
-    steps = DelayedSteps()
-    steps.note_end_of_hold(1, 0, 0)
-    steps.note_contact(2, MEMORY_MS)
-
-    assert not steps
-
-
-def test_a_partition_that_is_overtaken_again_does_not_keep_older_ones_in_memory():
-    steps = DelayedSteps()
-    for index, now_ms in [(0, 0), (1, 0), (0, 1)]:
-        steps.note_overtaken((b"t", index), 1, now_ms, offset=0)
-    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
-
-    assert [steps.overtaken_leader((b"t", index)) for index in (0, 1)] == [1, None]
-
-
 @pytest.mark.parametrize(("seconds_back", "expected"), [(0, -1), (5, -1), (9, 3)])
 def test_a_leader_that_was_cut_off_gets_as_long_again_to_send_its_queued_shrinks(seconds_back, expected):
     cluster = held(has_elr=False)
@@ -550,16 +523,6 @@ def test_the_shrink_is_forgotten_once_the_brokers_work_or_the_topic_is_deleted(i
     pass_an_hour(cluster)
 
     assert not cluster.node.controller.sessions.delayed_steps
-
-
-def test_a_heartbeat_forgets_a_bounded_number_of_shrinks():
-    steps, keys = DelayedSteps(), [(b"t", index) for index in range(600)]
-    for key in keys:
-        steps.note_overtaken(key, 1, 0, offset=0)
-
-    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
-
-    assert sum(steps.overtaken_leader(key) is not None for key in keys) == 100
 
 
 def test_an_election_after_the_time_to_repeat_the_shrink_is_as_under_kafka():

@@ -1,0 +1,92 @@
+"""The limits in time and count of what `DelayedSteps` remembers."""
+
+import pytest
+
+from quorate.controller.handlers.complete_replicas import Process
+from quorate.controller.handlers.delayed_steps import DelayedSteps
+from quorate.controller.handlers.replaced_leaders import MEMORY_MS
+from quorate.metadata.image.topics import TopicsImage
+from tests.controller.engine.guarded_cluster import Cluster
+
+
+@pytest.mark.parametrize(("duration_ms", "is_long"), [(499, False), (500, True)])
+def test_a_hold_of_half_a_second_is_long(duration_ms, is_long):
+    steps = DelayedSteps()
+    steps.note_end_of_hold(1, 0, duration_ms)
+
+    assert steps.is_after_long_hold(1) == is_long
+
+
+def test_a_short_hold_directly_after_a_long_one_counts_as_long():
+    steps = DelayedSteps()
+    steps.note_end_of_hold(1, 0, 2_000)
+    steps.note_end_of_hold(1, 2_000, 2_010)
+
+    assert steps.is_after_long_hold(1)
+
+
+def test_the_hold_of_a_broker_that_never_returns_is_forgotten_after_an_hour():
+    steps = DelayedSteps()
+    steps.note_end_of_hold(1, 0, 0)
+    steps.note_contact(2, MEMORY_MS)
+
+    assert not steps
+
+
+def test_a_partition_that_is_overtaken_again_does_not_keep_older_ones_in_memory():
+    steps = DelayedSteps()
+    for index, now_ms in [(0, 0), (1, 0), (0, 1)]:
+        steps.note_overtaken((b"t", index), 1, now_ms, offset=0)
+    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
+
+    assert [steps.overtaken_leader((b"t", index)) for index in (0, 1)] == [1, None]
+
+
+def test_a_heartbeat_forgets_a_bounded_number_of_shrinks():
+    steps, keys = DelayedSteps(), [(b"t", index) for index in range(600)]
+    for key in keys:
+        steps.note_overtaken(key, 1, 0, offset=0)
+
+    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
+
+    assert sum(steps.overtaken_leader(key) is not None for key in keys) == 100
+
+
+@pytest.mark.parametrize(("now_ms", "remembered"), [(MEMORY_MS - 1, {1}), (MEMORY_MS, set())])
+def test_a_shutdown_that_has_waited_is_remembered_for_an_hour(now_ms, remembered):
+    steps = DelayedSteps()
+    steps.note_shutdown(1, 10, Process(), now_ms=0)
+    steps.note_contact(2, now_ms)
+
+    assert (steps.brokers_with_late_shutdown(), bool(steps)) == (remembered, bool(remembered))
+
+
+@pytest.mark.parametrize(("now_ms", "is_unrepeated"), [(59_999, True), (60_000, False)])
+def test_a_leader_has_a_minute_to_repeat_its_shrink(now_ms, is_unrepeated):
+    steps = DelayedSteps()
+    steps.note_overtaken((b"t", 0), 1, 0, offset=7)
+
+    assert steps.is_unrepeated((b"t", 0), now_ms, loaded_offset=7) == is_unrepeated
+
+
+@pytest.mark.parametrize(("loaded_offset", "remembered"), [(6, 1), (7, None)])
+def test_the_hour_ends_once_the_offset_of_the_change_is_applied(loaded_offset, remembered):
+    topics = Cluster().node.controller.newest_image.topics
+    steps, key = DelayedSteps(), (topics.by_name("t").key, 0)
+    steps.note_overtaken(key, 1, 0, offset=7)
+
+    steps.expire_overtaken(topics, lambda _: loaded_offset, MEMORY_MS)
+
+    assert steps.overtaken_leader(key) == remembered
+
+
+def test_a_shrink_whose_hour_starts_again_does_not_keep_later_ones_in_memory():
+    topics = Cluster().node.controller.newest_image.topics
+    steps, keys = DelayedSteps(), [(topics.by_name("t").key, 0), (b"deleted", 0)]
+    for now_ms, key in enumerate(keys):
+        steps.note_overtaken(key, 1, now_ms, offset=7)
+
+    for now_ms in (MEMORY_MS, MEMORY_MS + 1):
+        steps.expire_overtaken(topics, lambda _: 0, now_ms)
+
+    assert [*map(steps.overtaken_leader, keys)] == [1, None]
