@@ -23,7 +23,7 @@ from quorate.metadata.records import NO_LEADER
 QUEUED_REQUEST_MS: Final = 500
 """The time that a leader may take to send its next AlterPartition request. A hold that exceeds it counts as long."""
 REPEATED_SHRINK_MS: Final = 60_000
-"""The time that a leader may take to repeat an outdated shrink. It checks its ISRs every 15 s by default."""
+"""The time that a leader may take to drop hung followers. By default, a new one needs up to 45 s."""
 _EXPIRED_PER_HEARTBEAT: Final = 500
 
 
@@ -40,8 +40,9 @@ class _Overtaken(NamedTuple):
     leader: int
     """The leader whose shrink may have been overtaken, or NO_LEADER if there were several."""
     time_ms: int
+    """When the current leader's time to repeat the shrink began."""
     offset: int
-    """The offset of that change, or of the last election that came before a leader could repeat the shrink."""
+    """The offset of that change, or of the last election that Kafka might not have held."""
     is_replacement: bool
     """Whether nothing but replacements has overtaken it."""
 
@@ -86,6 +87,9 @@ class DelayedSteps:
     def note_election(self, key: PartitionKey, now_ms: int, offset: int, loaded_offset: int) -> None:
         """Takes an election at `offset`. `loaded_offset` is that of the leader before it."""
         if self.is_unrepeated(key, now_ms, loaded_offset):
+            self._overtaken[key] = self._overtaken[key]._replace(time_ms=now_ms, offset=offset)
+            self._overtaken.move_to_end(key)
+        elif self.is_only_replaced(key):  # Kafka would not have held this election at all
             self._overtaken[key] = self._overtaken[key]._replace(offset=offset)
 
     def note_contact(self, broker_id: int, now_ms: int) -> None:
@@ -137,13 +141,9 @@ class DelayedSteps:
         After an election nobody repeats it, if the new leader hangs. So time alone does not end this: `loaded_offset`
         must show that the brokers on which the partition would depend have applied the change or the election.
         """
-        overtaken = self._overtaken.get(key)
-        is_recent = overtaken is not None and now_ms < overtaken.time_ms + REPEATED_SHRINK_MS
-        return is_recent or self.is_unapplied(key, loaded_offset)
-
-    def is_unapplied(self, key: PartitionKey, loaded_offset: int) -> bool:
-        """Tells whether a broker with this metadata offset has yet to apply what has overtaken a shrink."""
-        return (overtaken := self._overtaken.get(key)) is not None and loaded_offset < overtaken.offset
+        if (overtaken := self._overtaken.get(key)) is None:
+            return False
+        return now_ms < overtaken.time_ms + REPEATED_SHRINK_MS or loaded_offset < overtaken.offset
 
     def is_only_replaced(self, key: PartitionKey) -> bool:
         return (overtaken := self._overtaken.get(key)) is not None and overtaken.is_replacement

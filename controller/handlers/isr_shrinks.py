@@ -46,9 +46,9 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
     effects.may_end_waits |= _follow_settings(context, deltas)
     steps = context.sessions.delayed_steps
     if (replacement := result.replacement) is not None:
-        for key in replacement.partitions:
-            offset = context.image.offset
-            steps.note_overtaken(key, replacement.broker_id, context.now_ms, offset, is_replacement=True)
+        moved = {**dict.fromkeys(replacement.partitions, replacement.broker_id), **replacement.returned}
+        for key, broker_id in moved.items():
+            steps.note_overtaken(key, broker_id, context.now_ms, context.image.offset, is_replacement=True)
     delayed = steps.brokers_with_late_shutdown()
     yielded: list[PartitionKey] = []
     leaders: set[int] = set()

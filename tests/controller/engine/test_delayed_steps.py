@@ -90,3 +90,25 @@ def test_a_shrink_whose_hour_starts_again_does_not_keep_later_ones_in_memory():
         steps.expire_overtaken(topics, lambda _: 0, now_ms)
 
     assert [*map(steps.overtaken_leader, keys)] == [1, None]
+
+
+@pytest.mark.parametrize("kinds", [(True, True), (True, False), (False, True)])
+def test_a_replacement_does_not_hide_that_another_change_has_overtaken_a_shrink(kinds):
+    steps, key = DelayedSteps(), (b"t", 0)
+    for is_replacement in kinds:
+        steps.note_overtaken(key, 1, 0, offset=7, is_replacement=is_replacement)
+
+    steps.note_last_member(key, 1)
+
+    assert steps.overtaken_leader(key) == (None if all(kinds) else 1)
+
+
+def test_a_partition_whose_minute_starts_again_does_not_keep_later_ones_in_memory():
+    steps, keys = DelayedSteps(), [(b"t", 0), (b"t", 1)]
+    for key in keys:
+        steps.note_overtaken(key, 1, 0, offset=7)
+    steps.note_election(keys[0], 1, offset=8, loaded_offset=7)
+
+    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
+
+    assert [*map(steps.overtaken_leader, keys)] == [1, None]

@@ -435,6 +435,7 @@ def test_a_replica_is_forgotten_once_writes_could_resume_without_it():
 
 def test_a_replica_that_was_removed_and_added_again_is_empty():
     cluster = left_to_3()
+    cluster.run(60, round_ms=1_000)
     cluster.send(reassignment("t", (3,)))
     cluster.send(reassignment("t", (3, 2)))
 

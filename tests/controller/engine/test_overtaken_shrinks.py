@@ -463,7 +463,7 @@ def test_the_successor_of_a_hung_leader_must_apply_its_own_election(hung):
     cluster.run(90, round_ms=1_000)
     cluster.stuck = hung
     kill(cluster, 2)
-    cluster.run(30, round_ms=1_000)
+    cluster.run(60, round_ms=1_000)
     assert leader(cluster) == 4
 
     reassign(cluster, (4,))

@@ -5,10 +5,14 @@ Under Kafka the replaced broker would be alone in the ISR, and the reassignment 
 
 import pytest
 
+from quorate.controller.handlers.context import UNCLEAN_ELECTION
 from quorate.controller.handlers.replaced_leaders import MEMORY_MS
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.protocol import topics
 from tests.controller.engine.after_replacement import crash, enable_elr, kill, stop, waiting_for_2
 from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
+from tests.controller.stepped_controller import set_config
 
 
 def replaced(hung, replicas=(1, 2, 3, 4)):
@@ -20,6 +24,11 @@ def replaced(hung, replicas=(1, 2, 3, 4)):
     return cluster
 
 
+def error_of(cluster, target, index=0):
+    token = cluster.send(reassignment("t", target, index))
+    return cluster.node.responses[token].responses[0].partitions[0].error_code
+
+
 def is_accepted(cluster, target):
     """Sends the reassignment, which either ends at once or changes nothing."""
 
@@ -27,61 +36,136 @@ def is_accepted(cluster, target):
         return cluster.node.controller.newest_image.topics.by_name("t").partition(0).replicas
 
     before = replicas()
-    token = cluster.send(reassignment("t", target))
-    error = cluster.node.responses[token].responses[0].partitions[0].error_code
+    error = error_of(cluster, target)
     assert (error, replicas()) in [(ErrorCode.none, target), (ErrorCode.request_timed_out, before)]
     return error is ErrorCode.none
 
 
-@pytest.mark.parametrize(
-    ("hung", "target", "expected"),
-    [
-        ((), (2, 3, 4), True),
-        ((3, 4), (2, 3, 4), True),
-        ((2,), (2, 3, 4), False),
-        ((2, 3, 4), (1, 3), True),
-        ((2, 3, 4), (1, 2), True),
-        ((), (3, 4), False),
-    ],
-)
-def test_the_replaced_broker_or_a_successor_that_has_taken_over_must_stay(hung, target, expected):
-    assert is_accepted(replaced(hung), target) == expected
+def wait(cluster, seconds):
+    cluster.run(seconds, round_ms=1_000)
 
 
-def test_two_requests_do_not_remove_both_either():
+@pytest.mark.parametrize("target", [(1, 3), (1, 2)])
+def test_other_replicas_can_be_removed_at_once_if_the_replaced_broker_stays_in_sync(target):
+    assert is_accepted(replaced(hung=(2, 3, 4)), target)
+
+
+@pytest.mark.parametrize("target", [(2, 3, 4), (3, 4)])
+@pytest.mark.parametrize(("seconds", "expected"), [(59, False), (60, True)])
+def test_the_successor_has_a_minute_to_drop_hung_followers(seconds, expected, target):
     cluster = replaced(hung=())
-    assert is_accepted(cluster, (2, 3, 4))
+    wait(cluster, seconds)
 
-    assert not is_accepted(cluster, (3, 4))
+    assert is_accepted(cluster, target) == expected
 
 
 def test_a_rejection_does_not_undo_the_replacement():
     cluster = replaced(hung=(2,))
     assert not is_accepted(cluster, (2, 3))
     cluster.stuck.clear()
-    cluster.run(1)
 
-    assert is_accepted(cluster, (2, 3))
-    assert cluster.state() == (2, (2, 3))
+    wait(cluster, 60)
+
+    assert cluster.state() == (2, (1, 2, 3, 4))
 
 
 @pytest.mark.parametrize(("seconds", "expected"), [(59, False), (60, True)])
-def test_the_successor_is_removed_too_once_it_has_had_a_minute_to_drop_hung_followers(seconds, expected):
+def test_a_later_successor_has_its_own_minute(seconds, expected):
     cluster = replaced(hung=())
-    cluster.run(seconds, round_ms=1_000)
-
-    assert is_accepted(cluster, (3, 4)) == expected
-
-
-@pytest.mark.parametrize("hung", [(), (3, 4)])
-def test_a_later_successor_must_apply_its_own_election(hung):
-    cluster = replaced(hung=())
-    cluster.stuck = set(hung)
+    wait(cluster, 30)
     cluster.kill(2)
-    cluster.run(4)
+    cluster.run(4, round_ms=0)
     assert cluster.state() == (3, (1, 3, 4))
+    wait(cluster, seconds)
 
-    assert is_accepted(cluster, (3, 4)) == (not hung)
+    assert is_accepted(cluster, (4,)) == expected
+
+
+@pytest.mark.parametrize("returned_after_s", [40, 70])
+@pytest.mark.parametrize(("seconds", "expected"), [(59, False), (60, True)])
+def test_so_has_a_broker_to_which_the_leadership_has_returned(seconds, expected, returned_after_s):
+    cluster = replaced(hung=())
+    wait(cluster, returned_after_s)
+    cluster.send()
+    assert cluster.state() == (1, (1, 2, 3, 4))
+    wait(cluster, seconds)
+
+    assert is_accepted(cluster, (2, 3)) == expected
+
+
+@pytest.mark.parametrize("leave", [stop, kill])
+def test_a_successor_that_has_left_the_isr_is_kept_like_the_replaced_broker(leave):
+    """The replaced broker is gone, so it may have the only complete log."""
+    cluster = replaced(hung=(), replicas=(1, 2, 3))
+    wait(cluster, 60)
+    assert is_accepted(cluster, (2, 3))
+    cluster.stuck = {3}
+    leave(cluster, 2)
+    wait(cluster, 60)
+
+    assert not is_accepted(cluster, (3,))
+
+
+def being_added(count=1):
+    """Broker 1 leads, but only a reassignment that still waits for broker 4 has brought it."""
+    cluster = Cluster(*[(2, 3)] * count)
+    cluster.configure(DELAY, None)
+    for index in range(count):
+        cluster.send(reassignment("t", (1, 2, 3, 4), index))
+    cluster.send(cluster.shrink(keeping=(1, 3)))
+    cluster.send(topics.ElectLeadersRequest())
+    assert cluster.state()[0] == 1
+    return cluster
+
+
+def test_a_cancellation_does_not_rely_on_a_leader_that_has_left_before_its_slice_is_written():
+    cluster = being_added(12)
+    assert cluster.drop()[0] == 2
+    wait(cluster, 60)
+    node = cluster.node
+    node.use_slices_of(1)
+    cluster.stopping.add(2)
+    while node.controller.newest_image.cluster.is_active(2):
+        cluster.heartbeat(2)
+        node.turn()
+        node.commit()
+    assert node.controller.newest_image.topics.by_name("t").partition(11).leader == 2
+
+    assert error_of(cluster, None, 11) is ErrorCode.request_timed_out
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(0, ErrorCode.request_timed_out), (60, ErrorCode.none)])
+def test_an_unclean_cancellation_waits_for_that_minute_too(seconds, expected):
+    cluster = Cluster((1, 3))
+    cluster.configure(DELAY, None)
+    cluster.send(reassignment("t", (1, 2, 3, 4)))
+    cluster.set_isr("t", (1, 2, 3))
+    cluster.send(set_config("t", UNCLEAN_ELECTION, "true"))
+    assert cluster.drop()[0] == 2
+    stop(cluster, 1, 3)
+    wait(cluster, seconds)
+
+    assert error_of(cluster, None) is expected
+
+
+@pytest.mark.parametrize(
+    ("leaving", "is_unclean", "expected"),
+    [
+        ((), "false", ErrorCode.invalid_replica_assignment),
+        ((), "true", ErrorCode.none),
+        ((1,), "false", ErrorCode.none),
+    ],
+)
+def test_a_cancellation_does_not_delete_a_working_leader_in_favour_of_eligible_replicas(
+    leaving, is_unclean, expected
+):
+    cluster = being_added()
+    enable_elr(cluster)
+    cluster.send(set_config("t", UNCLEAN_ELECTION, is_unclean))
+    cluster.configure(Kind.REPLACE_LEADER_PREFIX.key("t"), None)
+    stop(cluster, 2, 3, *leaving)
+
+    assert error_of(cluster, None) is expected
 
 
 def left_to_hung_brokers(minutes):
@@ -109,8 +193,24 @@ def test_a_last_member_that_has_hung_for_an_hour_does_not_lead_after_a_power_los
     assert cluster.state() == (-1, (4,))
 
 
-def test_the_replaced_broker_is_kept_while_the_partition_is_offline():
-    assert not is_accepted(waiting_for_2(), (3,))
+@pytest.mark.parametrize("minutes", [2, MEMORY_MS // 60_000 + 5])
+def test_the_replaced_broker_is_kept_while_the_partition_is_offline(minutes):
+    cluster = waiting_for_2()
+    cluster.run(minutes * 60_000 // 8_000, round_ms=8_000)
+
+    assert not is_accepted(cluster, (3,))
+
+
+def test_the_operator_can_elect_a_working_broker_and_then_remove_the_others():
+    cluster = left_to_hung_brokers(2)
+    cluster.stuck = {3}
+    assert not is_accepted(cluster, (4,))
+
+    assert is_accepted(cluster, (4, 3, 2, 1))
+    cluster.send(topics.ElectLeadersRequest())
+    wait(cluster, 60)
+
+    assert is_accepted(cluster, (4,))
 
 
 def test_nothing_is_rejected_after_the_requested_shrink_is_written():

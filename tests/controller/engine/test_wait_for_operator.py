@@ -485,6 +485,7 @@ def test_a_partition_that_has_never_had_another_member_does_not_wait(new_cluster
 
 def test_a_partition_with_one_replica_is_forgotten(alone):
     cluster = alone()
+    cluster.run(60, round_ms=1_000)
 
     cluster.send(reassignment("t", (3,)))
 

@@ -232,7 +232,10 @@ class PlainController:
             return
         replicas = without(one.replicas, *one.adding)
         before = {"replicas": replicas, "removing": [], "adding": []}
-        if without(one.isr + one.eligible if self.cluster.has_elr else one.candidates, *one.adding):
+        complete = without(one.isr + one.eligible if self.cluster.has_elr else one.candidates, *one.adding)
+        if one.leader in one.adding and not without(one.isr, *one.adding):
+            complete = complete if self.cluster.allows_unclean(one.topic) else []
+        if complete:
             self._change(one, unclean=False, isr=without(one.isr, *one.adding), **before)
         elif self.cluster.allows_unclean(one.topic):
             chosen = [id for id in replicas if self.cluster.may_lead(one, id)] or replicas
