@@ -333,7 +333,9 @@ class ActiveController:
         )
         if has_session:
             leadership.sessions.note_failed_directories(broker_id, request.offline_log_dirs)
-            leadership.expire_overtaken_shrinks(now_ms)
+            steps = leadership.sessions.delayed_steps
+            steps.note_loaded_offset(broker_id, request.current_metadata_offset, now_ms)
+            steps.expire_overtaken(leadership.uncommitted.image.topics, now_ms)
             if request.want_shut_down:
                 leadership.note_shutdown_request(broker_id, now_ms)
         registered = leadership.uncommitted.image.cluster.broker(broker_id)

@@ -72,12 +72,6 @@ class Leadership(Operations[UncommittedState]):
         if self.tasks.shutdowns.schedule_check(broker_id):
             self.idle_until_ms = 0
 
-    def expire_overtaken_shrinks(self, now_ms: int) -> None:
-        sessions = self.sessions
-        if sessions.delayed_steps:
-            topics = self.uncommitted.image.topics
-            sessions.delayed_steps.expire_overtaken(topics, sessions.loaded_offset, now_ms)
-
     def force_replacement(self, broker_id: int) -> None:
         """Ends the wait for the followers of a broker that is being replaced. The next turn decides without them."""
         self.sessions.force_replacements(broker_id)

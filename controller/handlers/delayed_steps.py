@@ -10,8 +10,7 @@ Another fault can come first then, and cost more than under Kafka. So `isr_shrin
 A replacement overtakes a shrink too: the one that the replaced leader has asked for.
 """
 
-from collections import OrderedDict
-from collections.abc import Callable
+from collections import OrderedDict, deque
 from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
@@ -24,6 +23,7 @@ QUEUED_REQUEST_MS: Final = 500
 """The time that a leader may take to send its next AlterPartition request. A hold that exceeds it counts as long."""
 REPEATED_SHRINK_MS: Final = 60_000
 """The time that a leader may take to drop hung followers. By default, a new one needs up to 45 s."""
+_REPORT_MS: Final = 1_000
 _EXPIRED_PER_HEARTBEAT: Final = 500
 
 
@@ -40,11 +40,15 @@ class _Overtaken(NamedTuple):
     leader: int
     """The leader whose shrink may have been overtaken, or NO_LEADER if there were several."""
     time_ms: int
-    """When the current leader's time to repeat the shrink began."""
     offset: int
-    """The offset of that change, or of the last election that Kafka might not have held."""
+    """The offset of that change, or of the last election since."""
     is_replacement: bool
     """Whether nothing but replacements has overtaken it."""
+
+
+class _Report(NamedTuple):
+    time_ms: int
+    offset: int
 
 
 class DelayedSteps:
@@ -56,6 +60,9 @@ class DelayedSteps:
         self._holds: dict[int, _Hold] = {}
         """Each leader's last hold, from its end until that leader has had the time to send its queued changes."""
         self._overtaken: OrderedDict[PartitionKey, _Overtaken] = OrderedDict()
+        self._reports: dict[int, deque[_Report]] = {}
+        self._old_offsets: dict[int, int] = {}
+        """The metadata offset that each broker had reported a minute before its last heartbeat."""
 
     def __bool__(self) -> bool:
         return bool(self._shutdowns or self._holds or self._overtaken)
@@ -81,16 +88,25 @@ class DelayedSteps:
 
     def note_last_member(self, key: PartitionKey, broker_id: int) -> None:
         """Forgets a replacement once the shrink that the replaced leader had asked for is written."""
-        if self.is_only_replaced(key) and self.overtaken_leader(key) == broker_id:
+        overtaken = self._overtaken.get(key)
+        if overtaken is not None and overtaken.is_replacement and overtaken.leader == broker_id:
             del self._overtaken[key]
 
-    def note_election(self, key: PartitionKey, now_ms: int, offset: int, loaded_offset: int) -> None:
-        """Takes an election at `offset`. `loaded_offset` is that of the leader before it."""
-        if self.is_unrepeated(key, now_ms, loaded_offset):
-            self._overtaken[key] = self._overtaken[key]._replace(time_ms=now_ms, offset=offset)
-            self._overtaken.move_to_end(key)
-        elif self.is_only_replaced(key):  # Kafka would not have held this election at all
-            self._overtaken[key] = self._overtaken[key]._replace(offset=offset)
+    def note_election(self, key: PartitionKey, offset: int) -> None:
+        if (overtaken := self._overtaken.get(key)) is not None:
+            self._overtaken[key] = overtaken._replace(offset=offset)
+
+    def note_loaded_offset(self, broker_id: int, offset: int, now_ms: int) -> None:
+        """Takes the metadata offset of a heartbeat. It keeps one report per second, for a minute."""
+        if not self._overtaken:
+            self._reports.clear()
+            self._old_offsets.clear()
+            return
+        reports = self._reports.setdefault(broker_id, deque())
+        if not reports or (offset > reports[-1].offset and now_ms >= reports[-1].time_ms + _REPORT_MS):
+            reports.append(_Report(now_ms, offset))
+        while reports and now_ms >= reports[0].time_ms + REPEATED_SHRINK_MS:
+            self._old_offsets[broker_id] = reports.popleft().offset
 
     def note_contact(self, broker_id: int, now_ms: int) -> None:
         """Takes a heartbeat or a registration, and forgets the shutdowns and holds that are older than an hour."""
@@ -109,15 +125,14 @@ class DelayedSteps:
             elif now_ms >= hold.due_ms:
                 del self._holds[broker_id]
 
-    def expire_overtaken(self, topics: TopicsImage, loaded_offset: Callable[[int], int], now_ms: int) -> None:
-        """Forgets some shrinks that were overtaken an hour ago.
-
-        The hour starts again if the partition is offline, or an in-sync replica has not applied the change yet.
-        """
+    def expire_overtaken(self, topics: TopicsImage, now_ms: int) -> None:
+        """Forgets some shrinks that were overtaken an hour ago. For an unrepeated one, the hour starts again."""
+        if not self._overtaken:
+            return
         oldest = islice(self._overtaken.items(), _EXPIRED_PER_HEARTBEAT)
         for key, overtaken in list(takewhile(lambda item: now_ms >= item[1].time_ms + MEMORY_MS, oldest)):
             _, partition = find_partition(topics, key) or (None, None)
-            if partition and min(map(loaded_offset, (partition.leader, *partition.isr))) < overtaken.offset:
+            if partition and self.is_unrepeated(key, partition.leader):
                 self._overtaken[key] = overtaken._replace(time_ms=now_ms)
                 self._overtaken.move_to_end(key)
             else:
@@ -135,18 +150,13 @@ class DelayedSteps:
         """Returns the brokers that may not have sent the shrinks that they had queued behind a held request."""
         return set(self._holds)
 
-    def is_unrepeated(self, key: PartitionKey, now_ms: int, loaded_offset: int) -> bool:
-        """Tells whether a shrink of this partition was overtaken, and may not be repeated yet.
+    def is_unrepeated(self, key: PartitionKey, leader: int) -> bool:
+        """Tells whether a shrink of this partition was overtaken, and this leader may not have repeated it yet.
 
-        After an election nobody repeats it, if the new leader hangs. So time alone does not end this: `loaded_offset`
-        must show that the brokers on which the partition would depend have applied the change or the election.
+        A leader that hangs never does. So its time counts from when it has applied the change, or its own election.
         """
-        if (overtaken := self._overtaken.get(key)) is None:
-            return False
-        return now_ms < overtaken.time_ms + REPEATED_SHRINK_MS or loaded_offset < overtaken.offset
-
-    def is_only_replaced(self, key: PartitionKey) -> bool:
-        return (overtaken := self._overtaken.get(key)) is not None and overtaken.is_replacement
+        overtaken = self._overtaken.get(key)
+        return overtaken is not None and self._old_offsets.get(leader, -1) < overtaken.offset
 
     def is_after_long_hold(self, broker_id: int) -> bool:
         return broker_id in self._holds and self._holds[broker_id].is_long

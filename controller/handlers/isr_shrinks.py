@@ -55,10 +55,8 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
     for change in changes_in(result.records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
         replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
-        if change[NEW_LEADER] is not None and steps.overtaken_leader(key) is not None:
-            _, earlier = find_partition(before.topics, key) or (None, None)
-            loaded_offset = context.sessions.loaded_offset(earlier.leader if earlier else NO_LEADER)
-            steps.note_election(key, context.now_ms, context.image.offset, loaded_offset)
+        if change[NEW_LEADER] is not None:
+            steps.note_election(key, context.image.offset)
         if isr is not None and len(isr) == 1:
             steps.note_last_member(key, isr[0])
         if (shrink := complete.get(key)) is None:

@@ -40,7 +40,7 @@ from quorate.metadata.protocol.topics import (
     ReassignablePartitionResponse,
     ReassignableTopicResponse,
 )
-from quorate.metadata.records import RECOVERING, UNCHANGED, AnyDataRecord, PartitionChangeRecord
+from quorate.metadata.records import NO_LEADER, RECOVERING, UNCHANGED, AnyDataRecord, PartitionChangeRecord
 
 _ANY_REPLICA_COUNT: Final = None
 """Accepts any number of replicas, because the assignments in one request may differ in size."""
@@ -117,25 +117,17 @@ def _may_delete_only_log(
 ) -> bool:
     """Tells whether the replicas that would stay may all hang, although they are in the ISR.
 
-    Kafka would have left the leader whose shrink was overtaken alone in the ISR. If that broker does not stay in sync,
-    the current leader must have applied its election: a follower flushes nothing for that, so its offset hides a hung
-    disk.
+    Kafka would have left the leader whose shrink was overtaken alone in the ISR. Only the current leader can show which
+    followers work: they flush nothing for its election, so their offsets hide a hung disk.
     """
     sessions, steps, leader = context.sessions, context.sessions.delayed_steps, partition.leader
-    former_leader, staying = steps.overtaken_leader(key), set(partition.isr).difference(removed)
-    lacks_former_leader = former_leader is not None and former_leader not in staying
-    if not removed or (removed.isdisjoint(partition.isr) and not lacks_former_leader):
+    keeps_isr = removed.isdisjoint(partition.isr)
+    if not removed or (keeps_isr and steps.overtaken_leader(key) in (None, *partition.isr)):
         return False
     if leader in sessions.held_shrinks or leader in steps.leaders_after_hold():
         return True
-    if not lacks_former_leader and steps.is_only_replaced(key):
-        return False
-    loaded_offset = max(map(sessions.loaded_offset, staying), default=context.image.offset)
-    if lacks_former_leader:
-        if not context.is_active(leader):  # there is none, or it has left and its slice is not written yet
-            return True
-        loaded_offset = min(loaded_offset, sessions.loaded_offset(leader))
-    return steps.is_unrepeated(key, context.now_ms, loaded_offset)
+    # A leader that has left keeps the partition until its slice is written.
+    return steps.is_unrepeated(key, leader if context.is_active(leader) else NO_LEADER)
 
 
 def _alter(
@@ -258,10 +250,11 @@ def _cancellation_target(context: Context, name: str, index: int, partition: Par
         complete = (*isr, *without(partition.eligible_leader_replicas, *partition.adding_replicas))
     else:  # a member that has left stays only if it is the last one
         complete = isr if isr == partition.isr else tuple(filter(may_lead, isr))
-    # Eligible replicas have left the ISR. Their disks may hang, so they do not take the place of one that works.
-    deletes_working_isr = any(map(may_lead, partition.isr)) and not any(map(may_lead, isr))
+    # An eligible replica may hang, or may have lost power. So it does not take the place of another complete one.
+    candidates = {*partition.isr, *partition.eligible_leader_replicas}
+    may_delete_only_log = not candidates.isdisjoint(partition.adding_replicas) and not any(map(may_lead, isr))
     is_unclean_allowed = context.unclean_election_allowed(name)
-    if complete and (is_unclean_allowed or not deletes_working_isr):
+    if complete and (is_unclean_allowed or not may_delete_only_log):
         return reverted
     if not is_unclean_allowed:
         reject(

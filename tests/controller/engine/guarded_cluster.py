@@ -92,6 +92,11 @@ class Cluster(ProbedBrokers):
         self.run(2, round_ms=0)
         return self.state(0, name)
 
+    def elect_first(self, *replicas):
+        """Puts the replicas of `t` in this order, and runs a preferred election."""
+        self.send(reassignment("t", replicas))
+        self.send(topics.ElectLeadersRequest())
+
     def errors(self, token):
         results = self.node.responses[token].topics
         return [partition.error_code.name for topic in results for partition in topic.partitions]

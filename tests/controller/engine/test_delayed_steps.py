@@ -37,7 +37,7 @@ def test_a_partition_that_is_overtaken_again_does_not_keep_older_ones_in_memory(
     steps = DelayedSteps()
     for index, now_ms in [(0, 0), (1, 0), (0, 1)]:
         steps.note_overtaken((b"t", index), 1, now_ms, offset=0)
-    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
+    steps.expire_overtaken(TopicsImage.EMPTY, MEMORY_MS)
 
     assert [steps.overtaken_leader((b"t", index)) for index in (0, 1)] == [1, None]
 
@@ -47,7 +47,7 @@ def test_a_heartbeat_forgets_a_bounded_number_of_shrinks():
     for key in keys:
         steps.note_overtaken(key, 1, 0, offset=0)
 
-    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
+    steps.expire_overtaken(TopicsImage.EMPTY, MEMORY_MS)
 
     assert sum(steps.overtaken_leader(key) is not None for key in keys) == 100
 
@@ -61,23 +61,39 @@ def test_a_shutdown_that_has_waited_is_remembered_for_an_hour(now_ms, remembered
     assert (steps.brokers_with_late_shutdown(), bool(steps)) == (remembered, bool(remembered))
 
 
-@pytest.mark.parametrize(("now_ms", "is_unrepeated"), [(59_999, True), (60_000, False)])
-def test_a_leader_has_a_minute_to_repeat_its_shrink(now_ms, is_unrepeated):
-    steps = DelayedSteps()
-    steps.note_overtaken((b"t", 0), 1, 0, offset=7)
-
-    assert steps.is_unrepeated((b"t", 0), now_ms, loaded_offset=7) == is_unrepeated
-
-
-@pytest.mark.parametrize(("loaded_offset", "remembered"), [(6, 1), (7, None)])
-def test_the_hour_ends_once_the_offset_of_the_change_is_applied(loaded_offset, remembered):
-    topics = Cluster().node.controller.newest_image.topics
-    steps, key = DelayedSteps(), (topics.by_name("t").key, 0)
+def reported(*reports):
+    """Returns the steps and the key of a shrink that offset 7 has overtaken, after these heartbeats of broker 2."""
+    steps, key = DelayedSteps(), (b"t", 0)
     steps.note_overtaken(key, 1, 0, offset=7)
+    for now_ms, offset in reports:
+        steps.note_loaded_offset(2, offset, now_ms)
+    return steps, key
 
-    steps.expire_overtaken(topics, lambda _: loaded_offset, MEMORY_MS)
 
-    assert steps.overtaken_leader(key) == remembered
+@pytest.mark.parametrize(
+    ("reports", "is_unrepeated"),
+    [
+        ([(0, 7), (59_999, 7)], True),
+        ([(0, 7), (60_000, 7)], False),
+        ([(0, 6), (60_000, 7)], True),
+        ([(0, 6), (1_000, 7), (61_000, 7)], False),
+        ([(0, 6), (999, 7), (61_000, 7)], True),
+    ],
+)
+def test_a_leader_has_a_minute_from_its_report_of_the_change(reports, is_unrepeated):
+    steps, key = reported(*reports)
+
+    assert (steps.is_unrepeated(key, 2), steps.is_unrepeated(key, 3)) == (is_unrepeated, True)
+
+
+def test_frequent_heartbeats_take_bounded_memory_which_is_freed_with_the_last_shrink():
+    steps, _ = reported(*[(now_ms, now_ms) for now_ms in range(0, 200_000, 10)])
+    assert len(steps._reports[2]) == 60
+
+    steps.expire_overtaken(TopicsImage.EMPTY, MEMORY_MS)
+    steps.note_loaded_offset(3, 0, MEMORY_MS)
+
+    assert (steps._reports, steps._old_offsets) == ({}, {})
 
 
 def test_a_shrink_whose_hour_starts_again_does_not_keep_later_ones_in_memory():
@@ -87,7 +103,7 @@ def test_a_shrink_whose_hour_starts_again_does_not_keep_later_ones_in_memory():
         steps.note_overtaken(key, 1, now_ms, offset=7)
 
     for now_ms in (MEMORY_MS, MEMORY_MS + 1):
-        steps.expire_overtaken(topics, lambda _: 0, now_ms)
+        steps.expire_overtaken(topics, now_ms)
 
     assert [*map(steps.overtaken_leader, keys)] == [1, None]
 
@@ -101,14 +117,3 @@ def test_a_replacement_does_not_hide_that_another_change_has_overtaken_a_shrink(
     steps.note_last_member(key, 1)
 
     assert steps.overtaken_leader(key) == (None if all(kinds) else 1)
-
-
-def test_a_partition_whose_minute_starts_again_does_not_keep_later_ones_in_memory():
-    steps, keys = DelayedSteps(), [(b"t", 0), (b"t", 1)]
-    for key in keys:
-        steps.note_overtaken(key, 1, 0, offset=7)
-    steps.note_election(keys[0], 1, offset=8, loaded_offset=7)
-
-    steps.expire_overtaken(TopicsImage.EMPTY, lambda _: 0, MEMORY_MS)
-
-    assert [*map(steps.overtaken_leader, keys)] == [1, None]

@@ -38,8 +38,12 @@ def unregister(cluster, broker_id=2):
 
 
 def prefer_3(cluster):
-    cluster.send(reassignment("t", (3, 2, 1)))
-    cluster.send(topics.ElectLeadersRequest())
+    cluster.elect_first(3, 2, 1)
+
+
+def remove_2(cluster):
+    cluster.run(62, round_ms=1_000)
+    cluster.send(reassignment("t", (3, 1)))
 
 
 def fail_directory(cluster, broker_id=2):
@@ -57,7 +61,7 @@ every_change_of_leader = pytest.mark.parametrize(
         fail_directory,
         pytest.param(lambda cluster: cluster.stop(2), id="stop"),
         pytest.param(lambda cluster: cluster.configure(Kind.LEADS_LAST.key("2"), "true"), id="mark"),
-        pytest.param(lambda cluster: cluster.send(reassignment("t", (3, 1))), id="reassign"),
+        remove_2,
     ],
 )
 
@@ -102,7 +106,7 @@ def test_the_second_successor_has_a_session_timeout():
 @pytest.mark.parametrize(("missing", "state"), [(0, SECOND), (1, UNDONE)])
 def test_it_must_report_the_offset_of_its_election(missing, state):
     cluster = taken_over()
-    cluster.send(reassignment("t", (3, 1)))
+    remove_2(cluster)
     offset = cluster.node.controller.committed_image.offset - missing
     cluster.node.call(cluster.node.heartbeat(3, current_metadata_offset=offset))
 
@@ -124,9 +128,9 @@ def test_a_third_successor_has_its_own_time():
     cluster = taken_over((1, 2, 3, 4), stuck=(3, 4))
     crash(cluster)
     cluster.run(8, round_ms=1_000)
-    cluster.send(reassignment("t", (4, 1)))
+    cluster.elect_first(4, 1, 2, 3)
     cluster.run(8, round_ms=1_000)
-    assert cluster.state() == (4, (1, 4))
+    assert cluster.state() == (4, (1, 3, 4))
 
     cluster.run(2, round_ms=1_000)
 
@@ -342,7 +346,7 @@ def test_nothing_is_undone_while_either_broker_leaves_in_slices(leaving, state):
 def test_the_undo_continues_after_a_slice_without_changes():
     cluster = taken_over((1, 2, 3, 4), (1, 2, 3, 4))
     crash(cluster)
-    cluster.send(reassignment("t", (3, 4)))
+    cluster.set_isr("t", (3, 4))
     cluster.node.use_slices_of(1)
 
     cluster.run(10, round_ms=1_000)

@@ -388,7 +388,7 @@ def test_the_repeated_reassignment_acts_as_under_kafka(is_shrunk, expected):
 @pytest.mark.parametrize("is_elected", [False, True])
 @pytest.mark.parametrize(
     ("seconds", "expected"),
-    [(57, ErrorCode.request_timed_out), (58, ErrorCode.none)],
+    [(57, ErrorCode.request_timed_out), (61, ErrorCode.none)],
     ids=["within", "after"],
 )
 def test_that_lasts_a_minute_if_a_change_has_outdated_the_shrink(seconds, expected, is_elected):
@@ -421,20 +421,19 @@ def elect_after_reordering(delay_s, hung):
     return cluster
 
 
-@pytest.mark.parametrize("delay_s", [0, 20])
+@pytest.mark.parametrize("delay_s", [0, 20, 70])
 @pytest.mark.parametrize(
     ("hung", "target", "is_accepted"),
     [
         ({2, 4}, (2, 4), False),
-        ({2, 4}, (1, 4), True),
+        ({2, 4}, (1, 4), False),
         ({2}, (2, 4), False),
         ({2}, (4,), False),
         ({2}, (2,), False),
         ({4}, (2, 4), True),
-        ({4}, (4,), False),
     ],
 )
-def test_after_that_minute_a_replica_that_works_must_stay(hung, target, is_accepted, delay_s):
+def test_that_minute_does_not_begin_while_the_leader_hangs(hung, target, is_accepted, delay_s):
     """Under Kafka the hung brokers have left the ISR before the election."""
     cluster = elect_after_reordering(delay_s, hung)
 
@@ -463,7 +462,7 @@ def test_the_successor_of_a_hung_leader_must_apply_its_own_election(hung):
     cluster.run(90, round_ms=1_000)
     cluster.stuck = hung
     kill(cluster, 2)
-    cluster.run(60, round_ms=1_000)
+    cluster.run(62, round_ms=1_000)
     assert leader(cluster) == 4
 
     reassign(cluster, (4,))
@@ -485,15 +484,17 @@ def pass_an_hour(cluster):
     cluster.run(MEMORY_MS // 8_000 + 1, round_ms=8_000)
 
 
-@pytest.mark.parametrize(("hung", "target"), [({2, 4}, (2, 4)), ({2}, (2, 4)), ({4}, (4,))])
-def test_the_hour_does_not_end_while_an_in_sync_replica_has_not_applied_the_election(hung, target):
+@pytest.mark.parametrize(("hung", "target"), [({2, 4}, (2, 4)), ({2}, (2, 4))])
+def test_the_hour_does_not_end_while_the_leader_has_not_applied_the_election(hung, target):
     cluster = elect_after_reordering(0, hung)
     pass_an_hour(cluster)
     cluster.run(10, round_ms=8_000)
     assert reassign(cluster, target).error_code is ErrorCode.request_timed_out
 
     cluster.stuck = set()
-    cluster.run(2)
+    cluster.run(60, round_ms=1_000)
+    assert reassign(cluster, target).error_code is ErrorCode.request_timed_out
+    cluster.run(1, round_ms=1_000)
 
     assert reassign(cluster, target).error_code is ErrorCode.none
 
@@ -523,12 +524,6 @@ def test_the_shrink_is_forgotten_once_the_brokers_work_or_the_topic_is_deleted(i
     pass_an_hour(cluster)
 
     assert not cluster.node.controller.sessions.delayed_steps
-
-
-def test_an_election_after_the_time_to_repeat_the_shrink_is_as_under_kafka():
-    cluster = elect_after_reordering(60, {2, 4})
-
-    assert reassign(cluster, (2, 4)).error_code is ErrorCode.none
 
 
 def test_the_change_of_one_partition_delays_no_other():

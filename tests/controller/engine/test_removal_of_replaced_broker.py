@@ -10,7 +10,7 @@ from quorate.controller.handlers.replaced_leaders import MEMORY_MS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.protocol import topics
-from tests.controller.engine.after_replacement import crash, enable_elr, kill, stop, waiting_for_2
+from tests.controller.engine.after_replacement import crash, enable_elr, kill, restart, stop, waiting_for_2
 from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
 from tests.controller.stepped_controller import set_config
 
@@ -45,13 +45,19 @@ def wait(cluster, seconds):
     cluster.run(seconds, round_ms=1_000)
 
 
-@pytest.mark.parametrize("target", [(1, 3), (1, 2)])
-def test_other_replicas_can_be_removed_at_once_if_the_replaced_broker_stays_in_sync(target):
-    assert is_accepted(replaced(hung=(2, 3, 4)), target)
+@pytest.mark.parametrize("has_left", [False, True])
+def test_a_replica_outside_the_isr_can_be_removed_at_once_while_the_replaced_broker_is_in_sync(has_left):
+    cluster = replaced(hung=())
+    cluster.set_isr("t", (2, 3) if has_left else (1, 2, 3))
+    cluster.start(5)
+    cluster.run()
+    cluster.send(reassignment("t", (1, 2, 3, 4, 5)))
+
+    assert error_of(cluster, None) is (ErrorCode.request_timed_out if has_left else ErrorCode.none)
 
 
-@pytest.mark.parametrize("target", [(2, 3, 4), (3, 4)])
-@pytest.mark.parametrize(("seconds", "expected"), [(59, False), (60, True)])
+@pytest.mark.parametrize("target", [(2, 3, 4), (3, 4), (1, 3)])
+@pytest.mark.parametrize(("seconds", "expected"), [(59, False), (62, True)])
 def test_the_successor_has_a_minute_to_drop_hung_followers(seconds, expected, target):
     cluster = replaced(hung=())
     wait(cluster, seconds)
@@ -59,17 +65,40 @@ def test_the_successor_has_a_minute_to_drop_hung_followers(seconds, expected, ta
     assert is_accepted(cluster, target) == expected
 
 
+def test_that_minute_begins_when_the_leader_has_applied_its_election():
+    cluster = left_to_hung_brokers(2)
+    cluster.stuck.clear()
+    wait(cluster, 60)
+    assert not is_accepted(cluster, (4,))
+
+    wait(cluster, 1)
+
+    assert is_accepted(cluster, (4,))
+
+
+def test_an_outage_that_has_ended_does_not_extend_the_hour():
+    cluster = replaced(hung=(), replicas=(1, 2, 3))
+    cluster.run(50 * 12, round_ms=5_000)
+    stop(cluster, 1, 2, 3)
+    for broker_id in (3, 2, 1):
+        restart(cluster, broker_id, is_clean=True)
+
+    cluster.run(10 * 12, round_ms=5_000)
+
+    assert not cluster.node.controller.sessions.delayed_steps
+
+
 def test_a_rejection_does_not_undo_the_replacement():
     cluster = replaced(hung=(2,))
     assert not is_accepted(cluster, (2, 3))
     cluster.stuck.clear()
 
-    wait(cluster, 60)
+    wait(cluster, 62)
 
     assert cluster.state() == (2, (1, 2, 3, 4))
 
 
-@pytest.mark.parametrize(("seconds", "expected"), [(59, False), (60, True)])
+@pytest.mark.parametrize(("seconds", "expected"), [(59, False), (62, True)])
 def test_a_later_successor_has_its_own_minute(seconds, expected):
     cluster = replaced(hung=())
     wait(cluster, 30)
@@ -82,7 +111,7 @@ def test_a_later_successor_has_its_own_minute(seconds, expected):
 
 
 @pytest.mark.parametrize("returned_after_s", [40, 70])
-@pytest.mark.parametrize(("seconds", "expected"), [(59, False), (60, True)])
+@pytest.mark.parametrize(("seconds", "expected"), [(59, False), (62, True)])
 def test_so_has_a_broker_to_which_the_leadership_has_returned(seconds, expected, returned_after_s):
     cluster = replaced(hung=())
     wait(cluster, returned_after_s)
@@ -97,11 +126,11 @@ def test_so_has_a_broker_to_which_the_leadership_has_returned(seconds, expected,
 def test_a_successor_that_has_left_the_isr_is_kept_like_the_replaced_broker(leave):
     """The replaced broker is gone, so it may have the only complete log."""
     cluster = replaced(hung=(), replicas=(1, 2, 3))
-    wait(cluster, 60)
+    wait(cluster, 62)
     assert is_accepted(cluster, (2, 3))
     cluster.stuck = {3}
     leave(cluster, 2)
-    wait(cluster, 60)
+    wait(cluster, 62)
 
     assert not is_accepted(cluster, (3,))
 
@@ -121,7 +150,7 @@ def being_added(count=1):
 def test_a_cancellation_does_not_rely_on_a_leader_that_has_left_before_its_slice_is_written():
     cluster = being_added(12)
     assert cluster.drop()[0] == 2
-    wait(cluster, 60)
+    wait(cluster, 62)
     node = cluster.node
     node.use_slices_of(1)
     cluster.stopping.add(2)
@@ -134,7 +163,7 @@ def test_a_cancellation_does_not_rely_on_a_leader_that_has_left_before_its_slice
     assert error_of(cluster, None, 11) is ErrorCode.request_timed_out
 
 
-@pytest.mark.parametrize(("seconds", "expected"), [(0, ErrorCode.request_timed_out), (60, ErrorCode.none)])
+@pytest.mark.parametrize(("seconds", "expected"), [(0, ErrorCode.request_timed_out), (62, ErrorCode.none)])
 def test_an_unclean_cancellation_waits_for_that_minute_too(seconds, expected):
     cluster = Cluster((1, 3))
     cluster.configure(DELAY, None)
@@ -148,24 +177,34 @@ def test_an_unclean_cancellation_waits_for_that_minute_too(seconds, expected):
     assert error_of(cluster, None) is expected
 
 
-@pytest.mark.parametrize(
-    ("leaving", "is_unclean", "expected"),
-    [
-        ((), "false", ErrorCode.invalid_replica_assignment),
-        ((), "true", ErrorCode.none),
-        ((1,), "false", ErrorCode.none),
-    ],
-)
-def test_a_cancellation_does_not_delete_a_working_leader_in_favour_of_eligible_replicas(
-    leaving, is_unclean, expected
-):
+def with_eligible_replicas(leaving):
     cluster = being_added()
     enable_elr(cluster)
-    cluster.send(set_config("t", UNCLEAN_ELECTION, is_unclean))
     cluster.configure(Kind.REPLACE_LEADER_PREFIX.key("t"), None)
-    stop(cluster, 2, 3, *leaving)
+    stop(cluster, *leaving)
+    return cluster
 
-    assert error_of(cluster, None) is expected
+
+@pytest.mark.parametrize(
+    ("leaving", "expected"),
+    [
+        ((2, 3), ErrorCode.invalid_replica_assignment),
+        ((2, 3, 1), ErrorCode.invalid_replica_assignment),
+        ((1, 2, 3), ErrorCode.none),
+        ((2,), ErrorCode.none),
+    ],
+)
+def test_a_cancellation_does_not_delete_a_complete_replica_in_favour_of_an_eligible_one(leaving, expected):
+    assert error_of(with_eligible_replicas(leaving), None) is expected
+
+
+def test_with_unclean_elections_that_cancellation_still_waits_for_the_eligible_replica():
+    cluster = with_eligible_replicas((2, 3))
+    cluster.send(set_config("t", UNCLEAN_ELECTION, "true"))
+
+    assert error_of(cluster, None) is ErrorCode.none
+    partition = cluster.node.controller.newest_image.topics.by_name("t").partition(0)
+    assert (cluster.state(), partition.eligible_leader_replicas) == ((-1, ()), (3,))
 
 
 def left_to_hung_brokers(minutes):
@@ -208,7 +247,7 @@ def test_the_operator_can_elect_a_working_broker_and_then_remove_the_others():
 
     assert is_accepted(cluster, (4, 3, 2, 1))
     cluster.send(topics.ElectLeadersRequest())
-    wait(cluster, 60)
+    wait(cluster, 62)
 
     assert is_accepted(cluster, (4,))
 

@@ -158,7 +158,7 @@ def test_a_hung_later_successor_does_not_delay_it_either(confirmed_first):
     assert cluster.drop()[0] == 2
     cluster.run(2)
     cluster.stuck = {3}
-    cluster.reassign("t", (3, 1))
+    cluster.elect_first(3, 1, 2)
     assert cluster.state()[0] == 3
 
     cluster.stop(4)
@@ -216,7 +216,7 @@ def test_a_shutdown_that_has_waited_for_a_later_successor_counts_too():
     assert cluster.drop()[0] == 2
     cluster.run(4)
     cluster.stuck = {3}
-    cluster.reassign("t", (3, 1))
+    cluster.elect_first(3, 1, 2)
     interrupt_shutdown_of_1(cluster)
 
     restart(cluster, 1, is_clean=False)

@@ -414,6 +414,7 @@ def test_a_failover_elects_a_replaced_broker_only_as_the_last_resort(how):
         cluster.kill(2)
         cluster.run()
     else:
+        cluster.run(62, round_ms=1_000)
         cluster.reassign("t", (1, 3))
         cluster.reassign("pair", (1,))
 

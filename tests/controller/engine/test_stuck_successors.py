@@ -471,12 +471,12 @@ def test_an_overtaken_shrink_is_written_also_after_a_retry():
     assert [cluster.state(0), cluster.state(1)] == [UNDONE, UNDONE]
 
 
-def test_a_successor_that_a_reassignment_has_elected_is_judged_by_that_election():
+def test_a_successor_that_an_operator_has_elected_is_judged_by_that_election():
     cluster = with_stuck(2)
     cluster.run()
     cluster.stuck.add(3)
-    cluster.reassign("t", (3, 1))
-    assert cluster.state() == (3, (1, 3))
+    cluster.elect_first(3, 1, 2)
+    assert cluster.state() == (3, (1, 2, 3))
 
     cluster.run(10, round_ms=1_000)
 

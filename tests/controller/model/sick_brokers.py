@@ -5,6 +5,7 @@ A reference implementation, which knows what has really happened, says who must 
 
 import attrs
 
+from quorate.controller.handlers.delayed_steps import DelayedSteps
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers
 from tests.controller.model.cluster import ALL_TOPICS, LEADS_LAST, MIN_ISR, Cluster, Partition
@@ -127,7 +128,9 @@ def forget_shrinks(deployment: Deployment) -> None:
 
 
 def forget_replacements(deployment: Deployment) -> None:
+    """Lets an hour pass. It has no heartbeats, which the overtaken shrinks would need in order to expire."""
     forget_shrinks(deployment)
+    deployment.quorum.node.controller.sessions.delayed_steps = DelayedSteps()
     deployment.quorum.node.now_ms += _HOUR_MS
     deployment.quorum.finish()
     deployment.cluster.replaced.clear()
