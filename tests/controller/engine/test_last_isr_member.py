@@ -225,8 +225,8 @@ def test_nothing_waits_after_the_replacement_was_undone():
 def test_the_isr_must_shrink_within_the_hour_but_the_broker_may_return_later(before, after, state, leader):
     cluster = taken_over((1, 2, 3))
     cluster.set_isr("t", (2, 3))
-    cluster.send(reassignment("t", (2, 3)))
     cluster.run(before * 12, round_ms=5_000)
+    cluster.reassign("t", (2, 3))
     stop(cluster, 2)
     cluster.run(after * 12, round_ms=5_000)
 
