@@ -41,7 +41,7 @@ class _Overtaken(NamedTuple):
     """The leader whose shrink may have been overtaken, or NO_LEADER if there were several."""
     time_ms: int
     offset: int
-    """The offset of that change, or of the last election since."""
+    """The offset of that change, or of the last one since that the leader has not asked for."""
     is_replacement: bool
     """Whether nothing but replacements has overtaken it."""
 
@@ -92,7 +92,8 @@ class DelayedSteps:
         if overtaken is not None and overtaken.is_replacement and overtaken.leader == broker_id:
             del self._overtaken[key]
 
-    def note_election(self, key: PartitionKey, offset: int) -> None:
+    def note_change(self, key: PartitionKey, offset: int) -> None:
+        """Takes a change that elects a leader, or that outdates the shrink which the leader may be repeating."""
         if (overtaken := self._overtaken.get(key)) is not None:
             self._overtaken[key] = overtaken._replace(offset=offset)
 
@@ -153,7 +154,7 @@ class DelayedSteps:
     def is_unrepeated(self, key: PartitionKey, leader: int) -> bool:
         """Tells whether a shrink of this partition was overtaken, and this leader may not have repeated it yet.
 
-        A leader that hangs never does. So its time counts from when it has applied the change, or its own election.
+        A leader that hangs never does. So its time counts from when it has applied the last change.
         """
         overtaken = self._overtaken.get(key)
         return overtaken is not None and self._old_offsets.get(leader, -1) < overtaken.offset

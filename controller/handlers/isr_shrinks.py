@@ -37,7 +37,8 @@ class Effects:
 def track(context: Context, result: ControllerResult[Any], deltas: Sequence[MetadataDelta]) -> Effects:
     """Updates the remembered shrinks after an operation. The context's image has its records."""
     undone = result.replacement.returned if result.replacement and result.replacement.is_undo else ()
-    if not isinstance(result.response, AlterPartitionResponse):
+    is_from_leader = isinstance(result.response, AlterPartitionResponse)
+    if not is_from_leader:
         _note_overtaken(context, deltas[0].image, result.records)
     complete, before = context.sessions.complete_replicas, deltas[0].image
     replaced_leaders = context.sessions.replaced_leaders
@@ -55,8 +56,8 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
     for change in changes_in(result.records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
         replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
-        if change[NEW_LEADER] is not None:
-            steps.note_election(key, context.image.offset)
+        if change[NEW_LEADER] is not None or not is_from_leader:
+            steps.note_change(key, context.image.offset)
         if isr is not None and len(isr) == 1:
             steps.note_last_member(key, isr[0])
         if (shrink := complete.get(key)) is None:

@@ -121,13 +121,11 @@ def _may_delete_only_log(
     followers work: they flush nothing for its election, so their offsets hide a hung disk.
     """
     sessions, steps, leader = context.sessions, context.sessions.delayed_steps, partition.leader
-    keeps_isr = removed.isdisjoint(partition.isr)
-    if not removed or (keeps_isr and steps.overtaken_leader(key) in (None, *partition.isr)):
-        return False
-    if leader in sessions.held_shrinks or leader in steps.leaders_after_hold():
+    may_be_queued = leader in sessions.held_shrinks or leader in steps.leaders_after_hold()
+    if may_be_queued and not removed.isdisjoint(partition.isr):
         return True
     # A leader that has left keeps the partition until its slice is written.
-    return steps.is_unrepeated(key, leader if context.is_active(leader) else NO_LEADER)
+    return bool(removed) and steps.is_unrepeated(key, leader if context.is_active(leader) else NO_LEADER)
 
 
 def _alter(
@@ -251,7 +249,7 @@ def _cancellation_target(context: Context, name: str, index: int, partition: Par
     else:  # a member that has left stays only if it is the last one
         complete = isr if isr == partition.isr else tuple(filter(may_lead, isr))
     # An eligible replica may hang, or may have lost power. So it does not take the place of another complete one.
-    candidates = {*partition.isr, *partition.eligible_leader_replicas}
+    candidates = {*partition.isr, *partition.eligible_leader_replicas, *partition.last_known_elr[:1]}
     may_delete_only_log = not candidates.isdisjoint(partition.adding_replicas) and not any(map(may_lead, isr))
     is_unclean_allowed = context.unclean_election_allowed(name)
     if complete and (is_unclean_allowed or not may_delete_only_log):
@@ -260,8 +258,8 @@ def _cancellation_target(context: Context, name: str, index: int, partition: Par
         reject(
             ErrorCode.invalid_replica_assignment,
             f"Unable to revert partition assignment for {name}:{index} because it would require an unclean "
-            f"leader election: only replicas being added are in sync. Wait for one of {list(replicas)}, or "
-            "set unclean.leader.election.enable for the topic.",
+            f"leader election: only replicas being added are known to have every message. Wait for one of "
+            f"{list(replicas)}, or set unclean.leader.election.enable for the topic.",
         )
     chosen = next(filter(may_lead, replicas), replicas[0])
     return attrs.evolve(reverted, isr=(chosen,), leader_recovery_state=RECOVERING)

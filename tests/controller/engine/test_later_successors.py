@@ -287,8 +287,7 @@ def test_a_replaced_broker_that_has_left_the_isr_is_not_elected():
 def test_the_election_of_a_leader_that_has_been_succeeded_is_not_undone():
     cluster = taken_over((1, 2, 3, 4))
     crash(cluster)
-    cluster.send(reassignment("t", (4, 3, 1)))
-    cluster.send(topics.ElectLeadersRequest())
+    cluster.elect_first(4, 3, 1, 2)
 
     cluster.run(10, round_ms=1_000)
 

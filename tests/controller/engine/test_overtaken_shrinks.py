@@ -446,6 +446,7 @@ def test_that_minute_does_not_begin_while_the_leader_hangs(hung, target, is_acce
 def test_the_former_leader_is_kept_even_if_it_has_left_the_isr(leave, hung):
     cluster = elect_after_reordering(0, hung)
     leave(cluster, 1)
+    cluster.run(62, round_ms=1_000)
     assert cluster.state(0, "other") == (2, (2, 4))
 
     assert reassign(cluster, (2, 4)).error_code is (ErrorCode.request_timed_out if hung else ErrorCode.none)

@@ -10,7 +10,15 @@ from quorate.controller.handlers.replaced_leaders import MEMORY_MS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.protocol import topics
-from tests.controller.engine.after_replacement import crash, enable_elr, kill, restart, stop, waiting_for_2
+from tests.controller.engine.after_replacement import (
+    crash,
+    enable_elr,
+    kill,
+    restart,
+    stop,
+    unregister,
+    waiting_for_2,
+)
 from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
 from tests.controller.stepped_controller import set_config
 
@@ -45,15 +53,30 @@ def wait(cluster, seconds):
     cluster.run(seconds, round_ms=1_000)
 
 
-@pytest.mark.parametrize("has_left", [False, True])
-def test_a_replica_outside_the_isr_can_be_removed_at_once_while_the_replaced_broker_is_in_sync(has_left):
-    cluster = replaced(hung=())
-    cluster.set_isr("t", (2, 3) if has_left else (1, 2, 3))
-    cluster.start(5)
-    cluster.run()
-    cluster.send(reassignment("t", (1, 2, 3, 4, 5)))
+@pytest.mark.parametrize("leave", [Cluster.stop, unregister])
+def test_a_successor_that_has_left_is_kept_although_the_replaced_broker_is_in_sync(leave):
+    """The replacement was right, and broker 3 hangs too."""
+    cluster = replaced(hung=(), replicas=(1, 2, 3))
+    wait(cluster, 62)
+    cluster.stuck = {1, 3}
+    leave(cluster, 2)
+    wait(cluster, 2)
+    assert cluster.state() == (3, (1, 3))
 
-    assert error_of(cluster, None) is (ErrorCode.request_timed_out if has_left else ErrorCode.none)
+    assert not is_accepted(cluster, (1, 3))
+
+
+@pytest.mark.parametrize("is_from_leader", [False, True])
+def test_a_change_that_could_outdate_the_shrink_of_the_successor_restarts_its_minute(is_from_leader):
+    cluster = replaced(hung=())
+    wait(cluster, 45)
+    if is_from_leader:
+        cluster.set_isr("t", (2, 3, 4))
+    else:
+        assert is_accepted(cluster, (2, 1, 3, 4))
+    wait(cluster, 20)
+
+    assert is_accepted(cluster, (3, 4)) == is_from_leader
 
 
 @pytest.mark.parametrize("target", [(2, 3, 4), (3, 4), (1, 3)])
@@ -196,6 +219,14 @@ def with_eligible_replicas(leaving):
 )
 def test_a_cancellation_does_not_delete_a_complete_replica_in_favour_of_an_eligible_one(leaving, expected):
     assert error_of(with_eligible_replicas(leaving), None) is expected
+
+
+def test_a_cancellation_does_not_delete_the_last_known_leader_either():
+    cluster = with_eligible_replicas((2, 3))
+    crash(cluster, 1)
+    assert cluster.state() == (-1, ())
+
+    assert error_of(cluster, None) is ErrorCode.invalid_replica_assignment
 
 
 def test_with_unclean_elections_that_cancellation_still_waits_for_the_eligible_replica():

@@ -233,7 +233,9 @@ class PlainController:
         replicas = without(one.replicas, *one.adding)
         before = {"replicas": replicas, "removing": [], "adding": []}
         complete = without(one.isr + one.eligible if self.cluster.has_elr else one.candidates, *one.adding)
-        if set(one.adding) & {*one.isr, *one.eligible} and not without(one.isr, *one.adding):
+        if set(one.adding) & {*one.isr, *one.eligible, *one.last_leader} and not without(
+            one.isr, *one.adding
+        ):
             complete = complete if self.cluster.allows_unclean(one.topic) else []
         if complete:
             self._change(one, unclean=False, isr=without(one.isr, *one.adding), **before)
