@@ -10,7 +10,7 @@ from collections.abc import Callable
 import attrs
 
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.handlers import heartbeats, isr
+from quorate.controller.handlers import former_isr, isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.scans import ImageSource
@@ -71,7 +71,8 @@ class DelayedShutdowns:
         if (
             broker is None
             or not self._is_waiting(broker_id)
-            or heartbeats.must_stay_active(context, broker_id)
+            or former_isr.delays_shutdown(context, broker_id)
+            or self._sessions.is_being_replaced(broker_id)
         ):
             return ControllerResult((), None)
         limit_ms = context.guardrails.shutdown_delay_ms or 0

@@ -69,6 +69,10 @@ class Leadership(Operations[UncommittedState]):
         if self.tasks.is_raising_counters:
             return
         self.sessions.note_shutdown_request(broker_id, now_ms)
+        if self.sessions.awaits_successors(broker_id):
+            self.force_replacement(broker_id)
+            self.sessions.force_missed_elections(broker_id, now_ms)
+            self.idle_until_ms = 0
         if self.tasks.shutdowns.schedule_check(broker_id):
             self.idle_until_ms = 0
 

@@ -42,8 +42,8 @@ HEARTBEATS_OF_LIVE_PROCESS: Final = 2
 died; the next is sent only after a response to that one."""
 _INHERITED_WAIT_SHARE: Final = 0.25
 """The share of `shutdown.delay.ms` that is left after a controller failover. The log does not say how much was used."""
-_MAX_SHUTDOWN_WAIT_SESSIONS: Final = 2
-"""All replacements of a broker are decided this many session timeouts after it has asked to shut down."""
+_TAKEOVER_MS: Final = 1_000
+"""A heartbeat this long after an election should show it. An earlier one may have been sent before it arrived."""
 _GAPS_KEPT: Final = 3
 _MIN_LONG_GAPS: Final = 2
 """How many of the recent heartbeat gaps must outlast the session to show a long heartbeat interval. A single gap
@@ -214,7 +214,7 @@ class BrokerSessions:
         self._note_successors(replacement.followers.union(replacement.returned.values()), offset)
         if replacement.partitions:
             partitions = frozenset(replacement.partitions)
-            until_ms = self._decision_due_ms(replacement.broker_id, now_ms)
+            until_ms = now_ms + self._timeout_ms
             added = UnconfirmedReplacement(
                 replacement.broker_id, partitions, replacement.followers, offset, until_ms
             )
@@ -223,12 +223,6 @@ class BrokerSessions:
     def _note_successors(self, broker_ids: Iterable[int], offset: int) -> None:
         for session in filter(None, map(self._sessions.get, broker_ids)):
             session.succession_offset = offset
-
-    def _decision_due_ms(self, broker_id: int, now_ms: int) -> int:
-        until_ms, requested_ms = now_ms + self._timeout_ms, self.shutdown_requested_ms(broker_id)
-        if requested_ms is None:
-            return until_ms
-        return min(until_ms, requested_ms + _MAX_SHUTDOWN_WAIT_SESSIONS * self._timeout_ms)
 
     def _is_awaited(self, election: UnconfirmedElection) -> bool:
         behind = (id for id in election.leaders if self.loaded_offset(id) < election.offset)
@@ -272,15 +266,26 @@ class BrokerSessions:
         until_ms = now_ms + self._timeout_ms
         for broker_id, leaders in elected_instead(elected, topics, self.replaced_leaders, now_ms).items():
             if broker_id in self._active:
-                is_late = self._decision_due_ms(broker_id, now_ms) < until_ms
-                added = UnconfirmedElection(broker_id, leaders, offset, until_ms, is_late)
-                self.unconfirmed_elections += (added,)
+                self.unconfirmed_elections += (UnconfirmedElection(broker_id, leaders, offset, until_ms),)
 
     def force_replacements(self, broker_id: int) -> None:
         """Makes the unconfirmed replacements of this broker overdue."""
         for replacement in self.unconfirmed_replacements:
             if replacement.broker_id == broker_id:
                 replacement.is_forced = True
+
+    def force_missed_elections(self, broker_id: int, now_ms: int) -> None:
+        """Makes the elections overdue that have passed over this broker, and whose leaders have shown no progress."""
+        for election in self.unconfirmed_elections:
+            expected_ms = election.until_ms - self._timeout_ms + _TAKEOVER_MS
+            heard = [
+                id
+                for id in election.leaders
+                if id in self._active and self._sessions[id].heard_ms >= expected_ms
+            ]
+            if election.broker_id == broker_id and heard:
+                leaders = {id: election.leaders.pop(id) for id in heard}
+                self.unconfirmed_elections += (attrs.evolve(election, leaders=leaders, until_ms=now_ms),)
 
     def is_being_replaced(self, broker_id: int) -> bool:
         """Tells whether the broker has dropped all its followers, and it is still open whether they take over."""
@@ -292,7 +297,7 @@ class BrokerSessions:
         """Tells whether the broker may soon have to lead instead of stuck ones, and so should stay in its ISRs."""
         if self.is_being_replaced(broker_id):
             return True
-        return any(each.broker_id == broker_id for each in self.unconfirmed_elections if not each.is_late)
+        return any(each.broker_id == broker_id for each in self.unconfirmed_elections)
 
     def take_overdue_replacement(self, now_ms: int) -> UnconfirmedReplacement | None:
         """Removes and returns an unconfirmed replacement whose time is up, or whose old leader must leave."""
@@ -442,9 +447,6 @@ class BrokerSessions:
             session.is_shutdown_inherited = not session.gaps_ms
         if broker_id in self._active and not session.is_lightweight:
             self.asking_to_stop |= {broker_id}
-            if self.awaits_successors(broker_id):
-                process = self.complete_replicas.process_of(broker_id)
-                self.delayed_steps.note_shutdown(broker_id, session.broker_epoch, process, now_ms)
 
     def shutdown_wait_left_ms(self, broker_id: int, limit_ms: int, now_ms: int) -> int:
         """Returns how much longer a broker that is `asking_to_stop` may be kept waiting."""

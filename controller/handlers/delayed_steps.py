@@ -2,7 +2,6 @@
 
 Another fault can come first then, and cost more than under Kafka. So `isr_shrinks` follows these partitions too:
 
-- Those of a broker whose shutdown has waited. It may be killed or lose power, where Kafka's would have stopped cleanly.
 - Those that change while a request of their leader is held. The leader may have queued their shrinks behind that
   request. Kafka would have written these first, and the order decides who stays in the ISR or becomes eligible.
 - Those that go offline with their leader just after a long hold. Under Kafka, a follower might have rejoined by then.
@@ -14,7 +13,6 @@ from collections import OrderedDict, deque
 from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
-from quorate.controller.handlers.complete_replicas import Process
 from quorate.controller.handlers.replaced_leaders import MEMORY_MS, PartitionKey, find_partition
 from quorate.metadata.image.topics import TopicsImage
 from quorate.metadata.records import NO_LEADER
@@ -55,8 +53,6 @@ class DelayedSteps:
     """The recent delayed steps. A worker thread may read them while heartbeats make them expire."""
 
     def __init__(self) -> None:
-        self._shutdowns: dict[tuple[int, int], tuple[Process, int]] = {}
-        """The process, and when its shutdown last waited, by broker id and epoch."""
         self._holds: dict[int, _Hold] = {}
         """Each leader's last hold, from its end until that leader has had the time to send its queued changes."""
         self._overtaken: OrderedDict[PartitionKey, _Overtaken] = OrderedDict()
@@ -65,10 +61,7 @@ class DelayedSteps:
         """The metadata offset that each broker had reported a minute before its last heartbeat."""
 
     def __bool__(self) -> bool:
-        return bool(self._shutdowns or self._holds or self._overtaken)
-
-    def note_shutdown(self, broker_id: int, broker_epoch: int, process: Process, now_ms: int) -> None:
-        self._shutdowns[broker_id, broker_epoch] = (process, now_ms)
+        return bool(self._holds or self._overtaken)
 
     def note_end_of_hold(self, broker_id: int, began_ms: int, now_ms: int) -> None:
         is_long = now_ms - began_ms >= QUEUED_REQUEST_MS or self.is_after_long_hold(broker_id)
@@ -110,11 +103,10 @@ class DelayedSteps:
             self._old_offsets[broker_id] = reports.popleft().offset
 
     def note_contact(self, broker_id: int, now_ms: int) -> None:
-        """Takes a heartbeat or a registration, and forgets the shutdowns and holds that are older than an hour."""
-        if not self:
+        """Takes a heartbeat or a registration, and forgets the holds that are older than an hour."""
+        if not self._holds:
             return
         since_ms = now_ms - MEMORY_MS
-        self._shutdowns = {key: value for key, value in self._shutdowns.items() if value[1] > since_ms}
         self._holds = {id: hold for id, hold in self._holds.items() if hold.end_ms > since_ms}
         if (hold := self._holds.get(broker_id)) is not None and now_ms > hold.end_ms:
             if not hold.was_heard:
@@ -138,14 +130,6 @@ class DelayedSteps:
                 self._overtaken.move_to_end(key)
             else:
                 del self._overtaken[key]
-
-    def brokers_with_late_shutdown(self) -> set[int]:
-        """Returns the brokers whose shutdown has waited, unless it has turned out clean."""
-        return {
-            broker_id
-            for (broker_id, _), (process, _) in self._shutdowns.items()
-            if not (process.exit and process.exit.is_clean)
-        }
 
     def leaders_after_hold(self) -> set[int]:
         """Returns the brokers that may not have sent the shrinks that they had queued behind a held request."""

@@ -103,7 +103,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
     want_shut_down = request.want_shut_down
     if want_shut_down and broker.is_active and not want_fence:
         is_waiting = broker.id in context.waiting_brokers  # a task begins its shutdown
-        want_shut_down = not is_waiting and not must_stay_active(context, broker.id)
+        want_shut_down = not is_waiting and not former_isr.delays_shutdown(context, broker.id)
     new_state = next_state(
         current,
         Heartbeat(
@@ -126,11 +126,6 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
         _newly_cordoned(context, broker, request) is not None
     )
     return Assessment(broker, current, new_state, writes, response)
-
-
-def must_stay_active(context: Context, broker_id: int) -> bool:
-    """Tells whether a broker's shutdown has to wait, because it could lose messages now."""
-    return former_isr.delays_shutdown(context, broker_id) or context.sessions.awaits_successors(broker_id)
 
 
 def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRequest) -> bool:

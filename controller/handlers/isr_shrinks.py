@@ -50,7 +50,6 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
         moved = {**dict.fromkeys(replacement.partitions, replacement.broker_id), **replacement.returned}
         for key, broker_id in moved.items():
             steps.note_overtaken(key, broker_id, context.now_ms, context.image.offset, is_replacement=True)
-    delayed = steps.brokers_with_late_shutdown()
     yielded: list[PartitionKey] = []
     leaders: set[int] = set()
     for change in changes_in(result.records):
@@ -63,7 +62,7 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
         if (shrink := complete.get(key)) is None:
             is_alone = len(isr) <= 1 if isr is not None else steps and change[NEW_LEADER] == NO_LEADER
             if is_alone:
-                _remember(context, before, key, isr or (), delayed, is_undo=key in undone)
+                _remember(context, before, key, isr or (), is_undo=key in undone)
             continue
         effects.may_end_waits |= change[NEW_REPLICAS] is not None
         if (leader := _leader_instead(context, key, shrink, change)) is not None:
@@ -128,13 +127,7 @@ def _member(context: Context, broker: BrokerRegistration) -> Member:
 
 
 def _remember(
-    context: Context,
-    before: MetadataImage,
-    key: PartitionKey,
-    isr: Sequence[int],
-    delayed: set[int],
-    *,
-    is_undo: bool,
+    context: Context, before: MetadataImage, key: PartitionKey, isr: Sequence[int], *, is_undo: bool
 ) -> None:
     """Remembers an ISR that has shrunk to one member or none, unless Kafka would have the same state.
 
@@ -150,7 +143,7 @@ def _remember(
         return
     steps = context.sessions.delayed_steps
     may_have_grown = not isr and steps.is_after_long_hold(last_member)
-    if delayed.isdisjoint(partition.replicas) and not may_have_grown:
+    if not may_have_grown:
         replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
         overtaken = steps.overtaken_leader(key)
         is_reordered = overtaken is not None and (overtaken != last_member or context.keeps_eligible_leaders)

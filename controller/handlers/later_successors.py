@@ -4,9 +4,10 @@ A follower flushes nothing when another broker is elected, so a confirmed replac
 about its disk. If the first successor leaves, the next one may hang, where Kafka would have the replaced broker lead.
 So every such election must be applied within a session timeout too.
 
-Until then, the replaced broker's shutdown, its early fence and the registration of its next process wait. Nothing
-forces this decision. The followers may have caught up long ago, and an undo in favour of a broker that is leaving
-would take a partition offline whose new leader is healthy.
+Until then, the replaced broker's early fence and the registration of its next process wait. Its shutdown does not, but
+first undoes the elections that their leaders have missed in a heartbeat. Otherwise an election stands when it leaves,
+and `last_isr_member` protects the messages. The followers may have caught up long ago, and an undo in favour of a
+broker that is leaving would take a partition offline whose new leader is healthy.
 """
 
 from collections import defaultdict

@@ -79,13 +79,11 @@ class UnconfirmedElection:
     """Elections that have passed over a replaced broker, and that the new leaders have yet to apply."""
 
     broker_id: int
-    leaders: Mapping[int, Sequence[PartitionKey]]
+    leaders: dict[int, list[PartitionKey]]
     """The partitions of each new leader."""
     offset: int
     """The offset of the last record."""
     until_ms: int
-    is_late: bool
-    """Whether the replaced broker has asked to shut down too long ago to be kept waiting for the decision."""
     extended_ms: int = 0
     """The pauses of this process that `until_ms` includes."""
 

@@ -7,9 +7,10 @@ would have done. The old leader has stayed in the ISR, so it has every committed
 slow. `later_successors` does the same for the elections after a confirmed replacement.
 
 Safety rule: until that is decided, the old leader stays in its ISRs. Otherwise the hung replicas would be the last
-ones, and a reset would lose their messages. Its shutdown, an early fence and the registration of its next process wait.
-What cannot wait forces the decision first: the end of its session, and the requests that `brokers_removed_by` finds.
-A reassignment that would remove it is rejected instead (`reassignments`).
+ones, and a reset would lose their messages. An early fence and the registration of its next process wait, as they do
+under Kafka. Everything else forces the decision first: the end of its session, and the requests that
+`brokers_removed_by` finds. That includes a shutdown, because a power loss could strike while it waited.
+A reassignment that would remove the old leader is rejected instead (`reassignments`).
 """
 
 from collections.abc import Iterator
@@ -36,7 +37,9 @@ def brokers_removed_by(request: object, context: Context) -> set[int]:
     match request:
         case brokers.UnregisterBrokerRequest():
             return {request.broker_id}
-        case brokers.BrokerHeartbeatRequest() if request.want_fence or request.offline_log_dirs:
+        case brokers.BrokerHeartbeatRequest() if (
+            request.want_fence or request.want_shut_down or request.offline_log_dirs
+        ):
             return {request.broker_id}
         case brokers.AssignReplicasToDirsRequest() if not all(
             context.is_online(request.broker_id, directory.id) for directory in request.directories

@@ -2,7 +2,6 @@
 
 import pytest
 
-from quorate.controller.handlers.complete_replicas import Process
 from quorate.controller.handlers.delayed_steps import DelayedSteps
 from quorate.controller.handlers.replaced_leaders import MEMORY_MS
 from quorate.metadata.image.topics import TopicsImage
@@ -50,15 +49,6 @@ def test_a_heartbeat_forgets_a_bounded_number_of_shrinks():
     steps.expire_overtaken(TopicsImage.EMPTY, MEMORY_MS)
 
     assert sum(steps.overtaken_leader(key) is not None for key in keys) == 100
-
-
-@pytest.mark.parametrize(("now_ms", "remembered"), [(MEMORY_MS - 1, {1}), (MEMORY_MS, set())])
-def test_a_shutdown_that_has_waited_is_remembered_for_an_hour(now_ms, remembered):
-    steps = DelayedSteps()
-    steps.note_shutdown(1, 10, Process(), now_ms=0)
-    steps.note_contact(2, now_ms)
-
-    assert (steps.brokers_with_late_shutdown(), bool(steps)) == (remembered, bool(remembered))
 
 
 def reported(*reports):

@@ -203,18 +203,48 @@ def test_nothing_waits_for_an_election_in_which_the_replaced_broker_was_out_of_s
     assert not cluster.node.controller.committed_image.cluster.is_active(1)
 
 
-def test_further_elections_delay_a_shutdown_by_two_session_timeouts_at_most():
-    cluster = taken_over()
-    cluster.create("u", *[(2, 1, 3)] * 3)
-    for index in range(3):
-        cluster.send(reassignment("u", (1, 3), index))
-        cluster.stop(1)
-        assert cluster.node.controller.committed_image.cluster.is_active(1)
-        cluster.run(5, round_ms=1_000)
+@pytest.mark.parametrize("delay", [None, "1"])
+@pytest.mark.parametrize(
+    ("stuck", "heard_ms", "state"), [((3,), 999, (3, (3,))), ((3,), 1_000, OFFLINE), ((), 1_000, (3, (3,)))]
+)
+def test_a_shutdown_undoes_an_election_that_a_heartbeat_has_missed(stuck, heard_ms, state, delay):
+    cluster = taken_over(stuck=stuck, delay=delay)
+    unregister(cluster)
+    cluster.node.pass_time(heard_ms)
+    cluster.heartbeat(3)
+    cluster.node.pass_time(1_000)
+    cluster.stopping.add(1)
 
-    cluster.stop(1)
+    cluster.heartbeat(1)
+    cluster.node.pass_time(0)
 
     assert not cluster.node.controller.committed_image.cluster.is_active(1)
+    assert cluster.state() == state
+
+
+def test_a_shutdown_judges_each_leader_by_its_own_heartbeat():
+    cluster = taken_over((1, 2, 3), (1, 2, 4), stuck=(3, 4))
+    unregister(cluster)
+    cluster.node.pass_time(1_000)
+    cluster.heartbeat(3)
+    cluster.stopping.add(1)
+
+    cluster.heartbeat(1)
+    cluster.node.pass_time(0)
+
+    assert [cluster.state(0), cluster.state(1)] == [OFFLINE, (4, (4,))]
+
+
+def test_the_shutdown_of_another_replaced_broker_undoes_nothing():
+    cluster = taken_over()
+    cluster.create("t2", (4, 1, 3))
+    assert cluster.drop("t2")[0] == 3
+    unregister(cluster)
+    cluster.run(2, round_ms=1_000)
+
+    cluster.stop(4)
+
+    assert cluster.state() == SECOND
 
 
 @pytest.mark.parametrize(("stuck", "state"), [((), SECOND), ((3,), UNDONE)])

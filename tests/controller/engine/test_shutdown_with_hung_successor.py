@@ -1,13 +1,12 @@
-"""A shutdown that a hung successor delays would have finished under Kafka, so a fault in that time must cost nothing.
+"""A hung successor delays no shutdown, because a power loss in that time would cost messages that Kafka keeps.
 
 Broker 1 is replaced in `t`, and its successors hang. The topic `other` has no guardrail.
 """
 
 import pytest
 
-from quorate.controller.handlers.replaced_leaders import MEMORY_MS
-from quorate.metadata.protocol import topics
-from tests.controller.engine.after_replacement import crash, enable_elr, kill, restart, stop, unregister
+from quorate.metadata.image.guardrails import Kind
+from tests.controller.engine.after_replacement import enable_elr, stop
 from tests.controller.engine.guarded_cluster import DELAY, Cluster
 
 with_and_without_elr = pytest.mark.parametrize("has_elr", [False, True])
@@ -29,12 +28,13 @@ def replace_1(cluster):
     assert cluster.drop()[0] == 2
 
 
-def interrupt_shutdown_of_1(cluster):
-    cluster.stop(1)
-    assert cluster.node.controller.newest_image.cluster.is_active(1)
-    cluster.stopping.clear()
-    kill(cluster, 1)
-    cluster.stuck = set()
+def ask_to_stop(cluster):
+    """Returns the token of the first heartbeat with which broker 1 asks to shut down."""
+    return cluster.node.submit(cluster.node.heartbeat(1, want_shut_down=True))
+
+
+def states(cluster):
+    return [cluster.state(0, name) for name in ("t", "other")]
 
 
 def leader(cluster):
@@ -42,102 +42,64 @@ def leader(cluster):
 
 
 @with_and_without_elr
-@pytest.mark.parametrize("shrinks", ["before the replacement", "before the shutdown", "during the shutdown"])
-def test_a_last_member_whose_delayed_shutdown_is_interrupted_waits_in_any_topic(shrinks, has_elr):
-    cluster = cluster_with((1, 4), (1,) if shrinks == "before the replacement" else (1, 4), has_elr=has_elr)
-    replace_1(cluster)
-    if shrinks == "during the shutdown":
-        cluster.stop(1)
-    cluster.set_isr("other", (1,))
-    cluster.kill(4)  # so that it does not stay eligible
-    interrupt_shutdown_of_1(cluster)
-    restart(cluster, 4, is_clean=False)
+@pytest.mark.parametrize("delay", [None, "60000"])
+@pytest.mark.parametrize("seconds", [0, 5])
+@pytest.mark.parametrize("replicas", [(1,), (1, 4), (4, 1)])
+def test_the_first_heartbeat_ends_as_without_the_guardrail(replicas, seconds, delay, has_elr):
+    outcomes = []
+    for is_guarded in (True, False):
+        cluster = cluster_with(replicas, replicas[:1], has_elr=has_elr)
+        cluster.configure(DELAY, delay)
+        if not is_guarded:
+            cluster.configure(Kind.REPLACE_LEADER_PREFIX.key("t"), None)
+        cluster.run(2)
+        cluster.stuck = {2, 3}
+        assert cluster.drop()[0] == (2 if is_guarded else 1)
+        cluster.run(seconds, round_ms=1_000)
 
-    restart(cluster, 1, is_clean=False)
+        ask_to_stop(cluster)
+        cluster.node.pass_time(0)
 
-    assert leader(cluster) == -1
-    assert "partition(s), such as" in cluster.log_lines.rpartition("stay offline")[0]
-    cluster.send(topics.ElectLeadersRequest(election_type=1))
-    assert leader(cluster) == 1
-
-
-def test_it_also_waits_if_it_is_unregistered_before_it_is_fenced():
-    cluster = cluster_with((1, 4), (1,))
-    replace_1(cluster)
-    cluster.stop(1)
-    cluster.stopping.clear()
-    unregister(cluster, 1)
-    cluster.stuck = set()
-    cluster.run(10, round_ms=1_000)
-
-    restart(cluster, 1, is_clean=False)
-
-    assert leader(cluster) == -1
-
-
-def test_the_last_member_waits_if_the_interrupted_shutdown_has_cost_the_eligible_replica():
-    cluster = cluster_with((4, 1), (4,), has_elr=True)
-    replace_1(cluster)
-    interrupt_shutdown_of_1(cluster)
-    restart(cluster, 1, is_clean=False)
-
-    crash(cluster, 4)
-
-    assert leader(cluster) == -1
+        image = cluster.node.controller.committed_image
+        assert not image.cluster.is_active(1)
+        outcomes.append((states(cluster), image.topics.by_name("t").partition(0).eligible_leader_replicas))
+    assert outcomes[0] == outcomes[1]
 
 
 @with_and_without_elr
-def test_nothing_waits_after_the_delayed_shutdown_has_finished(has_elr):
+def test_the_replaced_broker_may_exit_without_any_time_passing(has_elr):
     cluster = cluster_with((1, 4), (1,), has_elr=has_elr)
-    crash(cluster, 4)
     replace_1(cluster)
-    stop(cluster, 1)
-    cluster.stuck = set()
-    cluster.run(10, round_ms=1_000)
-    restart(cluster, 1, is_clean=True)
-    assert leader(cluster) == 1
-    cluster.create("later", (4, 1))
-    cluster.set_isr("later", (4,))
-    crash(cluster, 1, life=2)
 
-    crash(cluster, 4, life=2)
+    cluster.stop(1)
 
-    assert cluster.state(0, "later")[0] == 4
+    assert cluster.fenced == [1]
 
 
-@pytest.mark.parametrize("replicas", [(4, 3), (1,)])
-def test_a_partition_does_not_wait_without_that_broker_and_another_replica(replicas):
-    cluster = cluster_with(replicas, replicas[:1])
-    replace_1(cluster)
-    interrupt_shutdown_of_1(cluster)
-    restart(cluster, 1, is_clean=False)
-
-    crash(cluster, 4)
-
-    assert leader(cluster) == replicas[0]
-
-
-def test_nothing_waits_after_a_crash_without_a_shutdown():
+@pytest.mark.parametrize("stuck", [(), (3,)])
+def test_a_successor_that_has_taken_over_keeps_leading(stuck):
     cluster = cluster_with((1, 4), (1,))
     replace_1(cluster)
-    kill(cluster, 1)
-    cluster.stuck = set()
+    cluster.stuck = set(stuck)
+    cluster.heartbeat(2)
 
-    restart(cluster, 1, is_clean=False)
+    cluster.stop(1)
 
-    assert leader(cluster) == 1
+    assert (cluster.fenced, cluster.state()) == ([1], (2, (2, 3)))
 
 
-def test_an_interrupted_shutdown_is_forgotten_after_an_hour():
-    cluster = cluster_with((4, 1), (4,))
-    replace_1(cluster)
-    interrupt_shutdown_of_1(cluster)
-    restart(cluster, 1, is_clean=False)
-    cluster.run(MEMORY_MS // 8_000, round_ms=8_000)
+@pytest.mark.parametrize("is_held", [False, True])
+def test_a_shrink_that_has_arrived_first_is_written_first(is_held):
+    cluster = cluster_with((1, 4), (1,))
+    cluster.node.submit(cluster.shrink())
+    if is_held:
+        cluster.node.pass_time(0)
 
-    crash(cluster, 4)
+    token = ask_to_stop(cluster)
+    cluster.node.pass_time(0)
 
-    assert leader(cluster) == 4
+    assert token in cluster.node.responses
+    assert states(cluster) == [(-1, (1,))] * 2
 
 
 @pytest.mark.parametrize("is_undone", [False, True])
@@ -200,28 +162,6 @@ def test_a_hung_successor_does_not_delay_it_after_the_replaced_broker_has_left()
 
     assert cluster.state()[0] == 3
     assert cluster.fenced == [1, 2]
-
-
-def test_a_shutdown_that_has_not_waited_causes_no_wait():
-    cluster = cluster_with((4, 1), (4,))
-    stop(cluster, 1)
-
-    crash(cluster, 4)
-
-    assert leader(cluster) == 4
-
-
-def test_a_shutdown_that_has_waited_for_a_later_successor_counts_too():
-    cluster = cluster_with((1, 4), (1,))
-    assert cluster.drop()[0] == 2
-    cluster.run(4)
-    cluster.stuck = {3}
-    cluster.elect_first(3, 1, 2)
-    interrupt_shutdown_of_1(cluster)
-
-    restart(cluster, 1, is_clean=False)
-
-    assert leader(cluster) == -1
 
 
 @pytest.mark.parametrize(("replicas", "waits"), [((4, 1, 3), False), ((4, 3), True)])

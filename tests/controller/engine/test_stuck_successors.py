@@ -122,10 +122,9 @@ def test_a_restarted_broker_registers_only_after_its_followers_have_taken_over(s
 
 
 @with_and_without_delay
-@pytest.mark.parametrize("leave", [Cluster.stop, Cluster.kill])
-def test_a_replaced_broker_may_leave_as_soon_as_its_followers_have_taken_over(leave, delay):
+def test_a_replaced_broker_is_fenced_early_as_soon_as_its_followers_have_taken_over(delay):
     cluster = with_stuck(2, 3, delay=delay)
-    leave(cluster, 1)
+    cluster.kill(1)
     cluster.run()
     assert (cluster.state(), cluster.node.controller.is_settled) == (REPLACED, False)
 
@@ -147,24 +146,6 @@ def test_a_shutdown_does_not_overtake_a_held_shrink(delay):
     cluster.run(4, round_ms=1_000)
 
     assert (cluster.errors(token), cluster.state()) == (["none"], OFFLINE)
-
-
-def test_further_replacements_delay_a_shutdown_by_two_session_timeouts_at_most():
-    cluster = Cluster()
-    cluster.configure(DELAY, None)
-    for name in ("t2", "t3"):
-        cluster.create(name, (1, 2, 3))
-    cluster.stuck = {2, 3}
-    for name in ("t", "t2", "t3"):
-        assert cluster.drop(name) == REPLACED
-        cluster.stop(1)
-        cluster.run(6, round_ms=1_000)
-    assert cluster.node.controller.committed_image.cluster.is_active(1)
-
-    cluster.stop(1)
-
-    assert not cluster.node.controller.committed_image.cluster.is_active(1)
-    assert cluster.state(0, "t3") == OFFLINE
 
 
 @pytest.mark.parametrize(("stuck", "state"), [((2,), (3, (1, 3))), ((2, 3), UNDONE)])

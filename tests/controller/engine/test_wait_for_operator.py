@@ -306,9 +306,8 @@ def test_the_replaced_broker_leads_as_under_kafka_if_an_undo_has_dropped_all_fol
     assert leader(cluster) == expected
 
 
-@pytest.mark.parametrize(("is_clean", "expected"), [(True, 1), (False, -1)])
-def test_a_shutdown_that_has_waited_for_an_undo_must_finish(is_clean, expected):
-    """Under Kafka it would have finished before the power loss."""
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_nothing_waits_after_a_shutdown_has_undone_the_replacement(is_clean):
     cluster = Cluster()
     cluster.configure(DELAY, None)
     cluster.stuck = {2, 3}
@@ -320,7 +319,7 @@ def test_a_shutdown_that_has_waited_for_an_undo_must_finish(is_clean, expected):
 
     restart(cluster, 1, is_clean=is_clean)
 
-    assert leader(cluster) == expected
+    assert leader(cluster) == 1
 
 
 def test_a_successor_that_was_replaced_too_waits(new_cluster):
