@@ -313,7 +313,7 @@ class Operations(abc.ABC, Generic[U]):
             self.counters.leaders_replaced += len(result.replacement.partitions)
         if result.wrongly_replaced is not None:
             self.sessions.replaced_leaders.forget(result.wrongly_replaced)
-        self.sessions.replaced_leaders.note(result.usual_leaders)
+        self.sessions.note_usual_leaders(result.usual_leaders, outcome.now_ms)
         if result.restart is not None:
             self.sessions.complete_replicas.note_exit(*result.restart)
         for delta in deltas:

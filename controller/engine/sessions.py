@@ -13,7 +13,7 @@ connection breaks only the address shows which of them sends a registration.
 
 import itertools
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 from uuid import UUID
 
@@ -28,6 +28,7 @@ from quorate.controller.handlers.replaced_leaders import (
     Replacement,
     UnconfirmedElection,
     UnconfirmedReplacement,
+    UsualLeader,
 )
 from quorate.controller.handlers.result import changes_in
 from quorate.metadata.ids import LOST_DIRECTORY
@@ -219,6 +220,12 @@ class BrokerSessions:
                 replacement.broker_id, partitions, replacement.followers, offset, until_ms
             )
             self.unconfirmed_replacements += (added,)
+
+    def note_usual_leaders(self, usual_leaders: Sequence[UsualLeader], now_ms: int) -> None:
+        self.replaced_leaders.note(usual_leaders)
+        for replaced_id, key, leader in usual_leaders:
+            if leader == replaced_id:
+                self.delayed_steps.note_skipped(key, replaced_id, now_ms)
 
     def _note_successors(self, broker_ids: Iterable[int], offset: int) -> None:
         for session in filter(None, map(self._sessions.get, broker_ids)):

@@ -6,7 +6,8 @@ Another fault can come first then, and cost more than under Kafka. So `isr_shrin
   request. Kafka would have written these first, and the order decides who stays in the ISR or becomes eligible.
 - Those that go offline with their leader just after a long hold. Under Kafka, a follower might have rejoined by then.
 
-A replacement overtakes a shrink too: the one that the replaced leader has asked for.
+A replacement overtakes a shrink too: the one that the replaced leader has asked for. So does an election that passes
+over a replaced broker, because that broker might have dropped hung followers.
 """
 
 from collections import OrderedDict, deque
@@ -35,13 +36,18 @@ class _Hold(NamedTuple):
 
 
 class _Overtaken(NamedTuple):
-    leader: int
-    """The leader whose shrink may have been overtaken, or NO_LEADER if there were several."""
+    leader: int | None
+    """The leader whose shrink may have been overtaken. NO_LEADER: there were several. None: it was only passed over."""
     time_ms: int
     offset: int
     """The offset of that change, or of the last one since that the leader has not asked for."""
     is_replacement: bool
     """Whether nothing but replacements has overtaken it."""
+    skipped: frozenset[int] = frozenset()
+    """The replaced brokers that balancing has not elected since the last election, which would show a hung leader."""
+
+
+_NONE: Final = _Overtaken(None, time_ms=0, offset=-1, is_replacement=True)
 
 
 class _Report(NamedTuple):
@@ -74,10 +80,21 @@ class DelayedSteps:
     def note_overtaken(
         self, key: PartitionKey, leader: int, now_ms: int, offset: int, *, is_replacement: bool = False
     ) -> None:
-        if (earlier := self._overtaken.pop(key, None)) is not None:
-            leader = leader if earlier.leader == leader else NO_LEADER
-            is_replacement &= earlier.is_replacement
-        self._overtaken[key] = _Overtaken(leader, now_ms, offset, is_replacement)
+        earlier = self._overtaken.pop(key, _NONE)
+        leader = leader if earlier.leader in (leader, None) else NO_LEADER
+        is_replacement &= earlier.is_replacement
+        self._overtaken[key] = _Overtaken(leader, now_ms, offset, is_replacement, earlier.skipped)
+
+    def note_skipped(self, key: PartitionKey, broker_id: int, now_ms: int) -> None:
+        """Takes a preferred election that balancing has left out, because this broker was replaced."""
+        earlier = self._overtaken.pop(key, _NONE)
+        self._overtaken[key] = earlier._replace(time_ms=now_ms, skipped=earlier.skipped | {broker_id})
+
+    def note_election(self, key: PartitionKey, now_ms: int, offset: int, *, differs: bool) -> None:
+        """Takes a new leader epoch. `differs`: the partition might have had another leader under Kafka."""
+        if differs or key in self._overtaken:
+            earlier = self._overtaken.get(key) or _NONE._replace(time_ms=now_ms)
+            self._overtaken[key] = earlier._replace(offset=offset, skipped=frozenset())
 
     def note_last_member(self, key: PartitionKey, broker_id: int) -> None:
         """Forgets a replacement once the shrink that the replaced leader had asked for is written."""
@@ -86,7 +103,7 @@ class DelayedSteps:
             del self._overtaken[key]
 
     def note_change(self, key: PartitionKey, offset: int) -> None:
-        """Takes a change that elects a leader, or that outdates the shrink which the leader may be repeating."""
+        """Takes a change that outdates the shrink which the leader may be repeating."""
         if (overtaken := self._overtaken.get(key)) is not None:
             self._overtaken[key] = overtaken._replace(offset=offset)
 
@@ -143,9 +160,13 @@ class DelayedSteps:
         overtaken = self._overtaken.get(key)
         return overtaken is not None and self._old_offsets.get(leader, -1) < overtaken.offset
 
+    def skipped_brokers(self, key: PartitionKey) -> frozenset[int]:
+        """Returns the replaced brokers that would lead under Kafka instead of a leader that may hang unnoticed."""
+        return self._overtaken.get(key, _NONE).skipped
+
     def is_after_long_hold(self, broker_id: int) -> bool:
         return broker_id in self._holds and self._holds[broker_id].is_long
 
     def overtaken_leader(self, key: PartitionKey) -> int | None:
         """Returns the leader that Kafka might have left alone in this ISR, if any. NO_LEADER: it is unknown which."""
-        return None if (overtaken := self._overtaken.get(key)) is None else overtaken.leader
+        return self._overtaken.get(key, _NONE).leader

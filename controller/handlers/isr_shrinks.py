@@ -55,7 +55,10 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
     for change in changes_in(result.records):
         key, isr = (change[TOPIC_ID], change[INDEX]), change[NEW_ISR]
         replaced_leaders.keep_passed_over(before.topics, key, context.now_ms)
-        if change[NEW_LEADER] is not None or not is_from_leader:
+        if change[NEW_LEADER] is not None:
+            differs = replaced_leaders.has_changed(key, context.now_ms)
+            steps.note_election(key, context.now_ms, context.image.offset, differs=differs)
+        elif not is_from_leader:
             steps.note_change(key, context.image.offset)
         if isr is not None and len(isr) == 1:
             steps.note_last_member(key, isr[0])

@@ -102,7 +102,16 @@ def _require_current_isr(context: Context, changes: list[PartitionChangeRecord])
         _, partition = find_partition(context.image.topics, key) or (None, None)
         if partition is None or change.replicas is UNCHANGED:
             continue
-        if _may_delete_only_log(context, key, partition, set(partition.replicas).difference(change.replicas)):
+        removed = set(partition.replicas).difference(change.replicas)
+        if skipped := removed & context.sessions.delayed_steps.skipped_brokers(key):
+            reject(
+                ErrorCode.request_timed_out,
+                f"Broker {min(skipped)} would lead this partition, but was replaced as unreachable, and it may have "
+                "the only complete log if the others hang. The partition was not reassigned. Add a new replica in the "
+                "same request. Or put an in-sync follower first, run a preferred election, and send the request again "
+                "a minute later.",
+            )
+        if _may_delete_only_log(context, key, partition, removed):
             reject(
                 ErrorCode.request_timed_out,
                 "A leader of this partition has lost contact with some followers, so the ISR may be out of date. "

@@ -23,8 +23,8 @@ from tests.controller.engine.guarded_cluster import DELAY, Cluster, reassignment
 from tests.controller.stepped_controller import set_config
 
 
-def replaced(hung, replicas=(1, 2, 3, 4)):
-    cluster = Cluster(replicas)
+def replaced(hung, replicas=(1, 2, 3, 4), **settings):
+    cluster = Cluster(replicas, **settings)
     cluster.configure(DELAY, None)
     cluster.stuck = set(hung)
     assert cluster.drop() == (2, replicas)
@@ -100,7 +100,7 @@ def test_that_minute_begins_when_the_leader_has_applied_its_election():
 
 
 def test_an_outage_that_has_ended_does_not_extend_the_hour():
-    cluster = replaced(hung=(), replicas=(1, 2, 3))
+    cluster = replaced(hung=(), replicas=(1, 2, 3), auto_leader_rebalance_enable=False)
     cluster.run(50 * 12, round_ms=5_000)
     stop(cluster, 1, 2, 3)
     for broker_id in (3, 2, 1):
