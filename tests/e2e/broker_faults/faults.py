@@ -38,6 +38,7 @@ class Injector:
         self._flushed = {broker.id: segment_sizes(broker.files.home) for broker in servers.brokers}
         self._spans: dict[int, Span] = {}
         self._killed: set[int] = set()
+        self._shut_down: set[int] = set()
         self.moves: list[int] = []
         """The exit code of each `quorum move-leader`."""
 
@@ -136,7 +137,11 @@ class Injector:
         self._servers.with_failed_directory.remove(broker.id)
 
     async def _cut_power(self, brokers: list[Node], end: float, written_back: tuple[str, ...]) -> None:
-        """The host of a broker that another fault has killed stops refusing connections."""
+        """The host of a broker that another fault has killed stops refusing connections.
+
+        A broker that has shut down has flushed everything, and is left alone.
+        """
+        brokers = [broker for broker in brokers if broker.id not in self._shut_down]
         running = [broker for broker in brokers if broker.id not in self._killed]
         with contextlib.ExitStack() as silences:
             for broker in running:
@@ -170,7 +175,9 @@ class Injector:
 
     async def _terminate(self, broker: Node, end: float) -> None:
         await broker.stop(_STOP_WITHIN_S)
+        self._shut_down.add(broker.id)
         await trio.sleep_until(end)
+        self._shut_down.remove(broker.id)
         await broker.start()
 
     async def _pause(self, broker: Node, end: float) -> None:

@@ -90,6 +90,7 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
     ("name", "rule"),
     [
         ("forced-undo", "forced undo"),
+        ("shutdown-with-hung-successor", "forced undo"),
         ("hung-second-successor", "undone later election"),
         ("both-leave", "last ISR member passed over"),
         ("last-member-loses-power", "last ISR member passed over"),
@@ -100,7 +101,6 @@ def test_replaced_broker_that_crashes_keeps_the_messages_of_its_partitions(tmp_p
         ("successor-crashes-elr", OPERATOR),
         ("successor-crashes-after-recovery", OPERATOR),
         ("replaced-broker-is-last-elr", OPERATOR),
-        ("delayed-shutdown", OPERATOR),
         ("successor-is-cut-off", OPERATOR),
         ("successor-loses-power", OPERATOR),
         ("successor-crashes-twice", OPERATOR),

@@ -95,18 +95,12 @@ SCHEDULES: Final = {
         ),
         replicas=((1, 2, 3),) * 5 + ((2, 1, 3),),
     ),
-    # Broker 1 is not replaced in orders-3 to orders-5, and loses power while its shutdown waits for broker 2.
-    # Under Kafka's controllers it may have exited by then, and the power loss cannot be injected.
-    "delayed-shutdown": attrs.evolve(
-        _schedule(
-            Fault(Kind.SIGKILL, (4,), 0, 32),
-            Fault(Kind.UNREACHABLE, (1,), 4, 26),
-            Fault(Kind.HUNG_DISK, (2,), 5, 25),
-            Fault(Kind.SIGTERM, (1,), 15, 17),
-            Fault(Kind.POWER_LOSS, (1,), 18, 12),
-        ),
-        brokers=(1, 2, 3, 4),
-        replicas=((1, 2, 3),) * 3 + ((4, 1, 3),) * 3,
+    # Broker 2 hangs outside a write, which delays no shutdown under Kafka. So broker 1 exits before the power loss.
+    "shutdown-with-hung-successor": _schedule(
+        Fault(Kind.UNREACHABLE, (1,), 0, 32),
+        Fault(Kind.HUNG_DISK, (2,), 3, 29),
+        Fault(Kind.SIGTERM, (1,), 11, 23),
+        Fault(Kind.POWER_LOSS, (1,), 18, 12),
     ),
     "successor-is-cut-off": _schedule(
         Fault(Kind.UNREACHABLE, (1,), 0, 45),
