@@ -53,11 +53,8 @@ class PlainController:
             case topics.AlterPartitionReassignmentsRequest(topics=(topic,)):
                 for wanted, result in zip(topic.partitions, response.responses[0].partitions, strict=True):
                     one = self.cluster.partitions[topic.name, wanted.partition_index]
-                    if result.error_code is ErrorCode.request_timed_out:  # as just after a held shrink
-                        staying = wanted.replicas or without(one.replicas, *one.adding)
-                        assert without(one.replicas, *staying), f"this removes no replica: {wanted}"
-                    else:
-                        self._reassign(one, wanted.replicas)
+                    assert result.error_code is not ErrorCode.request_timed_out, f"no shrink is due: {wanted}"
+                    self._reassign(one, wanted.replicas)
             case topics.ElectLeadersRequest(election_type=0):
                 self.elect_preferred()
             case topics.ElectLeadersRequest():

@@ -128,11 +128,26 @@ def forget_shrinks(deployment: Deployment) -> None:
 
 
 def forget_replacements(deployment: Deployment) -> None:
-    """Lets an hour pass. It has no heartbeats, which the overtaken shrinks would need in order to expire."""
+    """Lets an hour pass. Only a partition without a working leader may still be followed then."""
     forget_shrinks(deployment)
-    deployment.quorum.node.controller.sessions.delayed_steps = DelayedSteps()
-    deployment.quorum.node.now_ms += _HOUR_MS
-    deployment.quorum.finish()
+    quorum, cluster = deployment.quorum, deployment.cluster
+    sessions = quorum.node.controller.sessions
+    working = [host.id for host in active_hosts(deployment) if host.id not in deployment.silent_brokers()]
+    for now_ms in (
+        quorum.node.now_ms + 1_000,
+        quorum.node.now_ms + _HOUR_MS,
+    ):  # their heartbeats in that hour
+        for id in working:
+            sessions.delayed_steps.note_loaded_offset(id, quorum.offset, now_ms)
+    quorum.node.now_ms += _HOUR_MS
+    quorum.finish()
+    for id in working:
+        quorum.submit(quorum.node.heartbeat(id))
+    for partition in cluster.partitions.values():
+        key = (cluster.topic_id(partition.topic).bytes, partition.index)
+        if partition.leader in working:
+            assert key not in sessions.delayed_steps._overtaken, f"it is followed for too long: {partition}"
+    sessions.delayed_steps = DelayedSteps()  # the plain controller does not know the others
     deployment.cluster.replaced.clear()
     deployment.plain.cluster.replaced.clear()
 
