@@ -72,24 +72,25 @@ class DelayedShutdowns:
             broker is None
             or not self._is_waiting(broker_id)
             or former_isr.delays_shutdown(context, broker_id)
-            or self._sessions.is_being_replaced(broker_id)
         ):
             return ControllerResult((), None)
+        if self._sessions.is_being_replaced(broker_id):
+            self._sessions.force_replacements(broker_id)
+            return self._check_again(broker_id)
         limit_ms = context.guardrails.shutdown_delay_ms or 0
         left_ms = self._sessions.shutdown_wait_left_ms(broker_id, limit_ms, context.now_ms)
         wait = self._waits.setdefault(broker_id, _Wait(ShutdownCheck(broker_id)))
         wait.check.advance(context)
         if wait.check.is_done and wait.check.obstacle is None:
             ended = f"Broker {broker_id} may shut down: it has nothing left to wait for."
-            return _consent(context, broker, ended if wait.reason else None)
+            return self._consent(context, broker, ended if wait.reason else None)
         obstacle = wait.check.obstacle
         if left_ms <= 0:
             state = obstacle or wait.obstacle or "its partitions are not all checked"
             expired = f"Broker {broker_id} may shut down, because {Kind.SHUTDOWN_DELAY_MS.key()} has passed"
-            return _consent(context, broker, f"{expired}, although {state}.")
+            return self._consent(context, broker, f"{expired}, although {state}.")
         if obstacle is None:
-            self._queue[broker_id] = None
-            return ControllerResult((), None)
+            return self._check_again(broker_id)
         if wait.obstacle is None:
             self._move_leaders(broker_id)
         is_news = wait.obstacle is None or wait.obstacle.awaited != obstacle.awaited
@@ -100,11 +101,18 @@ class DelayedShutdowns:
         )
         return ControllerResult((), None, warning=wait.reason if is_news else None)
 
+    def _check_again(self, broker_id: int) -> ControllerResult[None]:
+        self._queue[broker_id] = None
+        return ControllerResult((), None)
 
-def _consent(context: Context, broker: BrokerRegistration, warning: str | None) -> ControllerResult[None]:
-    """Begins a controlled shutdown. A job always follows, because its end is what lets the broker stop."""
+    def _consent(
+        self, context: Context, broker: BrokerRegistration, warning: str | None
+    ) -> ControllerResult[None]:
+        """Begins a controlled shutdown. A job always follows, because its end is what lets the broker stop."""
+        if self._sessions.force_missed_elections(broker.id, context.now_ms):
+            return self._check_again(broker.id)
 
-    def finish(_context: Context, last: isr.BrokerChange) -> ControllerResult[None]:
-        return attrs.evolve(last.result(None), more_partitions_of=broker.id, warning=warning)
+        def finish(_context: Context, last: isr.BrokerChange) -> ControllerResult[None]:
+            return attrs.evolve(last.result(None), more_partitions_of=broker.id, warning=warning)
 
-    return isr.conclude(context, isr.begin_controlled_shutdown(context, broker), finish)
+        return isr.conclude(context, isr.begin_controlled_shutdown(context, broker), finish)

@@ -69,10 +69,7 @@ class Leadership(Operations[UncommittedState]):
         if self.tasks.is_raising_counters:
             return
         self.sessions.note_shutdown_request(broker_id, now_ms)
-        if self.sessions.awaits_successors(broker_id):
-            self.force_replacement(broker_id)
-            self.sessions.force_missed_elections(broker_id, now_ms)
-            self.idle_until_ms = 0
+        self.force_replacement(broker_id)
         if self.tasks.shutdowns.schedule_check(broker_id):
             self.idle_until_ms = 0
 
@@ -84,10 +81,14 @@ class Leadership(Operations[UncommittedState]):
 
     def must_follow_replacement(self, pending: PendingRequest, outcome: Outcome) -> bool:
         """Tells whether the request would remove a broker that is being replaced, and then forces that decision."""
+        request = pending.request
+        is_leaving = type(request) is BrokerHeartbeatRequest and request.want_shut_down
+        if is_leaving and self.sessions.force_missed_elections(request.broker_id, outcome.now_ms):
+            return True
         if not self.sessions.unconfirmed_replacements and not self.sessions.held_shrinks:
             return False
         context = self.context(outcome.now_ms, outcome.wall_ms)
-        removed = stuck_successors.brokers_removed_by(pending.request, context)
+        removed = stuck_successors.brokers_removed_by(request, context)
         undecided = sorted(filter(self.sessions.is_being_replaced, removed))
         for broker_id in undecided:
             self.force_replacement(broker_id)

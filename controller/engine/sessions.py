@@ -281,18 +281,20 @@ class BrokerSessions:
             if replacement.broker_id == broker_id:
                 replacement.is_forced = True
 
-    def force_missed_elections(self, broker_id: int, now_ms: int) -> None:
-        """Makes the elections overdue that have passed over this broker, and whose leaders have shown no progress."""
-        for election in self.unconfirmed_elections:
+    def force_missed_elections(self, broker_id: int, now_ms: int) -> bool:
+        """Makes the elections overdue that have passed over this broker, and that a heartbeat has missed.
+
+        Tells whether any is overdue. The broker must then stay for another turn.
+        """
+        own = [election for election in self.unconfirmed_elections if election.broker_id == broker_id]
+        is_overdue = any(now_ms >= election.until_ms for election in own)
+        for election in () if is_overdue else own:
             expected_ms = election.until_ms - self._timeout_ms + _TAKEOVER_MS
-            heard = [
-                id
-                for id in election.leaders
-                if id in self._active and self._sessions[id].heard_ms >= expected_ms
-            ]
-            if election.broker_id == broker_id and heard:
-                leaders = {id: election.leaders.pop(id) for id in heard}
+            heard = [id for id in self._active if self._sessions[id].heard_ms >= expected_ms]
+            if leaders := {id: election.leaders.pop(id) for id in heard if id in election.leaders}:
                 self.unconfirmed_elections += (attrs.evolve(election, leaders=leaders, until_ms=now_ms),)
+                is_overdue = True
+        return is_overdue
 
     def is_being_replaced(self, broker_id: int) -> bool:
         """Tells whether the broker has dropped all its followers, and it is still open whether they take over."""

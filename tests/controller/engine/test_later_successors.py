@@ -203,7 +203,7 @@ def test_nothing_waits_for_an_election_in_which_the_replaced_broker_was_out_of_s
     assert not cluster.node.controller.committed_image.cluster.is_active(1)
 
 
-@pytest.mark.parametrize("delay", [None, "1"])
+@pytest.mark.parametrize("delay", [None, "60000"])
 @pytest.mark.parametrize(
     ("stuck", "heard_ms", "state"), [((3,), 999, (3, (3,))), ((3,), 1_000, OFFLINE), ((), 1_000, (3, (3,)))]
 )
@@ -220,6 +220,31 @@ def test_a_shutdown_undoes_an_election_that_a_heartbeat_has_missed(stuck, heard_
 
     assert not cluster.node.controller.committed_image.cluster.is_active(1)
     assert cluster.state() == state
+
+
+def test_a_slow_successor_keeps_its_time_while_the_shutdown_is_delayed():
+    cluster = taken_over(delay="60000")
+    crash(cluster)
+    cluster.run(3, round_ms=1_000)
+    cluster.stop(1)
+    cluster.stuck.clear()
+
+    cluster.run(10, round_ms=1_000)
+
+    assert (cluster.state(), cluster.fenced) == (SECOND, [2])
+
+
+@pytest.mark.parametrize("delay", [None, "1"])
+def test_a_shutdown_undoes_the_elections_of_all_slices(delay):
+    cluster = taken_over(*[(1, 2, 3)] * 6, delay=delay)
+    cluster.node.use_slices_of(2)
+    crash(cluster)
+    cluster.run(3, round_ms=1_000)
+
+    cluster.stop(1)
+    cluster.run(2)
+
+    assert [cluster.state(index) for index in range(6)] == [OFFLINE] * 6
 
 
 def test_a_shutdown_judges_each_leader_by_its_own_heartbeat():

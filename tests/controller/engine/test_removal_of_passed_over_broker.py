@@ -149,6 +149,28 @@ def test_it_stays_kept_after_a_shrink_of_the_partition_is_overtaken():
     assert not is_accepted(cluster, (2, 3))
 
 
+def test_so_is_each_of_several_skipped_brokers():
+    cluster = with_topic((3, 1, 4), (1, 4, 3))
+    cluster.create("t2", (4, 2, 3))
+    replace_1(cluster)
+    assert cluster.drop("t2")[0] == 2
+    wait(cluster, BALANCING_S)
+    assert is_accepted(cluster, (4, 1, 3))
+
+    wait(cluster, BALANCING_S)
+
+    assert [is_accepted(cluster, target) for target in ((4, 3), (1, 3))] == [False, False]
+
+
+def test_a_replaced_broker_that_has_only_rejoined_may_be_removed():
+    cluster = with_topic((2, 1, 3))
+    cluster.set_isr("u", (2, 3))
+    replace_1(cluster)
+    cluster.set_isr("u", (2, 3, 1))
+
+    assert is_accepted(cluster, (2, 3))
+
+
 def test_other_replicas_may_be_removed():
     assert is_accepted(skipped(), (1, 2))
 

@@ -88,9 +88,10 @@ def test_a_successor_that_has_taken_over_keeps_leading(stuck):
     assert (cluster.fenced, cluster.state()) == ([1], (2, (2, 3)))
 
 
-@pytest.mark.parametrize("is_held", [False, True])
-def test_a_shrink_that_has_arrived_first_is_written_first(is_held):
+@pytest.mark.parametrize(("is_held", "delay"), [(False, None), (True, None), (True, "60000")])
+def test_a_shrink_that_has_arrived_first_is_written_first(is_held, delay):
     cluster = cluster_with((1, 4), (1,))
+    cluster.configure(DELAY, delay)
     cluster.node.submit(cluster.shrink())
     if is_held:
         cluster.node.pass_time(0)
