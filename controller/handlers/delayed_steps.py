@@ -43,6 +43,7 @@ class _Overtaken(NamedTuple):
     """The offset of that change, or of the last one since that the leader has not asked for."""
     is_replacement: bool
     """Whether nothing but replacements has overtaken it."""
+    was_passed_over: bool = False
     skipped: frozenset[int] = frozenset()
     """The replaced brokers that balancing has not elected since the last election, which would show a hung leader."""
 
@@ -83,18 +84,27 @@ class DelayedSteps:
         earlier = self._overtaken.pop(key, _NONE)
         leader = leader if earlier.leader in (leader, None) else NO_LEADER
         is_replacement &= earlier.is_replacement
-        self._overtaken[key] = _Overtaken(leader, now_ms, offset, is_replacement, earlier.skipped)
+        self._overtaken[key] = earlier._replace(
+            leader=leader, time_ms=now_ms, offset=offset, is_replacement=is_replacement
+        )
 
     def note_skipped(self, key: PartitionKey, broker_id: int, now_ms: int) -> None:
         """Takes a preferred election that balancing has left out, because this broker was replaced."""
         earlier = self._overtaken.pop(key, _NONE)
-        self._overtaken[key] = earlier._replace(time_ms=now_ms, skipped=earlier.skipped | {broker_id})
+        self._overtaken[key] = earlier._replace(
+            time_ms=now_ms, was_passed_over=True, skipped=earlier.skipped | {broker_id}
+        )
 
     def note_election(self, key: PartitionKey, now_ms: int, offset: int, *, differs: bool) -> None:
         """Takes a new leader epoch. `differs`: the partition might have had another leader under Kafka."""
-        if differs or key in self._overtaken:
-            earlier = self._overtaken.get(key) or _NONE._replace(time_ms=now_ms)
-            self._overtaken[key] = earlier._replace(offset=offset, skipped=frozenset())
+        if differs:
+            earlier = self._overtaken.get(key, _NONE)
+            if earlier.leader is None:  # the hour of a replacement or a hold does not start again
+                self._overtaken.pop(key, None)
+                earlier = earlier._replace(time_ms=now_ms)
+            self._overtaken[key] = earlier._replace(was_passed_over=True)
+        if (overtaken := self._overtaken.get(key)) is not None:
+            self._overtaken[key] = overtaken._replace(offset=offset, skipped=frozenset())
 
     def note_last_member(self, key: PartitionKey, broker_id: int) -> None:
         """Forgets a replacement once the shrink that the replaced leader had asked for is written."""
@@ -159,6 +169,10 @@ class DelayedSteps:
         """
         overtaken = self._overtaken.get(key)
         return overtaken is not None and self._old_offsets.get(leader, -1) < overtaken.offset
+
+    def was_passed_over(self, key: PartitionKey) -> bool:
+        """Tells whether Kafka might have elected a replaced broker here. This outlasts that broker's own hour."""
+        return self._overtaken.get(key, _NONE).was_passed_over
 
     def skipped_brokers(self, key: PartitionKey) -> frozenset[int]:
         """Returns the replaced brokers that would lead under Kafka instead of a leader that may hang unnoticed."""

@@ -150,7 +150,7 @@ def _remember(
         replaced = replaced_leaders.affecting(topic, key[1], partition, context.now_ms)
         overtaken = steps.overtaken_leader(key)
         is_reordered = overtaken is not None and (overtaken != last_member or context.keeps_eligible_leaders)
-        if not (replaced or is_reordered) or len(partition.isr) == 1:
+        if not (replaced or is_reordered or steps.was_passed_over(key)) or len(partition.isr) == 1:
             return
         if is_undo and replaced == [last_member] and len(partition.isr) == len(partition.replicas):
             replaced_leaders.note_converged(key)

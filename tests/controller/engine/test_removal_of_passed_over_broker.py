@@ -206,13 +206,18 @@ def test_or_an_hour_after_it_was_last_skipped(minutes, expected):
     assert is_accepted(cluster, (2, 3)) == expected
 
 
-def test_a_skipped_election_makes_no_last_member_wait_after_the_hour_of_the_replaced_broker():
-    cluster = skipped()
-    cluster.run(MEMORY_MS // 5_000, round_ms=5_000)
-    assert cluster.drop("u") == (1, (1,))
-    cluster.set_isr("u", (1, 2))
+@pytest.mark.parametrize("by_balancing", [False, True])
+@pytest.mark.parametrize(("minutes", "leader"), [(55, -1), (65, 3)])
+def test_a_last_member_waits_for_an_hour_after_the_broker_was_last_passed_over(minutes, leader, by_balancing):
+    """That outlasts the hour in which the broker leads last."""
+    cluster = with_topic((2, 1, 3), (1, 2, 3)) if by_balancing else with_topic((4, 1, 2, 3))
+    replace_1(cluster)
+    cluster.run(52 * 12, round_ms=5_000)
+    fail(cluster, 4)
     stop(cluster, 1)
+    cluster.run(minutes * 12, round_ms=5_000)
 
     crash(cluster, 2)
+    crash(cluster, 3)
 
-    assert cluster.state(0, "u") == (2, (2,))
+    assert cluster.state(0, "u") == (leader, (3,))
