@@ -74,9 +74,6 @@ class DelayedShutdowns:
             or former_isr.delays_shutdown(context, broker_id)
         ):
             return ControllerResult((), None)
-        if self._sessions.is_being_replaced(broker_id):
-            self._sessions.force_replacements(broker_id)
-            return self._check_again(broker_id)
         limit_ms = context.guardrails.shutdown_delay_ms or 0
         left_ms = self._sessions.shutdown_wait_left_ms(broker_id, limit_ms, context.now_ms)
         wait = self._waits.setdefault(broker_id, _Wait(ShutdownCheck(broker_id)))
@@ -109,7 +106,9 @@ class DelayedShutdowns:
         self, context: Context, broker: BrokerRegistration, warning: str | None
     ) -> ControllerResult[None]:
         """Begins a controlled shutdown. A job always follows, because its end is what lets the broker stop."""
-        if self._sessions.force_missed_elections(broker.id, context.now_ms):
+        self._sessions.force_replacements(broker.id)
+        is_undo_due = self._sessions.force_missed_elections(broker.id, context.now_ms)
+        if is_undo_due or self._sessions.is_being_replaced(broker.id):
             return self._check_again(broker.id)
 
         def finish(_context: Context, last: isr.BrokerChange) -> ControllerResult[None]:

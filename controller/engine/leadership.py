@@ -69,25 +69,33 @@ class Leadership(Operations[UncommittedState]):
         if self.tasks.is_raising_counters:
             return
         self.sessions.note_shutdown_request(broker_id, now_ms)
-        self.force_replacement(broker_id)
+        self._give_up_hold(broker_id)
+        # Tasks run before requests. A shrink that has arrived first must not be overtaken, so it schedules the check.
+        requests = (pending.request for pending in self.queue)
+        if not any(type(each) is AlterPartitionRequest and each.broker_id == broker_id for each in requests):
+            self._schedule_shutdown_check(broker_id)
+
+    def _schedule_shutdown_check(self, broker_id: int) -> None:
         if self.tasks.shutdowns.schedule_check(broker_id):
             self.idle_until_ms = 0
 
     def force_replacement(self, broker_id: int) -> None:
         """Ends the wait for the followers of a broker that is being replaced. The next turn decides without them."""
         self.sessions.force_replacements(broker_id)
+        self._give_up_hold(broker_id)
+
+    def _give_up_hold(self, broker_id: int) -> None:
         if (pending := self.held_shrinks.give_up(broker_id)) is not None:
             self.queue.append(pending)
 
     def must_follow_replacement(self, pending: PendingRequest, outcome: Outcome) -> bool:
         """Tells whether the request would remove a broker that is being replaced, and then forces that decision."""
-        request = pending.request
-        is_leaving = type(request) is BrokerHeartbeatRequest and request.want_shut_down
+        if not self.sessions.unconfirmed() and not self.sessions.held_shrinks:
+            return False
+        request, context = pending.request, self.context(outcome.now_ms, outcome.wall_ms)
+        is_leaving = stuck_successors.begins_shutdown(request, context)
         if is_leaving and self.sessions.force_missed_elections(request.broker_id, outcome.now_ms):
             return True
-        if not self.sessions.unconfirmed_replacements and not self.sessions.held_shrinks:
-            return False
-        context = self.context(outcome.now_ms, outcome.wall_ms)
         removed = stuck_successors.brokers_removed_by(request, context)
         undecided = sorted(filter(self.sessions.is_being_replaced, removed))
         for broker_id in undecided:
@@ -262,6 +270,8 @@ class Leadership(Operations[UncommittedState]):
             # A broker in controlled shutdown leads no partitions from this offset on.
             if self.sessions.are_partitions_done(request.broker_id):
                 self.sessions.partitions_done(request.broker_id, self.uncommitted.next_offset - 1, now_ms)
+        elif type(request) is AlterPartitionRequest:
+            self._schedule_shutdown_check(request.broker_id)
         elif type(request) is BrokerRegistrationRequest:
             has_session = self.sessions.touch(
                 request.broker_id, response.broker_epoch, NO_METADATA_OFFSET, now_ms, pending.connected

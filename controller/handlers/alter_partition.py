@@ -243,6 +243,8 @@ def _is_leader_replaceable(
     """Tells whether the in-sync followers may take over from a leader that drops them all, if they are alive."""
     if context.guardrails.leader_replacement(topic.name) is None:
         return False
+    if partition.leader in context.sessions.asking_to_stop:
+        return False  # its shutdown would undo that
     followers = without(partition.isr, partition.leader)
     if not _MIN_SUCCESSORS <= context.min_isr(topic.name) <= len(followers):
         return False

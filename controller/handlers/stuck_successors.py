@@ -32,13 +32,20 @@ from quorate.metadata.protocol import brokers
 from quorate.metadata.records import NO_LEADER
 
 
+def begins_shutdown(request: object, context: Context) -> bool:
+    """Tells whether this heartbeat begins a controlled shutdown. With `shutdown.delay.ms`, a task does that."""
+    if not isinstance(request, brokers.BrokerHeartbeatRequest):
+        return False
+    return request.want_shut_down and request.broker_id not in context.waiting_brokers
+
+
 def brokers_removed_by(request: object, context: Context) -> set[int]:
     """Returns the brokers that this request may take out of an ISR without waiting for a replacement."""
     match request:
         case brokers.UnregisterBrokerRequest():
             return {request.broker_id}
         case brokers.BrokerHeartbeatRequest() if (
-            request.want_fence or request.want_shut_down or request.offline_log_dirs
+            request.want_fence or request.offline_log_dirs or begins_shutdown(request, context)
         ):
             return {request.broker_id}
         case brokers.AssignReplicasToDirsRequest() if not all(

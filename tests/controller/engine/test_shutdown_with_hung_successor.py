@@ -88,7 +88,8 @@ def test_a_successor_that_has_taken_over_keeps_leading(stuck):
     assert (cluster.fenced, cluster.state()) == ([1], (2, (2, 3)))
 
 
-@pytest.mark.parametrize(("is_held", "delay"), [(False, None), (True, None), (True, "60000")])
+@pytest.mark.parametrize("delay", [None, "60000"])
+@pytest.mark.parametrize("is_held", [False, True])
 def test_a_shrink_that_has_arrived_first_is_written_first(is_held, delay):
     cluster = cluster_with((1, 4), (1,))
     cluster.configure(DELAY, delay)
@@ -101,6 +102,28 @@ def test_a_shrink_that_has_arrived_first_is_written_first(is_held, delay):
 
     assert token in cluster.node.responses
     assert states(cluster) == [(-1, (1,))] * 2
+
+
+def test_a_shutdown_that_is_delayed_anyway_leaves_the_successor_its_time():
+    cluster = cluster_with((4, 1, 3), (4, 1))
+    cluster.configure(DELAY, "60000")
+    replace_1(cluster)
+    cluster.stop(1)
+    cluster.stuck.clear()
+
+    cluster.run(65, round_ms=1_000)
+
+    assert (cluster.fenced, cluster.state()) == ([1], (2, (2, 3)))
+
+
+def test_a_leader_that_has_asked_to_stop_is_not_replaced():
+    cluster = cluster_with((4, 1, 3), (4, 1))
+    cluster.configure(DELAY, "60000")
+    for broker_id in (2, 3):
+        cluster.configure(Kind.LEADS_LAST.key(str(broker_id)), "true")
+    cluster.stop(1)
+
+    assert cluster.drop() == (1, (1,))
 
 
 @pytest.mark.parametrize("is_undone", [False, True])
