@@ -3,6 +3,7 @@
 Broker 1 is replaced in `t`, and its successors hang. The topic `other` has no guardrail.
 """
 
+import attrs
 import pytest
 
 from quorate.metadata.image.guardrails import Kind
@@ -102,6 +103,34 @@ def test_a_shrink_that_has_arrived_first_is_written_first(is_held, delay):
 
     assert token in cluster.node.responses
     assert states(cluster) == [(-1, (1,))] * 2
+
+
+def test_the_queued_request_of_another_leader_does_not_postpone_the_consent():
+    cluster = cluster_with((4, 3), (4, 3))
+    cluster.configure(DELAY, "60000")
+    cluster.node.submit(cluster.shrink("other"))
+
+    ask_to_stop(cluster)
+    cluster.node.pass_time(0)
+
+    assert not cluster.node.controller.committed_image.cluster.is_active(1)
+
+
+def test_a_shrink_that_a_worker_thread_has_held_too_late_keeps_no_check_spinning():
+    cluster = Cluster()
+    node = cluster.node
+    node.controller._has_worker = True
+    node.controller._limits = attrs.evolve(node.limits, long_cost=-1)
+    node.submit(cluster.shrink())
+    node.turn().run.run()
+    ask_to_stop(cluster)
+
+    for _ in range(10):
+        node.turn()
+        node.commit()
+
+    assert node.controller.sessions.held_shrinks
+    assert node.controller.next_deadline() > node.now_ms
 
 
 def test_a_shutdown_that_is_delayed_anyway_leaves_the_successor_its_time():
