@@ -98,11 +98,9 @@ class DelayedSteps:
     def note_election(self, key: PartitionKey, now_ms: int, offset: int, *, differs: bool) -> None:
         """Takes a new leader epoch. `differs`: the partition might have had another leader under Kafka."""
         if differs:
-            earlier = self._overtaken.get(key, _NONE)
-            if earlier.leader is None:  # the hour of a replacement or a hold does not start again
-                self._overtaken.pop(key, None)
-                earlier = earlier._replace(time_ms=now_ms)
-            self._overtaken[key] = earlier._replace(was_passed_over=True)
+            self._overtaken[key] = self._overtaken.pop(key, _NONE)._replace(
+                time_ms=now_ms, was_passed_over=True
+            )
         if (overtaken := self._overtaken.get(key)) is not None:
             self._overtaken[key] = overtaken._replace(offset=offset, skipped=frozenset())
 

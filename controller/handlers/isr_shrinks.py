@@ -14,7 +14,7 @@ import attrs
 from quorate.controller.handlers.complete_replicas import Member, Shrink
 from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.replaced_leaders import PartitionKey, find_partition
-from quorate.controller.handlers.result import ControllerResult, changes_in
+from quorate.controller.handlers.result import ControllerResult, changes_in, new_partitions_in
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -50,6 +50,10 @@ def track(context: Context, result: ControllerResult[Any], deltas: Sequence[Meta
         moved = {**dict.fromkeys(replacement.partitions, replacement.broker_id), **replacement.returned}
         for key, broker_id in moved.items():
             steps.note_overtaken(key, broker_id, context.now_ms, context.image.offset, is_replacement=True)
+    for key in new_partitions_in(result.records) if context.replaced_brokers else ():
+        replaced_leaders.keep_passed_over(context.image.topics, key, context.now_ms)
+        differs = replaced_leaders.has_changed(key, context.now_ms)
+        steps.note_election(key, context.now_ms, context.image.offset, differs=differs)
     yielded: list[PartitionKey] = []
     leaders: set[int] = set()
     for change in changes_in(result.records):

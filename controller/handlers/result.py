@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
 from quorate.controller.handlers.complete_replicas import Exit
-from quorate.controller.handlers.replaced_leaders import Replacement, UsualLeader
+from quorate.controller.handlers.replaced_leaders import PartitionKey, Replacement, UsualLeader
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image.layout import FlatChange
+from quorate.metadata.image.layout import INDEX, TOPIC_ID, FlatChange
 from quorate.metadata.image.runs import Run, flat_change
-from quorate.metadata.records import AnyDataRecord, PartitionChangeRecord
+from quorate.metadata.records import AnyDataRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.values import value_class
 
 Response = TypeVar("Response", covariant=True)
@@ -77,6 +77,15 @@ def changes_in(records: Iterable[Part]) -> Iterator[FlatChange]:
             yield from part.changes
         elif isinstance(part, PartitionChangeRecord):
             yield flat_change(part)
+
+
+def new_partitions_in(records: Iterable[Part]) -> Iterator[PartitionKey]:
+    """Yields the partitions that the records create."""
+    for part in parts_of(records):
+        if isinstance(part, Run):
+            yield from ((flat[TOPIC_ID], flat[INDEX]) for flat in part.partitions)
+        elif isinstance(part, PartitionRecord):
+            yield part.topic_id.bytes, part.partition_id
 
 
 @value_class

@@ -107,3 +107,13 @@ def test_a_replacement_does_not_hide_that_another_change_has_overtaken_a_shrink(
     steps.note_last_member(key, 1)
 
     assert steps.overtaken_leader(key) == (None if all(kinds) else 1)
+
+
+def test_a_later_election_does_not_keep_other_partitions_from_expiring():
+    steps, first, second = DelayedSteps(), (b"t", 0), (b"t", 1)
+    for key, now_ms in ((first, 0), (second, 0), (first, 1)):
+        steps.note_election(key, now_ms, offset=7, differs=True)
+
+    steps.expire_overtaken(TopicsImage.EMPTY, MEMORY_MS)
+
+    assert [steps.was_passed_over(key) for key in (first, second)] == [True, False]

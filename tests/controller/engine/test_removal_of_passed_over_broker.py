@@ -82,6 +82,18 @@ def test_so_has_the_replaced_broker_if_it_is_elected_later():
     assert not is_accepted(cluster, (3,))
 
 
+@pytest.mark.parametrize(
+    ("order", "seconds", "expected"), [((1, 2, 3), 59, False), ((1, 2, 3), 62, True), ((2, 1, 3), 0, True)]
+)
+def test_so_has_the_first_leader_of_a_new_partition(order, seconds, expected):
+    cluster = Cluster()
+    replace_1(cluster)
+    cluster.create("u", order)
+    wait(cluster, seconds)
+
+    assert is_accepted(cluster, (2, 3)) == expected
+
+
 def test_an_election_that_kafka_would_have_made_too_rejects_nothing():
     cluster = with_topic((4, 2, 1, 3))
     replace_1(cluster)
@@ -221,3 +233,21 @@ def test_a_last_member_waits_for_an_hour_after_the_broker_was_last_passed_over(m
     crash(cluster, 3)
 
     assert cluster.state(0, "u") == (leader, (3,))
+
+
+@pytest.mark.parametrize("name", ["t2", "new"])
+def test_that_hour_also_starts_again_where_it_was_replaced_and_covers_new_partitions(name):
+    cluster = Cluster(auto_leader_rebalance_enable=False)
+    cluster.configure(DELAY, None)
+    cluster.create("t2", (1, 4, 2, 3))
+    assert cluster.drop("t2")[0] == 4
+    cluster.run(58 * 12, round_ms=5_000)
+    fail(cluster, 4)
+    cluster.create("new", (1, 2, 3))
+    cluster.run(5 * 12, round_ms=5_000)
+    stop(cluster, 1)
+
+    crash(cluster, 2)
+    crash(cluster, 3)
+
+    assert cluster.state(0, name) == (-1, (3,))

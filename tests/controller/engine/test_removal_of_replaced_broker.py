@@ -99,14 +99,17 @@ def test_that_minute_begins_when_the_leader_has_applied_its_election():
     assert is_accepted(cluster, (4,))
 
 
-def test_an_outage_that_has_ended_does_not_extend_the_hour():
+def test_an_outage_is_forgotten_an_hour_after_its_last_election():
     cluster = replaced(hung=(), replicas=(1, 2, 3), auto_leader_rebalance_enable=False)
     cluster.run(50 * 12, round_ms=5_000)
     stop(cluster, 1, 2, 3)
     for broker_id in (3, 2, 1):
         restart(cluster, broker_id, is_clean=True)
 
-    cluster.run(10 * 12, round_ms=5_000)
+    cluster.run(59 * 12, round_ms=5_000)
+    assert cluster.node.controller.sessions.delayed_steps
+
+    cluster.run(13, round_ms=5_000)
 
     assert not cluster.node.controller.sessions.delayed_steps
 
