@@ -44,6 +44,7 @@ class _Overtaken(NamedTuple):
     is_replacement: bool
     """Whether nothing but replacements has overtaken it."""
     was_passed_over: bool = False
+    """Whether an election, or one that was left out, might have had another result under Kafka."""
     skipped: frozenset[int] = frozenset()
     """The replaced brokers that balancing has not elected since the last election, which would show a hung leader."""
 
