@@ -18,6 +18,7 @@ COMMITS: Final = {
     "0.5.0": "57de777",
     "0.6.0": "0378281",
     "0.7.0": "9e7bcc3",
+    "0.8.0": "ea72297",
 }
 """Oldest first. Two releases had the number 0.1.0."""
 RELEASES: Final = tuple(COMMITS)

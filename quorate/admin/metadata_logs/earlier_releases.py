@@ -45,6 +45,7 @@ _OWN_KEYS_ADDED: Final[Mapping[ReleaseNumber, str]] = {
     (0, 5, 0): "accepted.differences lead.when.unfit stop.former.voters",
     (0, 6, 0): "auto.format bootstrap.cluster.id bootstrap.voters early.fencing.enable",
     (0, 7, 0): "sasl.jaas.file",
+    (0, 8, 0): "metrics.jmx.exporter.config ssl.keystore.alias",
 }
 """The `quorate.*` keys that each earlier release added. It rejects all later ones, so a new key needs no entry."""
 
@@ -89,6 +90,8 @@ RELEASES: Final[Mapping[str, Release]] = {
     "0378281": Release("0.6.0", (0, 6, 0), needs_conversion=False),
     "0.7.0": Release("0.7.0", (0, 7, 0), needs_conversion=False),
     "9e7bcc3": Release("0.7.0", (0, 7, 0), needs_conversion=False),
+    "0.8.0": Release("0.8.0", (0, 8, 0), needs_conversion=False),
+    "ea72297": Release("0.8.0", (0, 8, 0), needs_conversion=False),
 }
 
 
