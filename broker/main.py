@@ -38,6 +38,7 @@ from quorate.server.node_certificates import NodeCertificates
 from quorate.server.old_objects import freeze_as_topics_change
 from quorate.server.queries.read_scheduler import ReadScheduler
 from quorate.server.reported_quorums import SEVERAL_QUORUMS_REMEDY
+from quorate.server.service_manager import check_writable
 from quorate.server.startup import (
     DRAIN_MS,
     BoundListener,
@@ -61,6 +62,13 @@ class CannotJoin(ExplainedError):
     """The broker could not register."""
 
 
+def check_broker_start(config: BrokerConfig) -> NodeCertificates:
+    """Loads the credentials and probes the directory, for the start and for `storage info`. It changes nothing."""
+    certificates = NodeCertificates(config)
+    check_writable(config.metadata_log_dir, if_exists=True)
+    return certificates
+
+
 async def run_broker(
     config: BrokerConfig,
     *,
@@ -79,7 +87,7 @@ async def run_broker(
         CannotJoin: it was not registered in time, or the bootstrap servers belong to several quorums.
         StorageFailed, InvariantViolated: the process must exit: its disk or its state can no longer be trusted.
     """
-    certificates = NodeCertificates(config)
+    certificates = check_broker_start(config)
     if config.auto_format and not await format_if_empty(config, certificates, stop):
         return
     conflict = await check_bootstrap_servers(config, certificates.client_security())

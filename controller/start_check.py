@@ -1,7 +1,7 @@
 """Checks every condition of a controller's start that needs neither its ports nor its log (shell).
 
-The start and `quorum check-controller` both call `check_start`, so that the latter cannot approve a controller that
-then fails.
+The start, `storage info` and `quorum check-controller` all call `check_start`, so that the commands cannot approve a
+controller that then fails.
 """
 
 import os
@@ -20,6 +20,7 @@ from quorate.controller.policy_loading import load_policies
 from quorate.metadata.files import RealFiles, failing_storage
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import StorageRefused
+from quorate.raft.log.identity import refuse_retired
 from quorate.raft.log.layout import LOCK, RESERVE
 from quorate.raft.log.segments import LogConfig
 from quorate.server.access.hook import AuthorizerHook
@@ -62,16 +63,20 @@ class StartCheck:
             f"and {self.free_bytes // _MIB} MiB are free"
         )
 
-    def raise_or_warn(self, config: ControllerConfig) -> None:
-        """Stops a start at a problem. A missing directory gets better advice later, and a full disk still votes."""
-        if self.audit_error is not None:
-            raise self.audit_error
-        if self.directory_error is not None and os.path.isdir(config.metadata_log_dir):
-            raise self.directory_error
-        for warning in self.warnings:
-            _log.warning(warning, node=config.node_id)
-        if self.directory_error is None and (shortage := self.shortage()):
-            _log.warning(f"the metadata disk is short of space: {shortage}", node=config.node_id)
+
+def require_start(config: ControllerConfig) -> StartCheck:
+    """Stops a start at a problem. A missing directory gets better advice later, and a full disk still votes."""
+    start = check_start(config)
+    if start.audit_error is not None:
+        raise start.audit_error
+    if start.directory_error is not None and os.path.isdir(config.metadata_log_dir):
+        raise start.directory_error
+    for warning in start.warnings:
+        _log.warning(warning, node=config.node_id)
+    if start.directory_error is None and (shortage := start.shortage()):
+        _log.warning(f"the metadata disk is short of space: {shortage}", node=config.node_id)
+    refuse_retired(config.metadata_log_dir)  # before binding: the real voter may have the ports
+    return start
 
 
 def check_start(config: ControllerConfig) -> StartCheck:

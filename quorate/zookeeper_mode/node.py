@@ -18,12 +18,14 @@ from quorate.server.config import files as config_files
 from quorate.server.config import providers as config_providers
 from quorate.server.config import settings
 from quorate.server.config.settings import InvalidSettings, RawSettings, SettingProblem
+from quorate.server.node_certificates import NodeCertificates
 from quorate.zookeeper.client.session import KazooZooKeeper, connected
 from quorate.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import load_certificates, run_zookeeper_broker
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.controller import ControllerFactory, ZooKeeperController
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
+from quorate.zookeeper_mode.directory import check_directory
 
 Loaded = TypeVar("Loaded")
 
@@ -95,6 +97,13 @@ def _first_per_key(problems: Iterable[SettingProblem]) -> list[SettingProblem]:
     return [first[key] for key in sorted(first)]
 
 
+def check_zookeeper_start(node: ZooKeeperNode) -> tuple[NodeCertificates, ControllerFactory]:
+    """Loads the credentials and plugins, for the start and for `storage info`. It changes nothing."""
+    loaded = load_certificates(node.broker), controller_factory(node, load_policies(node.controller))
+    check_directory(node.broker)
+    return loaded
+
+
 async def run_zookeeper_node(
     node: ZooKeeperNode,
     *,
@@ -107,12 +116,12 @@ async def run_zookeeper_node(
         InvalidSettings: a policy or the authorizer cannot be loaded.
         see `run_zookeeper_broker`.
     """
-    certificates = load_certificates(node.broker)
+    certificates, make_controller = check_zookeeper_start(node)
     await KazooZooKeeper(node.broker.zookeeper, certificates.zookeeper).check_credentials()
     await run_zookeeper_broker(
         node.broker,
         partial(_connect, node.broker, certificates.zookeeper),
-        controller_factory(node, load_policies(node.controller)),
+        make_controller,
         stop=stop,
         certificates=certificates,
         task_status=task_status,

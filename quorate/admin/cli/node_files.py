@@ -9,7 +9,7 @@ import os
 import pathlib
 import socket
 from collections.abc import Mapping
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from quorate.admin.cli.output import warn
 from quorate.admin.text.shell import quote, secret_placeholder
@@ -22,6 +22,9 @@ from quorate.server.config.files import read
 from quorate.server.config.node import NodeConfig
 from quorate.server.config.node_checks import process_roles
 from quorate.server.config.settings import InvalidSettings, RawSettings, environment_name, overlay
+
+if TYPE_CHECKING:
+    from quorate.zookeeper_mode.node import ZooKeeperNode
 
 Kind = TypeVar("Kind", bound=NodeConfig)
 
@@ -40,9 +43,19 @@ def load_broker(raw: RawSettings) -> BrokerConfig:
     return _validated(BrokerConfig, raw)
 
 
-def load_either(path: pathlib.Path) -> NodeConfig:
+def load_in_zookeeper_mode(raw: RawSettings) -> "ZooKeeperNode":
+    """Validates the configuration of a broker in ZooKeeper mode. Warnings go to stderr."""
+    from quorate.zookeeper_mode.node import load_zookeeper_node  # imports kazoo
+
+    warn_of_jvm_flags(uses_zookeeper=True)
+    node, warnings = load_zookeeper_node(raw, os.environ, socket.gethostname())
+    warn(warnings)
+    return node
+
+
+def load_either(file: pathlib.Path | RawSettings) -> BrokerConfig | ControllerConfig:
     """Loads a broker's or a controller's configuration, depending on its process.roles."""
-    raw = read(path)
+    raw = file if isinstance(file, RawSettings) else read(file)
     roles = process_roles(overlay(raw, os.environ, ("process.roles",)))
     return load_broker(raw) if roles == ("broker",) else _validated(ControllerConfig, raw)
 

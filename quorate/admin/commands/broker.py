@@ -1,11 +1,7 @@
 """`quorate broker`: run a broker in this process."""
 
-import os
-import socket
-
-from quorate.admin.cli.node_files import load_broker, warn_of_jvm_flags
+from quorate.admin.cli.node_files import load_broker, load_in_zookeeper_mode
 from quorate.admin.cli.options import ConfigArgument, command_group
-from quorate.admin.cli.output import warn
 from quorate.admin.cli.serving import StopAtEof, serve
 from quorate.admin.logs import configure_logs
 from quorate.broker.main import run_broker
@@ -39,10 +35,8 @@ def start(config: ConfigArgument, stop_at_eof: StopAtEof = False) -> None:
 
 def _start_in_zookeeper_mode(raw: RawSettings, stop_at_eof: bool) -> None:
     # Imports the controller's code and kazoo.
-    from quorate.zookeeper_mode.node import load_zookeeper_node, run_zookeeper_node
+    from quorate.zookeeper_mode.node import run_zookeeper_node
 
-    warn_of_jvm_flags(uses_zookeeper=True)
-    node, warnings = load_zookeeper_node(raw, os.environ, socket.gethostname())
-    warn(warnings)
+    node = load_in_zookeeper_mode(raw)
     configure_logs(node.broker)
     serve(lambda stop: run_zookeeper_node(node, stop=stop), stop_at_eof=stop_at_eof)

@@ -75,7 +75,7 @@ _ON_FILES = {
     "storage feature-dependencies": "--feature eligible.leader.replicas.version=1",
     "storage format": "node.properties --standalone --cluster-id MkU3OEVBNTcwNTJENDM2Qg",
     "storage format --kafka-broker": "kafka.properties --cluster-id MkU3OEVBNTcwNTJENDM2Qg",
-    "storage info": "one",
+    "storage info": "node.properties",
     "storage downgrade": "one",
     "log dump": "one",
     "log dump --batches-only": "one",

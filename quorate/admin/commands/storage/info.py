@@ -1,4 +1,6 @@
-"""`quorate storage info`: prints a metadata directory's ids, quorum state, voters, log offsets and snapshots."""
+"""`quorate storage info`: prints a metadata directory's ids, quorum state, voters, log offsets and snapshots, and
+whether its node would start.
+"""
 
 import os
 import pathlib
@@ -7,15 +9,19 @@ from typing import Annotated, Any
 import typer
 
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer
+from quorate.admin.commands.storage.start_refusal import start_refusal
+from quorate.admin.errors import Unhealthy, WrongUsage
 from quorate.admin.metadata_logs.backup_file import is_backup
 from quorate.admin.metadata_logs.offline_log import describe_any_directory, is_kafka_log
 from quorate.admin.text.wording import plural
-from quorate.metadata.configs.java_values import split_list
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.server.config.files import read
+from quorate.server.config.node_checks import with_synonyms
+from quorate.server.config.providers import available_value
+from quorate.server.config.settings import RawSettings, overlay
 
 
 @offline_command
@@ -25,20 +31,51 @@ def storage_info(
         pathlib.Path,
         typer.Argument(metavar="CONFIG|DIRECTORY", help="A node's configuration, or a metadata directory."),
     ],
+    check: Annotated[
+        bool, typer.Option("--check", help="Exit with 10 if the node would refuse to start.")
+    ] = False,
 ) -> None:
-    """Shows a directory's identity and contents. Also works while the node is running."""
-    is_data = path.is_dir() or is_backup(path)
-    directory = path if is_data else _kafka_directory(path) or load_either(path).metadata_log_dir
-    info = describe_any_directory(directory)
-    printer.show(_info_document(directory, info), *_info_lines(directory, info))
+    """Shows a directory's identity and contents. Also works while the node is running.
+
+    With CONFIG, it also runs the checks of the node's start, except those that need its ports or other nodes.
+    Run it as the node's user, and with the node's environment variables. It changes no file.
+    """
+    raw = None if path.is_dir() or is_backup(path) else read(path)
+    directory = path if raw is None else _configured_directory(raw)
+    if raw is not None and not (directory and os.path.isdir(directory) and is_kafka_log(directory)):
+        _show_node(printer, raw, directory and directory.absolute(), check=check)
+    elif check:
+        raise WrongUsage("--check needs the configuration of a Quorate node.", where=str(path))
+    elif directory is not None:  # Quorate does not validate a Kafka configuration.
+        info = describe_any_directory(directory)
+        printer.show(_info_document(directory, info) | {"start": None}, *_info_lines(directory, info))
 
 
-def _kafka_directory(config: pathlib.Path) -> pathlib.Path | None:
-    """Returns the configured metadata directory if Kafka wrote it. Quorate does not validate a Kafka configuration."""
-    values = {key: text.cleaned.strip() for key, text in read(config).texts.items()}
-    log_dirs = values.get("log.dirs") or values.get("log.dir", "")
-    named = values.get("metadata.log.dir") or next(iter(split_list(log_dirs)), "")
-    return pathlib.Path(named) if os.path.isdir(named) and is_kafka_log(pathlib.Path(named)) else None
+def _configured_directory(raw: RawSettings) -> pathlib.Path | None:
+    """Finds the metadata directory without validating other keys, so that a refused node still shows its process."""
+    raw = overlay(raw, os.environ, ("metadata.log.dir", "log.dirs", "log.dir"))
+    text = with_synonyms(raw).texts.get("metadata.log.dir")
+    named = None if text is None else available_value(raw, "metadata.log.dir", text.cleaned, os.environ)
+    return pathlib.Path(named.strip()) if named and named.strip() else None
+
+
+def _show_node(printer: Printer, raw: RawSettings, directory: pathlib.Path | None, *, check: bool) -> None:
+    try:
+        info = None if directory is None else describe_any_directory(directory)
+    except ExplainedError as error:
+        raise (start_refusal(raw, None) or error) from None
+    refusal = start_refusal(raw, info)
+    start = {"start": {"refused": refusal is not None, "error": refusal and refusal.document()}}
+    verdict = "passes its checks" if refusal is None else f"WOULD BE REFUSED. {refusal.text()}"
+    if directory is not None and info is not None:
+        lines = _info_lines(directory, info)
+        printer.show(_info_document(directory, info) | start, *lines, f"Start          {verdict}")
+    elif refusal is None:  # a broker in ZooKeeper mode needs no directory
+        printer.show(start, f"Start          {verdict}")
+    else:
+        raise refusal
+    if check and refusal is not None:
+        raise Unhealthy("The node would refuse to start.", remedy="correct that before you stop the node")
 
 
 def _info_document(directory: pathlib.Path, info: DirectoryInfo) -> dict[str, Any]:

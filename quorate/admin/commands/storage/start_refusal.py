@@ -1,0 +1,49 @@
+"""Runs the checks of a node's start for `storage info`. They need no port and no lock, and change no file (shell)."""
+
+import contextlib
+import sys
+
+from quorate.admin.cli.node_files import load_either, load_in_zookeeper_mode
+from quorate.admin.cli.output import warn
+from quorate.admin.container.earlier_data import check_controller_volumes
+from quorate.broker.main import check_broker_start
+from quorate.controller.config import ControllerConfig
+from quorate.controller.mixed.static_voters import has_static_voters
+from quorate.controller.start_check import require_start
+from quorate.metadata.explained import ExplainedError
+from quorate.metadata.files import RealFiles
+from quorate.raft.log.directory import DirectoryInfo
+from quorate.raft.log.identity import check_identity
+from quorate.raft.log.quorum_state_file import QuorumStateFile, check_against_log
+from quorate.server.config.settings import RawSettings
+from quorate.zookeeper_mode.settings import is_zookeeper_mode
+
+
+def start_refusal(raw: RawSettings, info: DirectoryInfo | None) -> ExplainedError | None:
+    """Returns the error with which the node would refuse to start. `info` describes its directory."""
+    try:
+        with contextlib.redirect_stdout(sys.stderr):  # the node's log lines are not a part of the result
+            _check(raw, info)
+    except ExplainedError as error:
+        return error
+    return None
+
+
+def _check(raw: RawSettings, info: DirectoryInfo | None) -> None:
+    if is_zookeeper_mode(raw):
+        from quorate.zookeeper_mode.node import check_zookeeper_start  # imports kazoo
+
+        check_zookeeper_start(load_in_zookeeper_mode(raw))
+        return
+    node = load_either(raw)
+    if isinstance(node, ControllerConfig):
+        check_controller_volumes(node, warn)
+        require_start(node)
+    else:
+        check_broker_start(node)
+    if info is not None:
+        directory = node.metadata_log_dir
+        check_identity(info.meta, directory, node_id=node.node_id, cluster_id=node.cluster_id)
+        if isinstance(node, ControllerConfig):
+            check_against_log(QuorumStateFile(RealFiles(), directory).read(), info.log.end.epoch, directory)
+            has_static_voters(node, info.meta, directory, is_dynamic=info.kraft_version > 0)
