@@ -88,7 +88,11 @@ DEAD_LETTERS_SINCE: Final = 2
 
 LOWEST_METADATA_VERSION: Final = 1
 DEFAULT_METADATA_VERSION: Final = 21
-"""The default of `storage format`: 3.9-IV0, the newest level that 3.9 and 4.x nodes share."""
+"""3.9-IV0, the newest level that 3.9 and 4.x nodes share. Migrations have it, and it is assumed for a Kafka node of
+an unknown release.
+"""
+NEW_CLUSTER_METADATA_VERSION: Final = 33
+"""The level of a new cluster for which no release is named: Kafka's newest production level."""
 
 
 @attrs.frozen(kw_only=True)
@@ -289,6 +293,11 @@ def describe_level(metadata_version: int) -> str:
     return str(metadata_version) if level is None else f"{metadata_version} ({level.name})"
 
 
+def release_name(metadata_version: int) -> str:
+    """The Kafka release that a known level was made for: `3.9`."""
+    return METADATA_VERSIONS[metadata_version].name.partition("-")[0]
+
+
 def parse_metadata_version(text: str) -> int:
     """Parses a metadata.version from `21`, `3.9-IV0`, `3.9` or `3.9.1` (the last level of that release).
 
@@ -308,6 +317,20 @@ def parse_metadata_version(text: str) -> int:
             f"or a name such as {METADATA_VERSIONS[DEFAULT_METADATA_VERSION].name}"
         )
     return max(matching)
+
+
+def parse_supported_release(text: str) -> int:
+    """Parses a metadata.version at which a new cluster can start.
+
+    Raises:
+        ValueError: no such level, or it is not supported.
+    """
+    level, supported = parse_metadata_version(text), SUPPORTED[METADATA_VERSION]
+    if level not in supported:
+        raise ValueError(
+            f"{text!r} is older than {METADATA_VERSIONS[supported.lowest].name}, the oldest supported"
+        )
+    return level
 
 
 def metadata_changed_between(first: int, second: int) -> bool:
