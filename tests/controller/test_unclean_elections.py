@@ -131,6 +131,7 @@ def test_an_election_that_an_operator_causes_is_reported(asked: Any) -> None:
     check_reported(node)
     node.call(asked)
     node.call(asked)
+    node.pass_time(node.config.unclean_leader_election_interval_ms)
     check_reported(node, 2)
 
 

@@ -115,8 +115,8 @@ def leaderless(**settings: Any) -> SteppedController:
 
 
 @pytest.mark.parametrize("where", ["topic", "cluster"])
-def test_enabling_unclean_elections_takes_effect_at_once(where: str) -> None:
-    node = leaderless()
+def test_enabling_unclean_elections_takes_effect_at_the_periodic_check(where: str) -> None:
+    node = leaderless(unclean_leader_election_interval_ms=1_000)
     request = set_config("t", UNCLEAN, "true")
     if where == "cluster":
         change = IncrementalAlterableConfig(name=UNCLEAN, config_operation=0, value="true")
@@ -125,7 +125,9 @@ def test_enabling_unclean_elections_takes_effect_at_once(where: str) -> None:
 
     node.call(request)
     node.pass_time(100)
+    assert set(leaders(node)) == {NO_LEADER}
 
+    node.pass_time(1_000)
     assert set(leaders(node)) == {1}
 
 
@@ -181,11 +183,12 @@ def test_any_member_of_an_imported_isr_leads_if_its_broker_starts_first(first: i
 
 
 def test_partition_scans_run_in_slices_with_pauses() -> None:
-    node = leaderless()
+    node = leaderless(unclean_leader_election_interval_ms=1_000)
     node.use_slices_of(1)
     change = IncrementalAlterableConfig(name=UNCLEAN, config_operation=0, value="true")
     resource = IncrementalAlterConfigsResource(resource_type=4, resource_name="", configs=(change,))
     node.call(IncrementalAlterConfigsRequest(resources=(resource,)))
+    node.now_ms += 1_000
 
     led = []
     for _ in range(4):
@@ -339,16 +342,6 @@ def test_failovers_of_two_brokers_alternate() -> None:
         node.turn()
 
     assert (leaders(node, "t1").count(4), leaders(node, "t2").count(4)) == (6, 6)
-
-
-def test_unclean_elections_of_a_topic_run_in_slices() -> None:
-    node = leaderless()
-    node.use_slices_of(1)
-    node.call(set_config("t", UNCLEAN, "true"))
-
-    node.turn()
-
-    assert 0 < leaders(node).count(1) < 4
 
 
 def test_no_no_op_is_written_while_records_are_uncommitted() -> None:

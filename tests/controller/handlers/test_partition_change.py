@@ -72,6 +72,28 @@ def test_unchanged_partition_gives_no_record() -> None:
     assert change(partition(), Target(isr=(1, 2, 3), leader_recovery_state=RECOVERED)) is None
 
 
+MOVING_TO_2: dict[str, Any] = {"isr": (2,), "adding_replicas": (2,), "removing_replicas": (1,)}
+"""Broker 2 was elected uncleanly, and has sent no AlterPartition request yet."""
+
+
+def test_the_fence_of_the_last_isr_member_does_not_end_a_reassignment() -> None:
+    before = partition((2, 1), **MOVING_TO_2)
+
+    assert said(change(before, Target(isr=()), active=(1,))) == {"leader": NO_LEADER}
+    assert said(change(before, Target(isr=()), active=(1,), election=Election.UNCLEAN)) == {
+        "leader": 1,
+        "isr": (1,),
+        "leader_recovery_state": RECOVERING,
+    }
+
+
+def test_a_reassignment_of_an_offline_partition_ends_when_its_last_isr_member_returns() -> None:
+    before = partition((2, 1), leader=NO_LEADER, **MOVING_TO_2)
+
+    assert change(before, active=(1,)) is None
+    assert said(change(before, active=(1, 2)))["replicas"] == (2,)
+
+
 def test_an_isr_that_shrinks_keeps_leader_and_leader_epoch() -> None:
     record = change(partition(), Target(isr=(1, 2)))
 
@@ -177,16 +199,12 @@ def test_a_completed_reassignment_raises_the_leader_epoch_even_if_the_leader_sta
     assert merge(before, record).leader_epoch == 6 if record else False
 
 
-def test_reassignment_completes_when_its_last_isr_member_becomes_inactive() -> None:
-    """It stays in the ISR without leading; a reassignment that only waited for it is over in the same change."""
-    before = partition((1, 2), isr=(2,), leader=2, removing_replicas=(1,))
+def test_an_operator_may_remove_replicas_of_an_offline_partition() -> None:
+    before = partition((1, 2), isr=(2,), leader=NO_LEADER)
 
-    record = change(before, Target(isr=()), active=())
+    record = change(before, Target(replicas=(2, 1), removing=(1,)), active=())
 
-    assert record is not None
-    after = merge(before, record)
-    assert (after.replicas, after.isr, after.leader) == ((2,), (2,), NO_LEADER)
-    assert not after.is_reassigning
+    assert said(record)["replicas"] == (2,)
 
 
 def test_new_replicas_get_a_directory_and_old_ones_keep_theirs() -> None:

@@ -8,7 +8,6 @@ from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.protocol import brokers
 from quorate.metadata.records.features import UNREGISTERED_CONTROLLERS_SINCE
 from tests.e2e.differential.plan import CONTROLLER_ID
-from tests.e2e.differential.side import Side
 from tests.e2e.differential.stand_ins import listeners_at, supported_features
 from tests.e2e.differential.world import UNKNOWN_BROKER, NotNow, World
 
@@ -16,11 +15,9 @@ _OBSERVER: Final = 50
 
 
 async def register_again(world: World) -> None:
-    """A broker does so after an upgrade of metadata.version. Kafka forgets its cordon until the next heartbeat."""
+    """A broker does so after an upgrade of metadata.version. Its cordon is forgotten until the next heartbeat."""
     broker = world.some_broker(lambda one: one.is_running)
-    event, *responses = await world.comparison.ask(broker.registration, broker=broker.id)
-    world.comparison.note(event, *world.comparison.read_responses(event, *responses))
-    await world.comparison.on_both(Side.catch_up)
+    await world.comparison.send(broker.registration, broker=broker.id)
     await world.heartbeat(broker)
 
 
