@@ -9,6 +9,9 @@ returns empty unless its folder is on a remaining disk, and no request tells whi
 eligible. But Kafka would elect it, and it may have the only copy, so a last leader that returns empty must not
 overwrite it. The list of last known replicas prevents that: its first entry is elected as the last resort, and the
 other entries are its successors.
+
+Kafka nodes get only the first entry (`kafka_value`). That is the present or last leader, or the successor that has
+taken its place, so a Kafka controller can use it as its own last known leader.
 """
 
 from uuid import UUID

@@ -3,14 +3,16 @@
 Partition records are converted directly from *runs*, which are sequences of records held as plain tuples.
 `RecentBatches` caches the records of the leader's latest large batches, so that they need not be decoded first.
 
-This fast path produces the same bytes as `records.kafka_format`, which defines the format and encodes all other
-records. Skipping the record objects makes fencing a broker about 1.5 times as fast. `kafka_flats` is the inverse.
+This fast path produces the same bytes as `kafka_value`, which encodes all other records. Skipping the record objects
+makes fencing a broker about 1.5 times as fast. `kafka_flats` is the inverse.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from struct import Struct
 from typing import Final, NamedTuple
+
+import attrs
 
 from quorate.metadata.image.kafka_flats import (
     ELIGIBLE_TAG,
@@ -47,7 +49,15 @@ from quorate.metadata.image.layout import (
     FlatPartition,
 )
 from quorate.metadata.image.runs import Run, as_record, in_groups
-from quorate.metadata.records import RECOVERED, AnyRecord, ControlRecord
+from quorate.metadata.records import (
+    RECOVERED,
+    UNCHANGED,
+    AnyRecord,
+    ControlRecord,
+    DataRecord,
+    PartitionChangeRecord,
+    PartitionRecord,
+)
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import FRAME_VERSION, encode_entries, encode_entry, encode_record
@@ -129,15 +139,27 @@ def encode_in_steps(batch: RecordBatch, records: Iterable[AnyRecord | Run]) -> S
                 pieces.append(encode_entry(count, record))
                 count += 1
             else:
-                values.append(encode_record(record))
+                values.append(kafka_value(record))
         pieces.append(encode_entries(count, values))
         count += len(values)
         yield
     return seal_entries(batch, count, b"".join(pieces))
 
 
+def kafka_value(record: DataRecord) -> bytes:
+    """Encodes a record for a Kafka node, which gets only the first of the last known replicas.
+
+    A Kafka controller elects nobody from a longer list, so the partition would stay offline with all brokers running.
+    """
+    if isinstance(record, PartitionRecord | PartitionChangeRecord):
+        last_known = record.last_known_elr
+        if last_known is not UNCHANGED and len(last_known) > 1:
+            return encode_record(attrs.evolve(record, last_known_elr=last_known[:1]))
+    return encode_record(record)
+
+
 def kafka_values(run: Run) -> list[bytes]:
-    """Returns the bytes that `encode_record` would give for each record of a run."""
+    """Returns the bytes that `kafka_value` would give for each record of a run."""
     changes = run.changes
     if changes:
         return [*map(_encode_change, changes)]
@@ -160,17 +182,17 @@ def _encode_change(flat: FlatChange) -> bytes:
             tag_count += 1
         if flat[NEW_REPLICAS:] not in _NOTHING_AFTER_LEADER:
             if flat[NEW_REPLICAS:NEW_ELIGIBLE] != NO_RARE_CHANGE:
-                return encode_record(as_record(flat))
+                return kafka_value(as_record(flat))
             # Then it sets one of the two last lists, so it is of version 2 and has both.
             elr_lists: Sequence[Brokers | None] = flat[NEW_ELIGIBLE:]
             eligible, last_known = elr_lists
-            for tag, brokers in (ELIGIBLE_TAG, eligible), (LAST_KNOWN_TAG, last_known):
+            for tag, brokers in (ELIGIBLE_TAG, eligible), (LAST_KNOWN_TAG, last_known and last_known[:1]):
                 if brokers is not None:
                     length = len(brokers)
                     tags += _PACK_TAGGED_LIST[length](tag, 1 + 4 * length, 1 + length, *brokers)
                     tag_count += 1
     except IndexError:  # a list is not short
-        return encode_record(as_record(flat))
+        return kafka_value(as_record(flat))
     return (
         _pack_change_head(FRAME_VERSION, CHANGE, flat[VERSION], flat[INDEX], flat[TOPIC_ID], tag_count) + tags
     )
@@ -190,7 +212,7 @@ def _encode_partition(flat: FlatPartition) -> bytes:
         or has_tags
         or not isr_count <= replica_count == len(directories) <= MAX_SHORT_LIST_LENGTH
     ):
-        return encode_record(as_record(flat))
+        return kafka_value(as_record(flat))
     return _partition_packer(replica_count, isr_count)(
         FRAME_VERSION, PARTITION, flat[VERSION], flat[INDEX], flat[TOPIC_ID],
         1 + replica_count, *replicas,

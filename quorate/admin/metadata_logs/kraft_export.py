@@ -26,9 +26,11 @@ from quorate.admin.text.wording import plural
 from quorate.controller.handlers.recovery import has_counters_to_raise, holds_kafka_brokers
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
+from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.writer import digest
-from quorate.metadata.records import NoOpRecord, VotersRecord, features
+from quorate.metadata.image.patterns import Trait
+from quorate.metadata.image.writer import digest, image_records
+from quorate.metadata.records import NoOpRecord, PartitionRecord, VotersRecord, features
 from quorate.metadata.records.batch import RecordBatch, decode_batches
 from quorate.metadata.records.features import describe_level
 from quorate.raft.core.safeguards.recovery_ids import first_epoch
@@ -265,7 +267,7 @@ def _verify_export(
     """Reads the exported directory as a Kafka controller would, and compares its image with the source's."""
     written = read_kraft_directory(into)
     image, _, _ = replay_kraft_directory(written)
-    check_copy(into, image, attrs.evolve(source.image, recoveries=(), recovery_state=None), "the source")
+    check_copy(into, image, _as_kafka_sees(source.image), "the source")
     return Exported(
         source=directory,
         directory=into,
@@ -275,6 +277,19 @@ def _verify_export(
         image=image,
         voters=voters,
     )
+
+
+def _as_kafka_sees(image: MetadataImage) -> MetadataImage:
+    """Returns the image without what Kafka's record format omits: recoveries, and successors of a last leader."""
+    delta = MetadataDelta(image)
+    if image.topics.table.count(Trait.HAS_ELR):
+        shortened = [
+            attrs.evolve(record, last_known_elr=record.last_known_elr[:1])
+            for record in image_records(image)
+            if isinstance(record, PartitionRecord) and len(record.last_known_elr) > 1
+        ]
+        delta.replay_all(shortened, image.offset)
+    return attrs.evolve(delta.apply(image.provenance), recoveries=(), recovery_state=None)
 
 
 # --- output

@@ -12,7 +12,7 @@ import attrs
 
 from quorate.metadata.ids import Offset, uuid_from_bytes
 from quorate.metadata.image.byte_templates import RowTemplates, topic_template
-from quorate.metadata.image.kafka_runs import kafka_values
+from quorate.metadata.image.kafka_runs import kafka_value, kafka_values
 from quorate.metadata.image.packed import RECORDS_FORMAT, Block
 from quorate.metadata.image.patterns import Pattern
 from quorate.metadata.image.runs import Run, in_version
@@ -73,7 +73,7 @@ class _RecordValueEncoder:
     def _groups(self, batch: RecordBatch) -> Iterator[Iterable[bytes]]:
         for entry in self._content.records_and_blocks(batch):
             if not isinstance(entry, Block):
-                yield (encode_record(cast(AnyDataRecord, entry)),)
+                yield (kafka_value(cast(AnyDataRecord, entry)),)
                 continue
             rows = self._rows(entry.page)
             for name, key, _, size in entry.parts:
@@ -97,7 +97,7 @@ def _encode_topic(name: str, key: bytes, rows: bytes) -> bytes:
 
 def _encode_row(version: int, page: Page, slot: int) -> bytes:
     (record,) = in_version([page.flat(slot)], version)
-    return kafka_values(record)[0] if isinstance(record, Run) else encode_record(record)
+    return kafka_values(record)[0] if isinstance(record, Run) else kafka_value(record)
 
 
 def _in_batches(groups: Iterable[Iterator[bytes]]) -> Iterator[list[bytes]]:

@@ -3,10 +3,13 @@
 import attrs
 import pytest
 
+from quorate.admin.metadata_logs.image import ImageBuilder
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, features, topics
 from quorate.metadata.records import NO_LEADER, RECOVERED, PartitionRecord, RecoveryStateRecord
 from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT, METADATA_VERSION
+from quorate.metadata.records.kafka_format import read_batches
+from quorate.server.kafka_brokers.fetch import in_kafka_format
 from tests.controller.cluster_state import SESSION_MS, directory
 from tests.controller.stepped_controller import (
     SteppedController,
@@ -241,6 +244,19 @@ def test_a_replica_that_becomes_doubtful_under_a_leader_succeeds_that_leader(has
     site.return_on(other, NEW)
 
     assert site.partition().leader == doubtful
+
+
+def test_kafka_nodes_get_the_last_leader_without_its_successors():
+    site = Site()
+    site.beat(2, offline_log_dirs=(directory(2, KEPT),))
+    site.crash(1)
+    assert site.partition().last_known_elr == (1, 2)
+
+    builder = ImageBuilder()
+    for batch in read_batches(b"".join(map(in_kafka_format, site.node.log))):
+        builder.add(batch)
+
+    assert builder.image().topics.by_name("t").partition(0).last_known_elr == (1,)
 
 
 def test_a_doubtful_replica_is_forgotten_when_commits_resume():

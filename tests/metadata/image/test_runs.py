@@ -84,13 +84,19 @@ def check_both_ways(history: Sequence[AnyDataRecord]) -> None:
         check_runs(records_and_runs(batch), written)
 
 
+def with_one_last_known(record):
+    last_known = getattr(record, "last_known_elr", None)
+    return attrs.evolve(record, last_known_elr=last_known[:1]) if isinstance(last_known, tuple) else record
+
+
 def check_runs(parts: Sequence[Any], records: Sequence[AnyDataRecord]) -> None:
     """The parts stand for these records: as objects, in our form and in Kafka's."""
     runs = [one for one in parts if isinstance(one, Run)]
     assert [*Records(parts)] == [*records]
     assert [encode_run(one).data for one in runs] == [encode_records([*one.records()]) for one in runs]
     batch = sealed(encode_payload(records), len(records))
-    assert finish(encode_in_steps(batch, parts)) == encode_batch(decoded(batch))
+    for_kafka = attrs.evolve(decoded(batch), records=tuple(map(with_one_last_known, batch.records())))
+    assert finish(encode_in_steps(batch, parts)) == encode_batch(for_kafka)
 
 
 @pytest.mark.parametrize("version", [0, 1, 2])

@@ -9,11 +9,12 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image import byte_templates
 from quorate.metadata.image.byte_templates import RowTemplates, topic_template
 from quorate.metadata.image.gathering import MAX_GATHERED_PAGE_SIZE, gathered
+from quorate.metadata.image.kafka_runs import kafka_value
 from quorate.metadata.image.table import Page
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
 from quorate.metadata.records.kafka_format import seal_entries
-from quorate.metadata.records.kafka_records import encode_entries, encode_record
+from quorate.metadata.records.kafka_records import encode_entries
 from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.metadata.image.format_2 import in_format_2
 from tests.metadata.image.odd_clusters import odd_cluster
@@ -24,7 +25,7 @@ from tests.metadata.records.building import image_of
 def plainly_in_kafkas_form(image):
     header, *data, _ = snapshot(snapshot_records(image))
     batches = [[]]
-    for value in [encode_record(record) for batch in data for record in batch.records()]:
+    for value in [kafka_value(record) for batch in data for record in batch.records()]:
         if not SNAPSHOT_BATCH.admits(len(batches[-1]) + 1, sum(map(len, batches[-1])) + len(value)):
             batches.append([])
         batches[-1].append(value)
