@@ -15,7 +15,7 @@ import trio
 from benchmarks.controllers.quorums import Side
 from benchmarks.mixed.report import Rounds, add_round, say
 from benchmarks.stall import producers
-from benchmarks.stall.cluster import CRASH, SILENT, UNREACHABLE, Cluster, open_cluster
+from benchmarks.stall.cluster import CRASH, SILENT, Cluster, open_cluster
 from benchmarks.stall.producers import DEFAULT_CLIENTS, TUNED_CLIENTS, Client, Producer
 
 NO_FAULT: Final = "before-fault"
@@ -138,8 +138,6 @@ async def run(
                 side, directory / name, plan.class_path, plan.settings, plan.broker_settings
             )
             cluster, nursery = await stack.enter_async_context(opened)
-            if UNREACHABLE in plan.times:
-                await cluster.relay_replication(nursery)
             workloads.append(Workload(name, cluster, nursery, partitions))
         say(f"{partitions:,} partitions: warming up")
         await _on_all(workloads, Workload.warm_up)

@@ -18,9 +18,7 @@ def main() -> int:
         "--early-fencing", action="store_true", help="with crashes that the controller detects"
     )
     parser.add_argument("--marks", action="store_true", help="with leads.last and no.replicas")
-    parser.add_argument(
-        "--sick-brokers", action="store_true", help="with replaced leaders and delayed shutdowns"
-    )
+    parser.add_argument("--sick-brokers", action="store_true", help="with delayed shutdowns")
     arguments = parser.parse_args()
     first = random.SystemRandom().randrange(10**9) if arguments.seed is None else arguments.seed
     flags = " --mixed" * arguments.mixed + " --early-fencing" * arguments.early_fencing
