@@ -11,7 +11,7 @@ import os
 import pathlib
 import statistics
 import subprocess
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from tests.rigs.namespaces import is_in_own_namespace
@@ -135,6 +135,13 @@ class Recoveries:
             f"{sum(seconds <= _AIM_S for seconds in times)} of {len(times)} within {_AIM_S:g} s"
             for fault, times in sorted(self.seconds.items())
         ] or ["no packets were dropped"]
+
+
+def redirect(mark: int, ports: Mapping[int, int]) -> None:
+    """Sends the connections with this mark (SO_MARK) to other ports. It replaces earlier redirections."""
+    rules = "".join(f"meta mark {mark} tcp dport {port} redirect to :{to}; " for port, to in ports.items())
+    chain = f"chain output {{ type nat hook output priority -100; {rules}}}"
+    _nft(f"table ip redirects\ndelete table ip redirects\ntable ip redirects {{ {chain}; }}\n")
 
 
 def firewall_if_possible() -> Firewall | None:

@@ -33,16 +33,13 @@ class Kind(enum.StrEnum):
     SIGTERM = "sigterm"
     PAUSE = "pause"
     FAILED_DIRECTORY = "failed-directory"
-    """Writes to one log directory fail. The broker is then restarted with a repaired disk.
-
-    If that is its only one, it halts, and the repair discards the unflushed messages.
-    """
+    """Writes to one of its two log directories fail. The broker is then restarted with a repaired disk."""
     CUT_FROM_CONTROLLERS = "cut-from-controllers"
+    PROXY_RESTART = "proxy-restart"
+    """The sidecar proxy of `Schedule.proxied` closes all its connections, and refuses new ones."""
     REASSIGNMENT = "reassignment"
     KILLED_CONTROLLER = "killed-controller"
     """The active controller gets SIGKILL."""
-    LOST_QUORUM = "lost-quorum"
-    """All controllers lose their disks, and are recovered while the brokers serve. It is never drawn."""
     MOVED_LEADER = "move-leader"
     """`quorate quorum move-leader` asks for another active controller."""
     MARK = "mark"
@@ -53,14 +50,16 @@ _OF_PROCESS: Final = {Kind.POWER_LOSS, Kind.SIGKILL, Kind.SIGTERM, Kind.PAUSE, K
 _OF_DISK: Final = {Kind.HUNG_DISK, Kind.FAILED_DIRECTORY}
 _OF_BROKERS: Final = (
     *(Kind.HUNG_DISK, Kind.POWER_LOSS, Kind.UNREACHABLE, Kind.CANNOT_FETCH, Kind.CUT_LINK, Kind.SIGKILL),
-    *(Kind.SIGTERM, Kind.PAUSE, Kind.FAILED_DIRECTORY, Kind.CUT_FROM_CONTROLLERS),
+    *(Kind.SIGTERM, Kind.PAUSE, Kind.FAILED_DIRECTORY, Kind.CUT_FROM_CONTROLLERS, Kind.PROXY_RESTART),
 )
-_FIRST: Final = (*_OF_BROKERS, Kind.UNREACHABLE, Kind.SIGKILL, Kind.SIGTERM)
+_FIRST: Final = (*_OF_BROKERS, Kind.PROXY_RESTART, Kind.SIGKILL, Kind.SIGTERM)
 """The faults that begin a round. Those for which Quorate has a rule come twice as often."""
 _FURTHER: Final = (*_OF_BROKERS, *(Kind.REASSIGNMENT, Kind.KILLED_CONTROLLER, Kind.MARK) * 2)
 _LONG_S: Final = (14, 24)
 """It exceeds the session timeout, and 1.5 times replica.lag.time.max.ms. The longest also exceed it twice."""
 _ANY_S: Final = (2, 16)
+_PROXY_DOWN_S: Final = (1, 5)
+"""Shorter than a session, so Kafka fences nobody."""
 
 
 @attrs.frozen
@@ -73,8 +72,6 @@ class Fault:
     for_s: int
     partition: int | None = None
     """The partition of `ORDERS` that is reassigned."""
-    written_back: tuple[str, ...] = ()
-    """The partitions that a power loss leaves whole, because the kernel happens to have flushed them."""
 
     @property
     def name(self) -> str:
@@ -101,11 +98,11 @@ class Schedule:
     replicas: tuple[tuple[int, ...], ...]
     """The first assignment of `ORDERS`."""
     rounds: tuple[Round, ...]
-    log_dirs: int = 2
-    inherits_min_isr: bool = False
-    """Whether the topics lack their own min.insync.replicas."""
-    flushes: bool = False
-    """Whether every message is flushed, as with flush.messages=1."""
+
+    @property
+    def proxied(self) -> int:
+        """The broker behind a sidecar proxy."""
+        return self.brokers[-1]
 
     def text(self) -> str:
         cluster = f"{len(self.brokers)} brokers, eligible leader replicas {'on' if self.has_elr else 'off'}"
@@ -115,6 +112,11 @@ class Schedule:
 
 def round_text(faults: Round) -> str:
     return "; ".join(fault.text() for fault in faults)
+
+
+def stopped_brokers(faults: Round) -> set[int]:
+    """Returns the brokers whose process may end during the round."""
+    return {id for fault in faults if fault.kind in _OF_PROCESS - {Kind.PAUSE} for id in fault.brokers}
 
 
 def draw(seed: int, rounds: int = ROUNDS, extra_moves: int = 0) -> Schedule:
@@ -181,6 +183,8 @@ class _Drawing:
         for_s = rng.randint(*seconds)
         if kind is Kind.KILLED_CONTROLLER:
             return Fault(kind, (), at_s, for_s)
+        if kind is Kind.PROXY_RESTART:
+            return Fault(kind, self.brokers[-1:], at_s, rng.randint(*_PROXY_DOWN_S))
         if kind is Kind.REASSIGNMENT:
             partition = rng.randrange(_PARTITIONS)
             old = self.replicas[partition]
@@ -198,7 +202,7 @@ class _Drawing:
 def excludes(fault: Fault, other: Fault) -> bool:
     """Tells whether two faults cannot be in one round."""
     kinds = {fault.kind, other.kind}
-    if kinds in ({Kind.KILLED_CONTROLLER}, {Kind.REASSIGNMENT}, {Kind.MARK}, {Kind.MARK, Kind.REASSIGNMENT}):
+    if kinds <= {Kind.MARK, Kind.REASSIGNMENT} or kinds in ({Kind.KILLED_CONTROLLER}, {Kind.PROXY_RESTART}):
         return True
     if kinds == {Kind.POWER_LOSS}:  # no controller can save messages of which all copies are lost
         return len({*fault.brokers, *other.brokers}) > 2 or not set(fault.brokers).isdisjoint(other.brokers)

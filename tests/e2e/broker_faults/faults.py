@@ -74,8 +74,9 @@ class Injector:
                 await trio.sleep_until(end)
             case Kind.KILLED_CONTROLLER:
                 await self._kill(await servers.leader(), end)
-            case Kind.LOST_QUORUM:
-                await servers.lose_and_recover_quorum()
+            case Kind.PROXY_RESTART:
+                servers.sidecar.stop_until(end)
+                await trio.sleep_until(end)
             case Kind.MOVED_LEADER:
                 await self._move_leader(fault.at_s)
             case Kind.MARK:
@@ -91,7 +92,7 @@ class Injector:
             case Kind.FAILED_DIRECTORY:
                 await _on_each(self._fail_directory, victims, end)
             case Kind.POWER_LOSS:
-                await self._cut_power(victims, end, fault.written_back)
+                await self._cut_power(victims, end)
             case Kind.SIGKILL:
                 await _on_each(self._kill, victims, end)
             case Kind.SIGTERM:
@@ -102,9 +103,12 @@ class Injector:
                 assert_never(fault.kind)
 
     async def _cut(self, sources: list[Node], targets: list[Node], end: float) -> None:
+        sidecar = self._servers.sidecar
         with contextlib.ExitStack() as cuts:
             for source in sources:
-                ports = [target.place.port for target in targets if target is not source]
+                ports = [target.place.advertised_port for target in targets if target is not source]
+                if source.place is sidecar.place:
+                    ports = [sidecar.outbound_ports.get(port, port) for port in ports]
                 cuts.enter_context(self._firewall.cutting([source.id], ports))
             await trio.sleep_until(end)
 
@@ -126,17 +130,13 @@ class Injector:
 
     async def _fail_directory(self, broker: Node, end: float) -> None:
         self._servers.with_failed_directory.add(broker.id)
-        is_only_one = self._servers.schedule.log_dirs == 1
-        directory = broker.files.data if is_only_one else broker.files.home / "data-1"
-        with self._servers.hosts[broker.id].failing(directory):
+        with self._servers.hosts[broker.id].failing(broker.files.home / "data-1"):
             await trio.sleep_until(end)
             await broker.stop(_STOP_WITHIN_S)
-        if is_only_one:
-            self._drop_unflushed(broker, written_back=())
         await broker.start()
         self._servers.with_failed_directory.remove(broker.id)
 
-    async def _cut_power(self, brokers: list[Node], end: float, written_back: tuple[str, ...]) -> None:
+    async def _cut_power(self, brokers: list[Node], end: float) -> None:
         """The host of a broker that another fault has killed stops refusing connections.
 
         A broker that has shut down has flushed everything, and is left alone.
@@ -147,24 +147,25 @@ class Injector:
             for broker in running:
                 assert broker.pid is not None, f"{broker} has exited:\n{broker.last_output()}"
                 broker.suspend()  # so that it opens no connection that the firewall would miss
-                silences.enter_context(self._firewall.silencing(broker.pid))
-            dead_ports = [broker.place.port for broker in brokers if broker not in running]
+                silences.enter_context(self._firewall.silencing(broker.pid, self._proxy_ports(broker)))
+            dead_ports = [broker.place.advertised_port for broker in brokers if broker not in running]
             silences.enter_context(self._firewall.dropping(dead_ports, hook="input"))
             for broker in running:
                 await broker.crash()
             for broker in brokers:
-                self._drop_unflushed(broker, written_back)
+                self._drop_unflushed(broker)
             await trio.sleep_until(end)
         for broker in running:
             await broker.start()
 
-    def _drop_unflushed(self, broker: Node, written_back: tuple[str, ...]) -> None:
+    def _proxy_ports(self, broker: Node) -> list[int]:
+        sidecar = self._servers.sidecar
+        return sidecar.ports if broker.place is sidecar.place else []
+
+    def _drop_unflushed(self, broker: Node) -> None:
         flushed = self._flushed[broker.id]
-        if self._servers.schedule.flushes:
-            flushed = self._servers.hosts[broker.id].flushed_sizes()
         for segment, size in segment_sizes(broker.files.home).items():
-            if segment.parent.name not in written_back:
-                os.truncate(segment, min(size, flushed.get(segment, 0)))
+            os.truncate(segment, min(size, flushed.get(segment, 0)))
 
     async def _kill(self, node: Node, end: float) -> None:
         self._killed.add(node.id)

@@ -3,7 +3,6 @@
 // FAULTY_HOST_MARK    the SO_MARK of each connection that the process opens
 // FAULTY_HOST_DISKS   a file whose first byte is 'h' (hang), 'f' (fail), or anything else for a healthy disk.
 //                     The rest is the prefix of the affected paths, and ends with a zero byte.
-// FAULTY_HOST_FLUSHES a file that gets a line for each flush, with the size and the path of the flushed file
 //
 // Only writes and flushes are affected. Reads go on, as they do from the page cache.
 #define _GNU_SOURCE
@@ -16,12 +15,11 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
 static volatile const char *disks;
-static int mark, flushes;
+static int mark;
 
 __attribute__((constructor)) static void load(void) {
     mark = atoi(getenv("FAULTY_HOST_MARK"));
@@ -29,7 +27,6 @@ __attribute__((constructor)) static void load(void) {
     disks = mmap(NULL, PATH_MAX, PROT_READ, MAP_SHARED, file, 0);
     if (disks == MAP_FAILED) abort();
     close(file);
-    flushes = open(getenv("FAULTY_HOST_FLUSHES"), O_WRONLY | O_APPEND | O_CLOEXEC);
 }
 
 static void read_path(int file, char path[PATH_MAX]) {
@@ -62,23 +59,12 @@ static int fails(int file) {
         return fails(file) ? -1 : real arguments; \
     }
 
-#define FLUSH(name) \
-    int name(int file) { \
-        REAL(name); \
-        struct stat before; \
-        char path[PATH_MAX]; \
-        if (fails(file) || fstat(file, &before) || real(file)) return -1; \
-        read_path(file, path); \
-        dprintf(flushes, "%lld %s\n", (long long)before.st_size, path); \
-        return 0; \
-    }
-
 ON_DISK(ssize_t, write, (int file, const void *bytes, size_t size), (file, bytes, size))
 ON_DISK(ssize_t, writev, (int file, const struct iovec *parts, int count), (file, parts, count))
 ON_DISK(ssize_t, pwrite64, (int file, const void *bytes, size_t size, off64_t at), (file, bytes, size, at))
 ON_DISK(int, ftruncate64, (int file, off64_t size), (file, size))
-FLUSH(fsync)
-FLUSH(fdatasync)
+ON_DISK(int, fsync, (int file), (file))
+ON_DISK(int, fdatasync, (int file), (file))
 
 int connect(int socket, __CONST_SOCKADDR_ARG address, socklen_t size) {
     REAL(connect);

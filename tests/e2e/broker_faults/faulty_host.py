@@ -25,17 +25,10 @@ class FaultyHost:
         """A `mark` other than 0 needs a network namespace of its own."""
         self._state = home / "disks"
         self._state.write_bytes(_HEALTHY + b"\0")
-        self._flushes = home / "flushes"
-        self._flushes.touch()
-        variables = {"DISKS": self._state, "FLUSHES": self._flushes, "MARK": mark}
+        variables = {"DISKS": self._state, "MARK": mark}
         settings = (f"FAULTY_HOST_{name}={value}" for name, value in variables.items())
         self.launcher = ("env", f"LD_PRELOAD={library}", *settings)
         """The arguments that start a command on this host."""
-
-    def flushed_sizes(self) -> dict[pathlib.Path, int]:
-        """Returns the size that each file had at its last flush."""
-        lines = (line.partition(" ") for line in self._flushes.read_text().splitlines())
-        return {pathlib.Path(path): int(size) for size, _, path in lines}
 
     def hanging(self, prefix: pathlib.Path) -> AbstractContextManager[None]:
         """No write to a path with this prefix returns before the end of the block."""

@@ -39,14 +39,3 @@ def test_writes_below_the_prefix_fail_or_wait_until_the_repair(tmp_path: pathlib
             write("data-1")
             assert not select.select([writer.stdout], [], [], 0.2)[0]
         assert writer.stdout.readline() == "2\n"
-
-
-@pytest.mark.slow
-def test_only_flushed_bytes_count_as_flushed(tmp_path: pathlib.Path) -> None:
-    needs("gcc")
-    host, path = FaultyHost(build_library(tmp_path), tmp_path, mark=0), tmp_path.resolve() / "a segment"
-    script = "import os, sys; f = open(sys.argv[1], 'wb', 0); f.write(b'abc'); os.fsync(f); f.write(b'de')"
-
-    subprocess.run([*host.launcher, sys.executable, "-c", script, path], check=True)
-
-    assert (host.flushed_sizes(), path.stat().st_size) == ({path: 3}, 5)
