@@ -133,8 +133,6 @@ def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> Client
         for warning in config_providers.value_warnings(raw)
         if warning.key in _USED | SECURITY_KEYS
     )
-    if (why := security.password_warning()) is not None:
-        warn([f"{raw.file}: sasl.jaas.config: {why}"])
     read_passwords = config_providers.store_password_reader(unresolved_settings, raw, os.environ)
     if security.tls is not None and read_passwords is not None:
         # Imports TLS only where it is used.

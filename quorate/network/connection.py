@@ -39,7 +39,7 @@ from quorate.metadata.protocol.table import (
 )
 from quorate.network.addresses import Address
 from quorate.network.direct_socket import DirectSocket
-from quorate.network.failures import CallFailed, ConnectFailed, Failure, FailureKind
+from quorate.network.failures import CallFailed, ConnectAgain, ConnectFailed, Failure, FailureKind
 from quorate.network.handshakes import explain_handshake, is_tls_refusal
 from quorate.network.hosts import Route, connect_to_host
 from quorate.network.progress import Progress
@@ -86,6 +86,10 @@ class AuthenticationFailed(ExplainedError):
 
     def __init__(self, what: str, *, why: str | None = None, remedy: str | None = None) -> None:
         super().__init__(what, why=why, remedy=remedy, brief=one_line(what, why, remedy))
+
+
+class FallsBack(AuthenticationFailed):
+    """The other side rejected one form of the credentials, and the next connection presents another."""
 
 
 class Disconnected(AuthenticationFailed):
@@ -214,7 +218,8 @@ async def negotiate(
             raise
     except AuthenticationFailed as error:
         await trio.aclose_forcefully(stream)
-        raise ConnectFailed(error.failure_kind, error.what, why=error.why, remedy=error.remedy) from None
+        failed = ConnectAgain if isinstance(error, FallsBack) else ConnectFailed
+        raise failed(error.failure_kind, error.what, why=error.why, remedy=error.remedy) from None
     except RemoteProtocolError as error:
         await trio.aclose_forcefully(stream)
         raise ConnectFailed(

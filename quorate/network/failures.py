@@ -75,6 +75,10 @@ class ConnectFailed(ExplainedError):
         return ConnectFailed(self.failure.kind, self.what, why=why.rstrip("."), remedy=self.remedy)
 
 
+class ConnectAgain(ConnectFailed):
+    """The credentials were rejected, and one more attempt is worthwhile, because it presents another form of them."""
+
+
 class CallFailed(ExplainedError):
     """A call ended without a response."""
 

@@ -13,7 +13,7 @@ from typing import Final, Generic, TypeVar
 import trio
 
 from quorate.network.addresses import Address
-from quorate.network.failures import ConnectFailed, FailureKind, connect_error
+from quorate.network.failures import ConnectAgain, ConnectFailed, FailureKind, connect_error
 from quorate.network.keepalive import configure_keepalive
 from quorate.network.lookups import addresses_of
 
@@ -189,15 +189,21 @@ class _Race(Generic[T]):
                     await ended.wait()
                 await trio.lowlevel.checkpoint_if_cancelled()
 
+    async def _connect(self, host: str) -> T:
+        stream = await open_tcp_stream(host, self._address.port)
+        self._accepted.add(host)
+        self.timeout.deadline = self._began + self._handshake_ms / 1000
+        if isinstance(stream, trio.SocketStream):
+            configure_keepalive(stream.socket)
+        return await self._greet(stream)
+
     async def _attempt(self, host: str) -> None:
         self._attempted.append(host)
         try:
-            stream = await open_tcp_stream(host, self._address.port)
-            self._accepted.add(host)
-            self.timeout.deadline = self._began + self._handshake_ms / 1000
-            if isinstance(stream, trio.SocketStream):
-                configure_keepalive(stream.socket)
-            greeted = await self._greet(stream)
+            try:
+                greeted = await self._connect(host)
+            except ConnectAgain:
+                greeted = await self._connect(host)
         except OSError as error:
             self._failed[host] = connect_error(self._address, error)
         except ConnectFailed as failed:

@@ -117,7 +117,7 @@ AddConfigFile = Annotated[
 FileFormatOption = Annotated[
     FileFormat | None,
     typer.Option(
-        help="How to read --add-config-file. Default: literal. "
+        help="How to read --add-config-file; required if it makes a difference. "
         "java decodes escapes and Latin-1, as kafka-configs does."
     ),
 ]
@@ -141,7 +141,7 @@ async def create_users(
     Only a salted hash of the password is sent.
     """
     names = _required(user)
-    from_file = read_credentials(add_config_file, file_format, session.printer.warn)
+    from_file = read_credentials(add_config_file, file_format)
     added = _added(password, add_config, from_file) or _every_mechanism(_prompt_for_password())
     response = await session.read(DescribeUserScramCredentialsRequest(users=None))
     check_response("No user was created.", response.error_code, response.error_message)
@@ -174,7 +174,7 @@ async def alter_users(
     Only salted hashes of the passwords are sent.
     """
     names = _required(user)
-    from_file = read_credentials(add_config_file, file_format, session.printer.warn)
+    from_file = read_credentials(add_config_file, file_format)
     added = _added(password, add_config, from_file)
     removed = [mechanism_number("--delete-config", name) for name in parsing.names(delete_config or ())]
     if not added and not removed:
@@ -221,6 +221,7 @@ async def _alter(
 ) -> None:
     """Sets and removes passwords, and prints the results. `removed` has the users who lose each mechanism."""
     _check(added, removed)
+    requests = (*_deletions(removed), *_upsertions(names, added))
     if added:
         session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
         session.printer.warn(warning for credential in added for warning in password_warnings(credential))
@@ -233,7 +234,7 @@ async def _alter(
         return
     # Kafka controllers accept one change per user in a request, so each mechanism has its own request.
     results: dict[str, AlterUserScramCredentialsResult] = {}
-    for request in (*_deletions(removed), *_upsertions(names, added)):
+    for request in requests:
         for result in (await session.write(request)).results:
             before = results.get(result.user)
             if before is None or before.error_code is ErrorCode.none:

@@ -1,7 +1,6 @@
 """Reads the SCRAM credentials in the `--add-config-file` of `quorate users`.
 
-kafka-configs reads that file as Java properties. The default here is literal, so that existing files keep their
-passwords.
+kafka-configs reads that file as Java properties, and earlier releases read it literally.
 """
 
 import enum
@@ -11,7 +10,6 @@ from typing import Final
 
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.scram_text import ScramText, user_credential
-from quorate.metadata.reporting import Warn
 from quorate.server.config import files
 from quorate.server.config.settings import InvalidSettings, Text
 
@@ -23,10 +21,8 @@ class FileFormat(enum.StrEnum):
     JAVA = "java"
 
 
-def read_credentials(
-    path: pathlib.Path | None, file_format: FileFormat | None, warn: Warn
-) -> list[ScramText]:
-    """Reads the file, if there is one. Without a format, it warns if Java would read other passwords.
+def read_credentials(path: pathlib.Path | None, file_format: FileFormat | None) -> list[ScramText]:
+    """Reads the file, if there is one. Without a format, both readings must give the same credentials.
 
     Raises:
         InvalidSettings, WrongUsage
@@ -54,11 +50,12 @@ def read_credentials(
         ) from None
     # The caller rejects a repeated mechanism.
     if file_format is None and list({text.mechanism: text for text in literal}.values()) != in_java:
-        message = (
-            f"{path}: the passwords are read literally, and kafka-configs would not set the same ones: it decodes "
-            "backslash escapes, and reads Latin-1. Choose with --file-format java or --file-format literal"
+        raise WrongUsage(
+            f"The passwords in {_OPTION} are ambiguous.",
+            where=str(path),
+            why="kafka-configs would read other ones: it decodes backslash escapes, and reads Latin-1",
+            remedy="add --file-format literal for the text as it is, or --file-format java to read it as Kafka does",
         )
-        warn([message])
     return literal
 
 

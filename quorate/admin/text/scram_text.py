@@ -9,6 +9,7 @@ import base64
 import binascii
 import re
 import secrets
+import unicodedata
 from collections.abc import Iterator
 from typing import Final
 
@@ -17,7 +18,7 @@ import attrs
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import value_warnings
 from quorate.metadata.records.mechanism_names import SCRAM
-from quorate.network.security.salted import salted_password, saslprep_warning
+from quorate.network.security.salted import salted_password
 
 MIN_ITERATIONS: Final = 4096
 MAX_ITERATIONS: Final = 16384
@@ -30,6 +31,8 @@ _KEY: Final = rf"\s*({'|'.join(_KEYS)})="
 _PAIR: Final = re.compile(rf'(?:^|,){_KEY}(?:"(.*?)"(?=,{_KEY}|$))?', re.IGNORECASE)
 """A comma ends a value only where the next key follows, and not inside quotation marks around the whole value."""
 _NEXT_MECHANISM: Final = re.compile(r"(?<=\])\s*,\s*(?=[\w-]+\s*=\s*\[)")
+_PLACEHOLDER: Final = re.compile(r"^\$\{[^}]+\}$|\$\{\w+:[^}]+\}")
+"""A variable in place of the whole password, or a config provider's placeholder anywhere in it."""
 
 
 @attrs.frozen(kw_only=True)
@@ -145,23 +148,25 @@ def _credential(option: str, name: str, mechanism: int, values: dict[str, str]) 
 def password_warnings(text: ScramText) -> Iterator[str]:
     """Warnings about a password that is not stored as the user probably intended."""
     yield from value_warnings.for_value("password", text.password or "")
-    if (warning := saslprep_warning(text.password or "")) is not None:
-        yield warning if text.name is None else f"user {text.name}: {warning}"
 
 
 def salt_and_hash(text: ScramText) -> tuple[bytes, bytes]:
     """Returns the salt and the salted password. A salt is generated unless one was given.
 
     Raises:
-        WrongUsage: the password has characters that SCRAM forbids.
+        WrongUsage: the password is a leftover of a script or a file, and not what its user will type.
     """
     salt = secrets.token_bytes(SALT_BYTES) if text.salt is None else text.salt
     if text.salted_password is not None:
         return salt, text.salted_password
-    try:
-        return salt, salted_password(text.mechanism, text.password or "", salt, text.iterations)
-    except ValueError as error:
-        raise WrongUsage("The password cannot be used.", why=str(error)) from None
+    password = text.password or ""
+    if any(unicodedata.category(character) in ("Cc", "Cs") for character in password):
+        why = "it has a control character, such as a line break, or is not valid UTF-8"
+        raise WrongUsage("The password cannot be used.", why=why)
+    if _PLACEHOLDER.search(password):
+        why = "it is a ${…} that nothing has replaced, so whoever sees the command or the file could log in"
+        raise WrongUsage("The password cannot be used.", why=why, remedy="give the password itself")
+    return salt, salted_password(text.mechanism, password, salt, text.iterations)
 
 
 def _pairs(option: str, name: str, text: str) -> list[re.Match[str]]:

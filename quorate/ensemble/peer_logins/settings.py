@@ -1,6 +1,7 @@
 """The credentials that a member presents to its peers, and those that it accepts from them (shell).
 
-The passwords of ZooKeeper's DigestLoginModule are proved by SCRAM, so none crosses the wire.
+The passwords of ZooKeeper's DigestLoginModule are proved by SCRAM, so none crosses the wire. Members of every
+release normalize them by SASLprep.
 """
 
 import secrets
@@ -20,6 +21,7 @@ from quorate.network.security.jaas import LoginEntry
 from quorate.network.security.kerberos.library import ClientKey, ServerKey
 from quorate.network.security.kerberos.quorum_port import KerberosServer, kerberos_account
 from quorate.network.security.kerberos.renewal import SHORT_WAIT_S
+from quorate.network.security.salted import normalized
 from quorate.network.security.sasl_mechanisms import (
     ServerMechanism,
     TokenCredential,
@@ -97,7 +99,9 @@ class _Users:
 
     def __init__(self, passwords: Mapping[str, str]) -> None:
         self._credentials = {
-            user: scram_credential(SCRAM_SHA_256, password, secrets.token_bytes(_RANDOM_BYTES), _ITERATIONS)
+            user: scram_credential(
+                SCRAM_SHA_256, normalized(password), secrets.token_bytes(_RANDOM_BYTES), _ITERATIONS
+            )
             for user, password in passwords.items()
         }
 
@@ -131,7 +135,8 @@ def admission_by_kerberos(key: ServerKey, sections: JaasSections) -> Admission:
 
 
 def account_by_password(entry: LoginEntry, sections: JaasSections) -> Account:
-    settings = SaslClientSettings(mechanism=_SCRAM, login=entry)
+    options = {**entry.options, "password": normalized(entry.password or "")}
+    settings = SaslClientSettings(mechanism=_SCRAM, login=attrs.evolve(entry, options=options))
     return password_account(settings, sections.learner_advice(sections.password_advice))
 
 

@@ -23,13 +23,16 @@ from quorate.network.connection import (
     CLIENT_ID,
     AuthenticationFailed,
     Disconnected,
+    FallsBack,
     SecuredStream,
     malformed_after_handshake,
 )
 from quorate.network.handshakes import closed_without_alert, explain_handshake, is_tls_refusal, is_wrong_host
+from quorate.network.security.salted import normalized
 from quorate.network.security.sasl_mechanisms import (
     ClientMechanism,
     SaslAuthenticationError,
+    ScramClientSide,
     client_mechanism,
 )
 from quorate.network.security.settings import ClientSettings, SaslClientSettings, TlsUse
@@ -196,7 +199,7 @@ async def _authenticate(account: Account, send_request: _SendRequest, address: A
                 account.on_rejected()
             why = account.quotable(response.error_message or "") or response.error_code.name.upper()
             is_retried = account.fall_back(mechanism)
-            raise (Disconnected if is_retried else AuthenticationFailed)(
+            raise (FallsBack if is_retried else AuthenticationFailed)(
                 f"{address} rejected the user {account.user}", why=why, remedy=account.advice.rejected
             )
         lifetime_ms = response.session_lifetime_ms
@@ -211,16 +214,27 @@ async def _authenticate(account: Account, send_request: _SendRequest, address: A
 
 
 def password_account(sasl: SaslClientSettings, advice: AuthenticationAdvice = _CLIENT_ADVICE) -> Account:
-    """Returns the account that authenticates with PLAIN or SCRAM."""
+    """Returns the account that authenticates with PLAIN or SCRAM.
+
+    SCRAM tries the password as typed, and then its normalized form, which releases before 0.9.0 stored.
+    """
     jaas_entry = sasl.login
     user = jaas_entry.username or ""
+    password = typed = jaas_entry.password or ""
+
+    def fall_back(rejected: ClientMechanism) -> bool:
+        nonlocal password
+        if not isinstance(rejected, ScramClientSide):
+            return False
+        password = (normalized(typed) or typed) if rejected.password == typed else typed
+        return password != rejected.password
 
     async def begin(address: Address) -> ClientMechanism:
         try:
             return client_mechanism(
                 sasl.mechanism,
                 user,
-                jaas_entry.password or "",
+                password,
                 lambda: secrets.token_hex(16),
                 by_token=jaas_entry.by_token,
             )
@@ -230,7 +244,9 @@ def password_account(sasl: SaslClientSettings, advice: AuthenticationAdvice = _C
             ) from None
 
     display_name = redacted_id(user) if jaas_entry.by_token else user
-    return Account(mechanism=sasl.mechanism, user=display_name, begin=begin, advice=advice)
+    return Account(
+        mechanism=sasl.mechanism, user=display_name, begin=begin, advice=advice, fall_back=fall_back
+    )
 
 
 async def _round_trip(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, correlation_id: int) -> Any:

@@ -1,4 +1,4 @@
-"""Salts and hashes SCRAM passwords, and checks whether SASLprep rejects or changes a password or user name (pure)."""
+"""Salts and hashes SCRAM passwords as typed, as Kafka does, and tells what SASLprep makes of a text (pure)."""
 
 import hashlib
 from collections.abc import Mapping
@@ -12,40 +12,24 @@ from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_51
 HASHES: Final[Mapping[int, str]] = {SCRAM_SHA_256: "sha256", SCRAM_SHA_512: "sha512"}
 
 
-def saslprep_warning(password: str) -> str | None:
-    """Returns a warning if SASLprep changes a SCRAM password, such as `pw²`. The warning omits the password."""
+def normalized(text: str) -> str:
+    """Applies SASLprep (RFC 4013), which turns `pw²` into `pw2`. The result is empty if SASLprep rejects the text."""
     try:
-        if saslprep(password) == password:
-            return None
+        return str(saslprep(text))
     except ScramException:
-        return None  # rejected where it is used
-    return (
-        "SASLprep (RFC 4013) changes this SCRAM password, and Quorate uses the changed one. Kafka's tools and Java "
-        "clients use a password as typed, so theirs does not match. Choose one that SASLprep keeps, such as ASCII"
-    )
+        return ""
 
 
 def is_scram_password(password: str) -> bool:
     """Tells whether SASLprep accepts the password, and leaves something of it."""
-    try:
-        return bool(saslprep(password))
-    except ScramException:
-        return False
+    return bool(normalized(password))
 
 
 def is_scram_user(name: str) -> bool:
     """Tells whether a server sees this name as it is written."""
-    return is_scram_password(name) and saslprep(name) == name
+    return bool(name) and normalized(name) == name
 
 
 def salted_password(mechanism: int, password: str, salt: bytes, iterations: int) -> bytes:
-    """The credential that an administrator sends instead of the password (KIP-554).
-
-    Raises:
-        ValueError: the password has characters that SCRAM forbids (RFC 4013).
-    """
-    try:
-        prepared = str(saslprep(password)).encode()
-    except ScramException as error:
-        raise ValueError(str(error)) from None
-    return hashlib.pbkdf2_hmac(HASHES[mechanism], prepared, salt, iterations)
+    """The credential that an administrator sends instead of the password (KIP-554)."""
+    return hashlib.pbkdf2_hmac(HASHES[mechanism], password.encode(), salt, iterations)

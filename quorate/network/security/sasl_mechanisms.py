@@ -4,8 +4,8 @@ PLAIN is RFC 4616; SCRAM is RFC 5802, in Kafka's two variants (KIP-84). A client
 by SCRAM: its id is the name, its HMAC the password, and the extension `tokenauth=true` marks it (KIP-48). The caller
 supplies nonces.
 
-SCRAM's client is scramp's. Its server rejects messages that Kafka accepts (an authorization id, long names of
-extensions, short salts), so the server here follows Kafka's ScramSaslServer.
+Both sides of SCRAM follow Kafka's, which SCRAM libraries do not: a password is used as typed, and a message may have an
+authorization id, long names of extensions, or a short salt.
 """
 
 import base64
@@ -16,19 +16,15 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 import attrs
-from scramp import ScramClient, ScramException, ScramMechanism  # type: ignore[import-untyped]
-from scramp.utils import saslprep  # type: ignore[import-untyped]
 
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.image.security import ScramCredential
-from quorate.metadata.records.mechanism_names import PLAIN, SCRAM, SCRAM_MECHANISMS
-from quorate.network.security.salted import HASHES
+from quorate.metadata.records.mechanism_names import PLAIN, SCRAM
+from quorate.network.security.salted import HASHES, normalized, salted_password
 
 _TOKEN_EXTENSION: Final = "tokenauth=true"
-_PLACEHOLDER_SALT: Final = bytes(12)
-"""scramp's client rejects salts under 12 bytes, and Kafka accepts any: scramp parses this one instead."""
-_SALT: Final = re.compile(r"(?<=,s=)[^,]*")
-"""Finds the salt in the server's first message."""
+_ITERATIONS: Final = range(4096, 10_000_001)
+"""The iterations that a client accepts: fewer weaken its proof, and more stall it."""
 _NAME: Final = r"(?![^\0,]*=(?!2C|3D))[^\0,]++"
 _NONCE: Final = r"[\x21-\x2b\x2d-\x7e]++"
 _EXTENSION: Final = r",[A-Za-z]++=[^\0,]++"
@@ -36,6 +32,9 @@ _BASE64: Final = r"[A-Za-z0-9+/]*+={0,2}"
 _CLIENT_FIRST: Final = re.compile(
     rf"[ny],(?:a=(?P<authorization_id>{_NAME}))?,"
     rf"(?P<signed>(?:m=[^\0,]++,)?n=(?P<name>{_NAME}),r=(?P<nonce>{_NONCE})(?P<extensions>(?:{_EXTENSION})*))"
+)
+_SERVER_FIRST: Final = re.compile(
+    rf"r=(?P<nonce>{_NONCE}),s=(?P<salt>{_BASE64}),i=(?P<iterations>[0-9]{{1,9}})(?:{_EXTENSION})*"
 )
 _CLIENT_FINAL: Final = re.compile(
     rf"(?P<signed>c={_BASE64},r=(?P<nonce>{_NONCE})(?:{_EXTENSION})*),p=(?P<proof>{_BASE64})"
@@ -156,7 +155,7 @@ class ScramServer:
                 if self._challenge is None
                 else self._handle_client_final(text, self._challenge)
             )
-        except (ScramException, ValueError):
+        except ValueError:
             raise self._invalid_credentials() from None
         return response.encode()
 
@@ -213,7 +212,7 @@ class ScramServer:
     def _is_proven(self, credential: ScramCredential, signed: bytes, proof: bytes) -> bool:
         """Verifies the client's proof (RFC 5802, section 3). Raises ValueError if it has the wrong length."""
         signature = hmac.digest(credential.stored_key, signed, self._hash)
-        client_key = bytes(proof_byte ^ mask for proof_byte, mask in zip(proof, signature, strict=True))
+        client_key = _xor(proof, signature)
         return hmac.compare_digest(hashlib.new(self._hash, client_key).digest(), credential.stored_key)
 
     def _invalid_credentials(self) -> SaslAuthenticationError | RemoteProtocolError:
@@ -238,17 +237,33 @@ class _Challenge:
     """The first two messages, as the proof covers them."""
 
 
+def _xor(first: bytes, second: bytes) -> bytes:
+    return bytes(left ^ right for left, right in zip(first, second, strict=True))
+
+
+def _prepared_name(name: str) -> str:
+    """Normalizes a SCRAM name. Raises ValueError if SASLprep leaves nothing of it."""
+    if not (prepared := normalized(name)):
+        raise ValueError("the user's name is empty, or has a character that SCRAM forbids")
+    return prepared
+
+
 def _unescaped(name: str) -> str:
-    """Unescapes and normalizes a SCRAM name. Raises ScramException for characters that SASLprep forbids."""
-    return str(saslprep(name.replace("=2C", ",").replace("=3D", "=")))
+    return _prepared_name(name.replace("=2C", ",").replace("=3D", "="))
+
+
+def _keys(mechanism: int, password: str, salt: bytes, iterations: int) -> tuple[bytes, bytes, bytes]:
+    """Returns the client key, the stored key and the server key (RFC 5802, section 3)."""
+    algorithm, salted = HASHES[mechanism], salted_password(mechanism, password, salt, iterations)
+    client_key = hmac.digest(salted, b"Client Key", algorithm)
+    stored_key = hashlib.new(algorithm, client_key).digest()
+    return client_key, stored_key, hmac.digest(salted, b"Server Key", algorithm)
 
 
 def scram_credential(mechanism: int, password: str, salt: bytes, iterations: int) -> ScramCredential:
     """The server's credential for a password."""
-    auth_info = ScramMechanism(SCRAM_MECHANISMS[mechanism]).make_auth_info(password, iterations, salt)
-    return ScramCredential(
-        salt=auth_info[0], stored_key=auth_info[1], server_key=auth_info[2], iterations=auth_info[3]
-    )
+    _, stored_key, server_key = _keys(mechanism, password, salt, iterations)
+    return ScramCredential(salt=salt, stored_key=stored_key, server_key=server_key, iterations=iterations)
 
 
 # ---- the client's side
@@ -304,36 +319,39 @@ class ScramClientSide:
     """The client's side of SCRAM. The server must prove that it knows the password too."""
 
     def __init__(self, name: str, user: str, password: str, nonce: str, by_token: bool) -> None:
-        try:
-            self._scram = ScramClient([name], user, password, c_nonce=nonce)
-        except ScramException as error:
-            raise ValueError(str(error)) from None
-        self._by_token = by_token
-        self._sent_final = False
+        self.password: Final = password
+        self._mechanism = SCRAM[name]
+        self._nonce = nonce
+        escaped = _prepared_name(user).replace("=", "=3D").replace(",", "=2C")
+        self._first = f"n={escaped},r={nonce}" + (f",{_TOKEN_EXTENSION}" if by_token else "")
+        self._server_proof: bytes | None = None
 
     def first(self) -> bytes:
-        message = str(self._scram.get_client_first())
-        if self._by_token:
-            self._scram.client_first_bare += "," + _TOKEN_EXTENSION
-            message += "," + _TOKEN_EXTENSION
-        return message.encode()
+        return f"n,,{self._first}".encode()
 
     def next(self, token: bytes) -> bytes | None:
         try:
-            if self._sent_final:
-                self._scram.set_server_final(token.decode())
-                return None
-            self._sent_final = True
-            self._take_server_first(token.decode())
-            return str(self._scram.get_client_final()).encode()
-        except (ScramException, ValueError) as error:
+            if self._server_proof is None:
+                return self._final(token.decode())
+            if not hmac.compare_digest(token.partition(b",")[0], self._server_proof):
+                raise ValueError("its signature does not match")
+        except ValueError as error:
             raise SaslAuthenticationError(f"the server's SCRAM message is invalid: {error}") from None
+        return None
 
-    def _take_server_first(self, text: str) -> None:
-        salt_match = _SALT.search(text)
-        salt = base64.b64decode(salt_match[0], validate=True) if salt_match else b""
-        if not salt:
-            self._scram.set_server_first(text)  # which says what is wrong
-            return
-        self._scram.set_server_first(_SALT.sub(base64.b64encode(_PLACEHOLDER_SALT).decode(), text, count=1))
-        self._scram.server_first, self._scram.salt = text, salt
+    def _final(self, text: str) -> bytes:
+        message = _SERVER_FIRST.fullmatch(text)
+        if message is None or not message["salt"]:
+            raise ValueError("it lacks a nonce, a salt or the iterations")
+        if not message["nonce"].startswith(self._nonce) or message["nonce"] == self._nonce:
+            raise ValueError("its nonce does not extend the client's")
+        iterations = int(message["iterations"])
+        if iterations not in _ITERATIONS:
+            raise ValueError(f"it asks for {iterations} iterations")
+        salt = base64.b64decode(message["salt"], validate=True)
+        client_key, stored_key, server_key = _keys(self._mechanism, self.password, salt, iterations)
+        final = f"c=biws,r={message['nonce']}"  # "n,," in base64
+        signed, algorithm = f"{self._first},{text},{final}".encode(), HASHES[self._mechanism]
+        self._server_proof = b"v=" + base64.b64encode(hmac.digest(server_key, signed, algorithm))
+        proof = _xor(client_key, hmac.digest(stored_key, signed, algorithm))
+        return f"{final},p=".encode() + base64.b64encode(proof)

@@ -169,15 +169,6 @@ class ClientSettings:
     tls: TlsSettings | None = None
     sasl: SaslClientSettings | None = None
 
-    def password_warning(self) -> str | None:
-        """Returns a warning if SASLprep changes the client's SCRAM password."""
-        password = self.sasl.login.password if self.sasl and self.sasl.mechanism in SCRAM else None
-        if password is None or password.isascii():
-            return None
-        from quorate.network.security.salted import saslprep_warning  # imports scramp
-
-        return saslprep_warning(password)
-
 
 STORE_KEYS: Final = (
     "ssl.keystore.location",

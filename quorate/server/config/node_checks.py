@@ -295,9 +295,7 @@ def security_settings(reader: Reader) -> tuple[Mapping[str, ListenerSettings], C
     by_listener, client = read(security_values)
     if protocols and "listeners" in reader.values:
         _warn_of_unused_security_keys(reader, {protocols[name] for name in (*listeners, *names)})
-    for why in filter(
-        None, (client.password_warning(), *jaas_file.flag_warnings(reader.login_entries.values()))
-    ):
+    for why in jaas_file.flag_warnings(reader.login_entries.values()):
         reader.warn("sasl.jaas.config", why)
     return by_listener, client
 

@@ -6,9 +6,8 @@ from quorate.admin.cli.command import credentials_from
 from quorate.admin.cli.output import warn
 from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.text import value_warnings
-from quorate.broker.config import BrokerConfig
 from quorate.network.security.jaas import PLAIN, SCRAM
-from quorate.server.config.settings import InvalidSettings, RawSettings
+from quorate.server.config.settings import InvalidSettings
 from tests.rigs.pki import authority, issue
 
 
@@ -60,43 +59,6 @@ def test_a_placeholder_in_an_option_gets_a_warning():
 
     assert "sent as plain text" in warning
     assert "HUSH" not in warning
-
-
-@pytest.mark.parametrize(
-    ("mechanism", "password", "warned"),
-    [
-        ("SCRAM-SHA-256", "hush²", True),
-        ("SCRAM-SHA-512", "hushe\u0301", True),
-        ("SCRAM-SHA-512", "hush\u00ad", True),
-        ("SCRAM-SHA-256", "hushé", False),
-        ("PLAIN", "hush²", False),
-    ],
-)
-def test_a_client_password_that_saslprep_changes_gets_a_warning(
-    tmp_path, capsys, mechanism, password, warned
-):
-    credentials_from(written(tmp_path, *login(mechanism, password)))
-
-    printed = capsys.readouterr().err
-    assert ("SASLprep" in printed, "hush" in printed) == (warned, False)
-
-
-def test_a_brokers_password_that_saslprep_changes_gets_a_warning():
-    settings = {
-        "process.roles": "broker",
-        "node.id": "1",
-        "metadata.log.dir": "/var/lib/quorate",
-        "listeners": "PLAINTEXT://127.0.0.1:9092",
-        "controller.listener.names": "CONTROLLER",
-        "controller.quorum.bootstrap.servers": "127.0.0.1:9093",
-        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
-        "sasl.mechanism.controller.protocol": "SCRAM-SHA-256",
-        "sasl.jaas.config": f'{SCRAM} required username="jo" password="hush²";',
-    }
-
-    (warning,) = BrokerConfig.from_raw(RawSettings.of(settings))[1]
-
-    assert "SASLprep" in warning.why
 
 
 @pytest.mark.parametrize(("days", "warned"), [((-5, -1), True), ((-1, 5), False)])

@@ -525,13 +525,6 @@ def test_scram_credentials_are_set_described_and_deleted(ask, settled, topic, tm
     assert (code, refused["users"][0]["error"]["code"]) == (1, "RESOURCE_NOT_FOUND")
 
 
-def test_a_password_that_saslprep_changes_is_set_with_a_warning(run, cluster, topic):
-    ran = run("users", "create", "--user", topic, "--password", "hush²", "--bootstrap", cluster["bootstrap"])
-
-    (line,) = ran.messages.splitlines()
-    assert (ran.code, line.startswith("warning: SASLprep"), "hush" in line) == (0, True, False)
-
-
 def test_users_create_refuses_an_existing_user_and_delete_removes_it(ask, settled, topic):
     create = ("users create", "--user", topic, "--password", "x],[y")
     assert ask(*create) == (0, {"users": [{"name": topic, "error": None}]})

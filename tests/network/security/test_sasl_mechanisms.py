@@ -264,16 +264,39 @@ def test_plain_client_rejects_zero_bytes_in_credentials() -> None:
 
 
 @pytest.mark.parametrize("name", SCRAM)
-def test_salted_password_gives_the_same_credential_as_the_password(name: str) -> None:
-    mechanism, salt = SCRAM[name], b"some salt of 16B"
-    # A soft hyphen and a Roman numeral: RFC 4013 prepares both before they are hashed.
-    for password in ("secret", "I\u00adX", "\u2168"):
-        salted = salted_password(mechanism, password, salt, 4096)
-        kept = scram_credential(mechanism, password, salt, 4096)
-        algorithm = {1: "sha256", 2: "sha512"}[mechanism]
-        assert hmac.digest(salted, b"Server Key", algorithm) == kept.server_key
+@pytest.mark.parametrize("password", ["secret", "I\u00adX", "\u2168", "bell\x07"])
+def test_a_password_is_hashed_as_typed(name: str, password: str) -> None:
+    mechanism, salt, algorithm = SCRAM[name], b"some salt of 16B", "sha" + name[-3:]
+    salted = hashlib.pbkdf2_hmac(algorithm, password.encode(), salt, 4096)
+
+    assert salted_password(mechanism, password, salt, 4096) == salted
+    kept = scram_credential(mechanism, password, salt, 4096)
+    assert hmac.digest(salted, b"Server Key", algorithm) == kept.server_key
 
 
-def test_salted_password_rejects_characters_that_scram_forbids() -> None:
-    with pytest.raises(ValueError):
-        salted_password(1, "bell\x07", b"salt", 4096)
+def test_scram_client_sends_the_messages_of_rfc_7677() -> None:
+    nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
+    client = client_mechanism("SCRAM-SHA-256", "user", "pencil", lambda: nonce[:20])
+
+    assert client.first() == b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO"
+    final = client.next(f"r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096".encode())
+    assert final == f"c=biws,r={nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=".encode()
+    assert client.next(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=") is None
+
+
+@pytest.mark.parametrize(
+    "challenge",
+    [
+        b"r=other,s=AAAA,i=4096",
+        b"r=client,s=AAAA,i=4096",
+        b"r=client2,s=,i=4096",
+        b"r=client2,s=A,i=4096",
+        b"r=client2,s=AAAA,i=4095",
+        b"r=client2,s=AAAA,i=10000001",
+        b"e=unknown-user",
+        b"\xff",
+    ],
+)
+def test_scram_client_rejects_an_unsafe_or_malformed_challenge(challenge: bytes) -> None:
+    with pytest.raises(SaslAuthenticationError, match="server's SCRAM message"):
+        client_mechanism("SCRAM-SHA-256", "alice", "pencil", lambda: "client").next(challenge)

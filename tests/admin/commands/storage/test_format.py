@@ -122,17 +122,14 @@ def test_add_scram_with_a_missing_or_repeated_name_formats_nothing(run, config, 
     assert not (tmp_path / "data").exists()
 
 
-def test_a_password_that_saslprep_changes_is_stored_normalized_with_a_warning(run, config, tmp_path):
+@pytest.mark.parametrize("password", ["hush²", "hushe\u0301", "hush\u00a0x", "hush🔑", "hush\u05d0"])
+def test_a_password_is_stored_as_typed(run, config, tmp_path, password):
     words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone"]
-    ran = run(
-        *words, "-S", "SCRAM-SHA-256=[name=al,password=hush²]", "-S", "SCRAM-SHA-256=[name=bo,password=é]"
-    )
+    ran = run(*words, "-S", f"SCRAM-SHA-256=[name=al,password={password}]")
 
-    (line,) = ran.err.splitlines()
-    assert line.startswith("warning: user al: SASLprep")
-    assert "hush" not in line
+    assert (ran.code, ran.err) == (0, "")
     stored = _records(tmp_path / "data")[1]
-    assert stored.stored_key == scram_credential(SCRAM_SHA_256, "hush2", stored.salt, 4096).stored_key
+    assert stored.stored_key == scram_credential(SCRAM_SHA_256, password, stored.salt, 4096).stored_key
 
 
 def test_an_initial_controller_with_another_host_name_is_accepted_with_a_warning(run, config, tmp_path):

@@ -14,7 +14,7 @@ from quorate.metadata.protocol.sasl import (
     SaslHandshakeResponse,
 )
 from quorate.network.addresses import Address
-from quorate.network.connection import AuthenticationFailed, Disconnected
+from quorate.network.connection import AuthenticationFailed, FallsBack
 from quorate.network.security.client_authentication import ClientAuthenticator
 from quorate.network.security.jaas import KERBEROS, LoginEntry
 from quorate.network.security.kerberos import library, quorum_port, renewal, selection
@@ -109,8 +109,8 @@ def test_default_ccache_name_gets_a_warning_with_both_users(monkeypatch):
 @pytest.mark.parametrize(
     ("known", "expected"),
     [
-        (["a", "a@B"], ["a", Disconnected, "a@B", AuthenticationFailed]),
-        (["a"], ["a", Disconnected, "a@B", "a", AuthenticationFailed]),
+        (["a", "a@B"], ["a", FallsBack, "a@B", AuthenticationFailed]),
+        (["a"], ["a", FallsBack, "a@B", "a", AuthenticationFailed]),
         (["a@B"], ["a", "a@B", AuthenticationFailed, "a@B", AuthenticationFailed]),
     ],
 )
