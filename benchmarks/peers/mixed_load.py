@@ -33,6 +33,7 @@ SETTINGS: Final = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
     "broker.session.timeout.ms": "3600000",  # the brokers send no further heartbeats
+    "quorate.early.fencing.enable": "false",  # they do not own the ports that they register
 }
 """What the controllers need for this load."""
 _BROKER_IDS: Final = range(101, 107)

@@ -55,6 +55,10 @@ LIGHTWEIGHT: Final = "quorate.lightweight"
 """A marker feature of a broker that holds no topic data, so its replicas are in sync whenever it is unfenced. It
 has the range 1 to 1, and is never finalized.
 """
+OWN_PORT_PREFIX: Final = "quorate.own.port."
+"""Followed by `host:port`, a marker feature of a port that the broker holds itself, and not a proxy. Only the active
+controller adds it to a registration. It has the range 1 to 1, and is never finalized.
+"""
 UNREGISTERED: Final = "quorate.unregistered"
 """A marker feature of a controller registration that counts as removed, for a metadata.version without
 UnregisterControllerRecord. It is never finalized.

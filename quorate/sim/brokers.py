@@ -63,6 +63,8 @@ class SimBroker(BrokerMachine):
         self._stepping = False
         self._recovered = False
         self._tickets = 0
+        self.is_listening = not node.is_kafka
+        """Whether its port is open. A Kafka broker opens it when it is first unfenced."""
 
     @property
     def applied(self) -> Offset:
@@ -199,6 +201,8 @@ class SimBroker(BrokerMachine):
             elif response.error_code is not ErrorCode.none:
                 self._step_lifecycle(lifecycle.RequestFailed(attempt, "refused", response.error_code))
             else:
+                if isinstance(response, brokers.BrokerHeartbeatResponse) and not response.is_fenced:
+                    self.is_listening = True
                 self._step_lifecycle(_accepted(attempt, response))
 
         if self._controller is None:

@@ -177,7 +177,7 @@ class SimController(ControllerMachine):
             deadline_ms=deadline_ms,
             api_version=99,
             client_host=CLIENT_HOST,
-            direct=isinstance(request, brokers.BrokerHeartbeatRequest),
+            direct=is_heartbeat or isinstance(request, brokers.BrokerRegistrationRequest),
             connected=connected,
         )
         self.submit(pending)

@@ -2,7 +2,15 @@
 
 import attrs
 
-from quorate.controller.engine.events import BrokerFetched, ConnectionClosed, PortsProbed, PortState, Probe
+from quorate.controller.engine.events import (
+    BrokerFetched,
+    ConnectionClosed,
+    PortsProbed,
+    PortState,
+    Probe,
+    Submitted,
+)
+from quorate.controller.engine.requests import PendingRequest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, topics
 from tests.controller.stepped_controller import SteppedController, codes, registration
@@ -49,12 +57,36 @@ class ProbedBrokers:
     def log_lines(self) -> str:
         return "\n".join(line for effects in self.node.effects for line in effects.notes + effects.warnings)
 
-    def start(self, broker_id: int, life: int = 0, ports=None) -> None:
+    def start(self, broker_id: int, life: int = 0, ports=None, proxied=()) -> None:
+        """Starts a Kafka broker. Its ports refuse until it has registered, except those that a proxy holds."""
         ports = ports or ports_of(broker_id)
-        response = self.node.call(with_ports(registration(broker_id, life), ports))
+        before = {port: PortState.ACCEPTED if port in proxied else PortState.REFUSED for port in ports}
+        response = self.register(with_ports(registration(broker_id, life), ports), before)
         assert response.error_code is ErrorCode.none
         self.ports |= dict.fromkeys(ports, PortState.ACCEPTED)
         self.connect(broker_id)
+
+    def submit_registration(self, request, **changes):
+        """Returns the token of a registration that comes directly from its broker, and the probes that it starts."""
+        pending = PendingRequest(
+            request=request,
+            token=object(),
+            deadline_ms=self.node.now_ms + 30_000,
+            api_version=100,
+            client_host="10.0.0.7",
+            direct=True,
+        )
+        return pending.token, self.node.step(Submitted(attrs.evolve(pending, **changes))).probes
+
+    def register(self, request, states, **changes):
+        """Returns the response to a registration whose probe, if there is one, finds the ports in these states."""
+        token, probes = self.submit_registration(request, **changes)
+        self.node.effects.pop()  # `probes` and `complete_probes` are about the other probes
+        for probe in probes:
+            self.node.step(PortsProbed(probe, states))
+        self.node.turn()
+        self.node.commit()
+        return self.node.responses[token]
 
     def connect(self, broker_id: int) -> None:
         self.heartbeats[broker_id], self.fetches[broker_id] = Connection(), Connection()

@@ -21,6 +21,7 @@ class Availability(enum.StrEnum):
     INACTIVE = "inactive"
     NO_PEERS = "no-peers"
     PENDING = "pending"
+    NO_PROOF = "no-proof"
     UNREACHABLE = "unreachable"
     SHARED_ADDRESS = "shared-address"
     SMALL_ISR = "small-isr"
@@ -35,6 +36,11 @@ REASONS: Final[Mapping[str, str]] = {
     Availability.INACTIVE: "the broker is already fenced or shutting down; the controller's log says why",
     Availability.NO_PEERS: "no other broker is active",
     Availability.PENDING: "the active controller is waiting for the broker's heartbeats and metadata fetches",
+    Availability.NO_PROOF: (
+        "a proxy may hold the broker's ports, because none refused a probe at its present address when it registered. "
+        "Restart the broker while a Quorate controller leads and can reach its ports directly. If no broker is behind "
+        "a proxy, you can set quorate.early.fencing.assume.no.proxy=true on the controllers instead"
+    ),
     Availability.UNREACHABLE: "no advertised port accepts probes at the source address of its heartbeats",
     Availability.SHARED_ADDRESS: "another broker has the same source address and port",
     Availability.SMALL_ISR: "an ISR that already lacks a replica would be left with fewer than two",

@@ -2,18 +2,16 @@
 connections, its fetch offset, and the results and schedule of probes of its ports.
 """
 
-import ipaddress
 from collections.abc import Callable, Mapping
 from typing import Final
 
 import attrs
 
+from quorate.controller.engine.early_fencing.proof import is_proven, ports_to_probe
 from quorate.controller.engine.events import PortState, Probe
 from quorate.controller.engine.sessions import HEARTBEATS_OF_LIVE_PROCESS
 from quorate.metadata.image.cluster import BrokerRegistration
 
-MAX_PORTS: Final = 8
-"""A broker with more listeners is not probed."""
 PORT_RECHECK_MS: Final = 5_000
 """The interval between probes of the ports that accept."""
 MAX_DISCOVERY_BACKOFF_MS: Final = 10_000
@@ -63,10 +61,13 @@ class BrokerEvidence:
     """The observations of one registration, by one active controller."""
 
     broker_epoch: int
+    assumes_no_proxy: bool
     host: str = ""
     """The source address of the last heartbeat."""
     ports: tuple[int, ...] = ()
     """The registered ports that may be probed at `host`."""
+    proven_ports: frozenset[int] = frozenset()
+    """Those of `ports` that no proxy holds. Only they are probed."""
     accepted_ms: dict[int, int] = attrs.Factory(dict)
     """When the last successful probe of each accepting port started."""
     failed_ports: set[int] = attrs.Factory(set)
@@ -88,7 +89,10 @@ class BrokerEvidence:
     def on_heartbeat(self, broker: BrokerRegistration, host: str, connection: Callable[[], bool]) -> None:
         if host != self.host:
             self.host = host
-            self.ports = _ports_to_probe(broker, host)
+            self.ports = ports_to_probe(broker.listeners, host)
+            self.proven_ports = frozenset(
+                port for port in self.ports if self.assumes_no_proxy or is_proven(broker, host, port)
+            )
             self.accepted_ms.clear()
             self.failed_ports.clear()
             self.shared_ports = frozenset()
@@ -169,18 +173,9 @@ class BrokerEvidence:
         return bool(self.accepted_ms) and self.rechecks.is_due(now_ms) and not self.is_disconnected
 
     def needs_discovery(self, now_ms: int) -> bool:
-        return len(self.accepted_ms) < len(self.ports) and self.discovery.is_due(now_ms) and self.is_connected
+        has_other_ports = len(self.accepted_ms) < len(self.proven_ports)
+        return has_other_ports and self.discovery.is_due(now_ms) and self.is_connected
 
     def has_fetched(self, offset: int) -> bool:
         """Tells whether the registered process has received the record at this offset, and is still connected."""
         return self.fetch_offset > offset and self.owns_fetch_connection and self.is_connected
-
-
-def _ports_to_probe(broker: BrokerRegistration, host: str) -> tuple[int, ...]:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return ()
-    if len(broker.listeners) > MAX_PORTS:
-        return ()
-    return tuple(sorted({listener.port for listener in broker.listeners if listener.port > 0}))

@@ -3,7 +3,8 @@ that each early fence (one before the broker's session expires) is safe.
 
 When a process is killed, its kernel closes the connections and refuses new ones. When a host loses power, the
 controller notices nothing: the connections stay open, and probes time out. A firewall may reject or drop the probes
-of a live broker. The invariants compare each early fence with what has really happened to the processes.
+of a live broker. A transparent proxy accepts for its broker; while it restarts, that broker looks like a killed one.
+The invariants compare each early fence with what has really happened to the processes.
 """
 
 import math
@@ -98,6 +99,9 @@ class Hosts:
     def __init__(self, world: Simulation) -> None:
         self.firewall: dict[int, FirewallRule] = {}
         """The rules that are in force, by broker id."""
+        self.proxied: set[int] = set()
+        """The brokers behind a transparent proxy."""
+        self._stopped_proxies: set[int] = set()
         self.fenced_behind_firewall: set[int] = set()
         """The brokers that were fenced within the window of a new rule, and may have been alive."""
         # The keys of these two are a controller's id and a broker's id.
@@ -127,6 +131,31 @@ class Hosts:
             self._planned_power[broker.id] = not loses_power
             broker.crash()
 
+    def restart_proxy(self, broker: SimNode) -> None:
+        """Stops the broker's proxy for a while. Its connections close before its first refusal arrives."""
+        world = self._world
+        if broker.id in self._stopped_proxies or not world.nemesis.active:
+            return
+        world.marks["broker fault: proxy restarts"] += 1
+        world.trace.fault(broker.name, "proxy restarts")
+        down_ms = self._rng.choice([300, 1_000, 3_000])
+        self._stopped_proxies.add(broker.id)
+        world.schedule.after(down_ms, partial(self._stopped_proxies.discard, broker.id))
+        for route, connection in self._connections.items():
+            if route.broker_id == broker.id:
+                connection.is_open = False
+        self.disconnect(broker, down_ms)
+
+    def disconnect(self, broker: SimNode, duration_ms: int = 1_000) -> None:
+        """Resets the connections of a live broker, which then cannot reconnect for a while."""
+        network = self._world.network
+        for controller in self._world.nodes:
+            if not controller.is_broker:
+                link = broker.id, controller.id
+                network.reset(*link)
+                network.undialable.add(link)
+                self._world.schedule.after(duration_ms, partial(network.undialable.discard, link))
+
     def _node(self, node_id: int) -> SimNode:
         return self._world.network.nodes[FIRST_PORT + node_id]
 
@@ -143,6 +172,8 @@ class Hosts:
     def _connection_of(self, exchange: Exchange) -> Connected:
         if not isinstance(exchange.request, BrokerHeartbeatRequest | BrokerRegistrationRequest):
             return self._other_connection(exchange)
+        if exchange.source.id in self._stopped_proxies:
+            return _Connection(is_open=False)  # the request has waited for a paused controller
         route = _Route(
             exchange.source.id, exchange.source_incarnation, exchange.target.id, is_for_fetches=False
         )
@@ -200,12 +231,19 @@ class Hosts:
                 self._last_rejection[node.id, broker.id] = rule
                 schedule.at(network.arrival(broker.id, node.id), partial(report, PortState.REFUSED))
             elif is_reachable and rule is None and (broker.up or self._has_power[broker.id]):
-                state = PortState.ACCEPTED if broker.up else PortState.REFUSED
+                state = PortState.ACCEPTED if self._is_port_open(broker) else PortState.REFUSED
                 schedule.at(network.arrival(broker.id, node.id), partial(report, state))
             else:
                 schedule.after(PROBE_TIMEOUT_MS, partial(report, PortState.UNKNOWN))
 
+        if broker.id in self.proxied and self._rng.random() < 0.3:
+            self.restart_proxy(broker)  # the worst moment: a registration is waiting for this probe
         schedule.at(network.arrival(node.id, broker.id), arrive)
+
+    def _is_port_open(self, broker: SimNode) -> bool:
+        if broker.id in self.proxied:
+            return broker.id not in self._stopped_proxies
+        return broker.up and isinstance(broker.machine, SimBroker) and broker.machine.is_listening
 
     # ---- invariants ----------------------------------------------------------------------------------------
 

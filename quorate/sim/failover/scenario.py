@@ -1,6 +1,7 @@
 """Runs the simulator's scenario for fencing crashed brokers before their sessions expire. It creates a replicated
-topic, expands its ISRs, and injects overlapping broker kills, power losses, disconnects and firewall rules.
-Finally it checks that the controller notices a rule and its removal, and that a killed broker is fenced within 500 ms.
+topic, expands its ISRs, and injects overlapping broker kills, power losses, disconnects, firewall rules and restarts
+of a proxy. Finally it checks that a restart proves a broker's port unless a proxy holds it, that the controller notices
+a rule and its removal, and that a killed broker is fenced within 500 ms.
 """
 
 import random
@@ -46,6 +47,11 @@ class FailoverScenario:
         self._has_firewall = self._firewall_rng.random() < 0.5
         if self._has_firewall:
             world.schedule.after(self._firewall_rng.randint(2_000, 6_000), self._change_firewall)
+        self._proxy_rng = random.Random(f"proxy {world.seed}")
+        if are_kafka_brokers and self._proxy_rng.random() < 0.4:
+            proxied = self._proxy_rng.choice(world.brokers)
+            self.hosts.proxied.add(proxied.id)
+            world.schedule.after(self._proxy_rng.randint(2_000, 6_000), partial(self._restart_proxy, proxied))
 
     # ---- the topic -----------------------------------------------------------------------------------------
 
@@ -95,7 +101,7 @@ class FailoverScenario:
             controller.pause()
             world.schedule.after(rng.randint(50, 1_500), controller.resume)
         if fault == "disconnect":
-            self._disconnect(victim)
+            self.hosts.disconnect(victim)
             return
         self._crash_after(rng.randint(0, 600), victim, loses_power=False)
         if fault == "two kills":
@@ -105,17 +111,26 @@ class FailoverScenario:
             for broker in others[: rng.choice([1, 1, len(others)])]:
                 self._crash_after(delay_ms, broker, loses_power=True)
 
+    def _restart_proxy(self, broker: SimNode) -> None:
+        if self._world.nemesis.active:
+            self.hosts.restart_proxy(broker)
+            delay_ms = self._proxy_rng.randint(4_000, 12_000)
+            self._world.schedule.after(delay_ms, partial(self._restart_proxy, broker))
+
+    def _unproxied_brokers(self) -> list[SimNode]:
+        return [broker for broker in self._world.brokers if broker.id not in self.hosts.proxied]
+
     def _change_firewall(self) -> None:
         """Removes a broker's rule, or adds one and later resets the broker's connections."""
         world, rng = self._world, self._firewall_rng
         if not world.nemesis.active:
             return
         world.schedule.after(rng.randint(3_000, 20_000), self._change_firewall)
-        broker = rng.choice(world.brokers)
+        broker = rng.choice(self._unproxied_brokers())  # a rejected probe would pass a proxy for its broker
 
         def disconnect() -> None:
             if world.nemesis.active:
-                self._disconnect(broker)
+                self.hosts.disconnect(broker)
 
         if self.hosts.firewall.pop(broker.id, None) is None:
             self._add_rule(broker)
@@ -140,16 +155,6 @@ class FailoverScenario:
 
         schedule.after(delay_ms, crash)
 
-    def _disconnect(self, broker: SimNode) -> None:
-        """Resets the connections of a live broker, which then cannot reconnect for a while."""
-        network = self._world.network
-        for controller in self._world.nodes:
-            if not controller.is_broker:
-                link = broker.id, controller.id
-                network.reset(*link)
-                network.undialable.add(link)
-                self._world.schedule.after(1_000, partial(network.undialable.discard, link))
-
     # ---- liveness ------------------------------------------------------------------------------------------
 
     def check_fast_failover(self) -> None:
@@ -158,7 +163,8 @@ class FailoverScenario:
         self.hosts.firewall.clear()
         # Requests that were lost before the healing still have to time out.
         world.run_until(world.schedule.now_ms + world.options.session_ms)
-        world.run_while(lambda: not self._is_ready(), _READY_WITHIN_MS, "early fencing for all brokers")
+        self._await_readiness()
+        self._check_proofs()
         available = [broker for broker in world.brokers if self._state_of(broker) is Availability.AVAILABLE]
         if not available:
             return  # each broker has had a false fence
@@ -171,18 +177,36 @@ class FailoverScenario:
         )
         victim.start_unless_up()
 
+    def _check_proofs(self) -> None:
+        """Restarts the brokers whose first probe has met a fault. Then only those behind a proxy may lack proof."""
+        for broker in self._unproxied_brokers():
+            if self._state_of(broker) is Availability.NO_PROOF:
+                self._world.marks["a broker is restarted for its proof"] += 1
+                self.hosts.crash(broker, loses_power=False)
+                broker.start_unless_up()
+                self._await_readiness()
+        for broker in self._world.brokers:
+            lacks_proof = self._state_of(broker) is Availability.NO_PROOF
+            if broker.id in self.hosts.proxied:
+                check(lacks_proof, f"{broker.name} has proof, although a proxy holds its port")
+            else:
+                check(not lacks_proof, f"{broker.name} lacks proof, although it holds its port")
+
     def _check_firewall(self, broker: SimNode) -> None:
         """Checks that the broker's state follows a rule, and that a connection reset behind it fences nobody."""
         world = self._world
         self._add_rule(broker)
         self._await_state(broker, Availability.UNREACHABLE, _RULE_NOTICED_WITHIN_MS)
         fences = world.marks["a broker is fenced early"]
-        self._disconnect(broker)
+        self.hosts.disconnect(broker)
         world.run_until(world.schedule.now_ms + world.options.session_ms)
         check(world.marks["a broker is fenced early"] == fences, "an unreachable broker is fenced early")
         self.hosts.firewall.clear()
         self._await_state(broker, Availability.AVAILABLE, _REMOVAL_NOTICED_WITHIN_MS)
-        world.run_while(lambda: not self._is_ready(), _READY_WITHIN_MS, "early fencing for all brokers")
+        self._await_readiness()
+
+    def _await_readiness(self) -> None:
+        self._world.run_while(lambda: not self._is_ready(), _READY_WITHIN_MS, "early fencing for all brokers")
 
     def _await_state(self, broker: SimNode, state: Availability, within_ms: int) -> None:
         self._world.run_while(
@@ -211,7 +235,7 @@ class FailoverScenario:
         state = self._state_of(broker)
         if state is Availability.FALSE_FENCE:
             return broker.id in self.hosts.fenced_behind_firewall
-        return state is Availability.AVAILABLE
+        return state in (Availability.AVAILABLE, Availability.NO_PROOF)
 
 
 def _isr_expansion(

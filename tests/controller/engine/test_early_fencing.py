@@ -6,8 +6,8 @@ import pytest
 from quorate.admin.client.adding_replicas import adding_replicas
 from quorate.admin.client.early_fencing import states_by_broker
 from quorate.controller.engine.early_fencing.detector import MAX_ATTEMPTS, MAX_PROBES
-from quorate.controller.engine.early_fencing.evidence import MAX_PORTS
 from quorate.controller.engine.early_fencing.isr_check import IsrCheck
+from quorate.controller.engine.early_fencing.proof import MAX_PORTS
 from quorate.controller.engine.events import ConnectionClosed, PortsProbed, PortState, Submitted
 from quorate.controller.engine.limits import DEFAULT_LIMITS
 from quorate.controller.engine.requests import OwnOperation, PendingRequest
@@ -238,7 +238,7 @@ def test_the_probes_in_flight_are_limited():
     ],
 )
 def test_only_the_numeric_source_of_a_direct_and_current_heartbeat_is_probed(host, direct, epoch, is_probed):
-    cluster = running()
+    cluster = running(early_fencing_assumes_no_proxy=True)
     heartbeat = cluster.node.heartbeat(1, **epoch)
     pending = PendingRequest(
         request=heartbeat, token=0, deadline_ms=10**9, api_version=1, client_host=host, direct=direct

@@ -35,6 +35,7 @@ class Quorum:
         )
         self._config = config(
             broker_session_timeout_ms=SESSION_MS,
+            early_fencing_assumes_no_proxy=True,  # the model's registrations are not probed
             max_idle_interval_ms=0,
             leader_imbalance_check_interval_ms=SCANS_MS,
             unclean_leader_election_interval_ms=SCANS_MS,

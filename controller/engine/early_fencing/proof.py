@@ -1,0 +1,121 @@
+"""Proves that a Kafka broker itself holds a port, by holding its registration for one probe.
+
+A Kafka broker opens its ports after it has registered, and a proxy accepts from the start. So a port that refuses
+while the registration waits is the broker's own once it accepts. Each such port becomes a marker among the
+registration's features, which later leaders read.
+
+Safety rule: only a marked port counts for early fencing. Otherwise the restart of a proxy would look like a crash, and
+the live broker would acknowledge acks=1 writes that it truncates later.
+"""
+
+import ipaddress
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.controller.engine.events import PortsProbed, PortState, Probe
+from quorate.controller.engine.requests import PendingRequest, RequestQueue
+from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
+from quorate.metadata.protocol.brokers import Feature, Listener
+from quorate.metadata.records import BrokerEndpoint
+from quorate.metadata.records.features import LIGHTWEIGHT, OWN_PORT_PREFIX
+
+MAX_PORTS: Final = 8
+"""A broker with more listeners is not probed."""
+MAX_REGISTRATION_PROBES: Final = 32
+"""The limit of these probes in flight. It is separate from the detector's, so that they never delay a failover."""
+
+
+def ports_to_probe(listeners: Sequence[Listener | BrokerEndpoint], host: str) -> tuple[int, ...]:
+    """Returns the ports of the listeners, or none if they are too many or the host is not a numeric address."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return ()
+    if len(listeners) > MAX_PORTS:
+        return ()
+    return tuple(sorted({listener.port for listener in listeners if listener.port > 0}))
+
+
+def source_host(pending: PendingRequest) -> str:
+    """Returns the address to probe. The one in an envelope is whatever its sender has written, so it is left out."""
+    return pending.client_host if pending.direct else ""
+
+
+def is_proven(broker: BrokerRegistration, host: str, port: int) -> bool:
+    """Tells whether a port may count. A lightweight broker holds no messages, so it needs no marker."""
+    return broker.is_lightweight or _marker(host, port) in broker.features
+
+
+def without_markers(pending: PendingRequest) -> PendingRequest:
+    """Removes the markers that a broker has sent itself."""
+    features = [sent for sent in pending.request.features if not sent.name.startswith(OWN_PORT_PREFIX)]
+    return _with_features(pending, features)
+
+
+def needs_probe(pending: PendingRequest, cluster_id: str, cluster: ClusterImage) -> bool:
+    """Tells whether a registration comes from a new Kafka process of this cluster that can be probed.
+
+    A repeated registration is not held. Otherwise a broker whose request timeout is shorter than a dropped probe would
+    never get a response.
+    """
+    request = pending.request
+    registered = cluster.broker(request.broker_id)
+    if registered is not None and registered.incarnation_id == request.incarnation_id:
+        return False
+    if request.cluster_id != cluster_id or any(feature.name == LIGHTWEIGHT for feature in request.features):
+        return False
+    return bool(ports_to_probe(request.listeners, source_host(pending)))
+
+
+class RegistrationProbes:
+    """The registrations that wait for their probes. Each request gets its own, because the result is valid only for a
+    connection that was open throughout.
+    """
+
+    def __init__(self) -> None:
+        self.waiting = RequestQueue()
+        """The registrations whose probes have not started."""
+        self.in_flight: dict[Probe, PendingRequest] = {}
+
+    def __iter__(self) -> Iterator[PendingRequest]:
+        yield from self.in_flight.values()
+        yield from self.waiting
+
+    def start_probes(self) -> tuple[Probe, ...]:
+        """Returns the probes that the limit allows to start now."""
+        started: list[Probe] = []
+        while self.waiting and len(self.in_flight) < MAX_REGISTRATION_PROBES:
+            pending = self.waiting.popleft()
+            request, host = pending.request, source_host(pending)
+            # A request whose sender has given up must not keep the others waiting.
+            ports = ports_to_probe(request.listeners, host) if pending.connected() else ()
+            probe = Probe(request.broker_id, host, ports)
+            self.in_flight[probe] = pending
+            started.append(probe)
+        return tuple(started)
+
+    def release(self, event: PortsProbed) -> PendingRequest:
+        """Removes and returns the probe's registration, with a marker for each port that refused.
+
+        Safety rule: it gets none if its connection has closed. A proxy that is restarting refuses too.
+        """
+        probe = event.probe
+        pending = self.in_flight.pop(probe)
+        if not pending.connected():
+            return pending
+        markers = [
+            Feature(name=_marker(probe.host, port), min_supported_version=1, max_supported_version=1)
+            for port in probe.ports
+            if event.states.get(port) is PortState.REFUSED
+        ]
+        return _with_features(pending, [*pending.request.features, *markers])
+
+
+def _marker(host: str, port: int) -> str:
+    return f"{OWN_PORT_PREFIX}{host}:{port}"
+
+
+def _with_features(pending: PendingRequest, features: Sequence[Feature]) -> PendingRequest:
+    return attrs.evolve(pending, request=attrs.evolve(pending.request, features=tuple(features)))
