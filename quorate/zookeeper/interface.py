@@ -51,8 +51,8 @@ class ConnectSettings:
     """Whether the server's certificate must match its host name."""
     acl: AclRule | None = None
     """The ACL rule for new znodes. None gives all permissions to all clients."""
-    requires_rising_zxids: bool = False
-    """Whether a lock client fails, instead of only warning, when its ensemble's zxid has gone backwards."""
+    requires_rising_zxids: bool = True
+    """Whether a lock client gives up when its ensemble's zxid has gone backwards."""
 
 
 class ZooKeeper(Protocol):

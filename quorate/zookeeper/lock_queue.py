@@ -36,10 +36,11 @@ class Naming(NamedTuple):
     """Matches the children that are contenders. Its only group is `NUMBER`."""
 
 
-KAZOO: Final = Naming("__lock__", re.compile(f"__r?lock__{NUMBER}"))
-"""The names of kazoo's Lock, Election, WriteLock and ReadLock."""
-_FOREIGN: Final = re.compile(r"(?:^|-)(?:lock-|latch-|lease-|__READ__|__WRIT__)-?\d{9,10}$")
-"""The names of Curator's locks, latches and semaphores, and of Go's lock."""
+_FOREIGN_MARK: Final = r"(?:^|-)(?:lock-|latch-|lease-|__READ__|__WRIT__|n_|x--?[0-9]+-)"
+"""The markers of Curator's locks and latches, of Go's lock, and of the lock and election among ZooKeeper's recipes."""
+_FOREIGN: Final = re.compile(_FOREIGN_MARK + NUMBER)
+KAZOO: Final = Naming("__lock__", re.compile(f"(?:__r?lock__|{_FOREIGN_MARK}){NUMBER}"))
+"""The names of kazoo's Lock, Election, WriteLock and ReadLock. Other libraries' contenders are in the queue too."""
 
 
 class QueuePosition(NamedTuple):
@@ -100,21 +101,12 @@ class Alarms:
             alarm.ring()
 
 
-async def queue_at(
-    zookeeper: ZooKeeper, path: str, naming: Naming, on_foreign: Callable[[str], None] | None = None
-) -> list[str]:
-    """Returns the paths of the contenders' znodes, the oldest first.
-
-    `on_foreign` gets a znode of another library's lock, if there is one.
-    """
+async def queue_at(zookeeper: ZooKeeper, path: str, naming: Naming) -> list[str]:
+    """Returns the paths of the contenders' znodes, the oldest first."""
     names: list[str] = []
     with ignore_no_node():
         names = await zookeeper.children(path)
     queue = await oldest_first(zookeeper, path, names, naming.contenders)
-    if on_foreign is not None and len(queue) < len(names):
-        foreign = next(filter(_FOREIGN.search, names), None)
-        if foreign is not None:
-            on_foreign(child_of(path, foreign))
     return [child_of(path, name) for name in queue]
 
 
@@ -135,18 +127,16 @@ class Contender:
         *,
         ensure_root: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
         create_container: Callable[[str], Awaitable[None]] | None = None,
-        on_foreign: Callable[[str], None] | None = None,
     ) -> None:
         """Creates a contender that has not joined the queue yet.
 
         `nonce` must be unique: it identifies the contender's znode if the response to its creation is lost. If
         `path` is missing, `ensure_root` creates the client's chroot, and then `create_container` creates `path` and
-        its ancestors. Without `create_container` they are persistent. `on_foreign` is passed to `queue_at`.
+        its ancestors. Without `create_container` they are persistent.
         """
         self._create_container: Final = create_container
         self._unused_containers: Final[set[str]] = set()
         """The containers that it may have created since it last joined. A server keeps one that never had a child."""
-        self._on_foreign: Final = on_foreign
         self._ensure_root: Final = ensure_root
         self._alarms: Final = alarms
         self._zookeeper: Final = alarms.zookeeper
@@ -168,14 +158,16 @@ class Contender:
         while True:
             self.alarm = self._alarms.new()
             position = await self._position_in_this_session()
-            queue = await queue_at(self._zookeeper, self._path, self._naming, self._on_foreign)
+            queue = await queue_at(self._zookeeper, self._path, self._naming)
             own_znodes = [znode for znode in queue if znode.startswith(self._prefix)]
             if own_znodes != [
                 position.znode
             ]:  # its znode was deleted, or a create that it gave up has arrived late
                 self._forget_position()
             elif queue[0] == position.znode:
-                return position
+                if not any(_FOREIGN.search(name_of(znode)) for znode in queue):
+                    return position
+                self._forget_position()  # another library does not wait for this znode, so queue behind it
             elif await self._watch_predecessor(queue[queue.index(position.znode) - 1]):
                 self.behind = queue[0]
                 return None

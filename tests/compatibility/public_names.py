@@ -2,7 +2,7 @@
 
     python -m tests.compatibility.public_names > tests/compatibility/public_names.txt
 
-Lines may be added to that file. A line of a release is never removed.
+Lines may be added to that file. A line of a release is removed only with an upgrade step in the changelog.
 """
 
 import inspect

@@ -38,7 +38,7 @@ class SlowZooKeeper(FaultyZooKeeper):
         super().reconnect()
 
     def keep_session(self):
-        self.kept_at = trio.current_time()
+        pass
 
     @contextlib.contextmanager
     def failover_if_unresponsive(self, patience_s):

@@ -25,7 +25,7 @@ import quorate
         ("zk", {"config": {"zookeeper.ssl.keystore.location": None}}, "must be a string"),
         ("zk", {"config": {"ssl.truststore.location": "ca.pem"}}, "zookeeper.ssl.truststore.location"),
         ("zk", {"config": {"use_ssl": True}}, "use_ssl"),
-        ("zk", {"disconnect_on_close_timeout": "no"}, "True or False"),
+        ("zk", {"require_rising_tokens": "no"}, "True or False"),
         ("zk", {"config": 5}, "mapping"),
     ],
 )

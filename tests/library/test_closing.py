@@ -195,19 +195,6 @@ def test_a_task_that_outlives_the_block_finishes_its_step_and_starts_no_other(
     assert kept == [True]
 
 
-def test_with_the_disconnect_option_only_the_lock_of_the_slow_holder_stays_taken(
-    server, client, path, threads
-):
-    with connect(server, close_timeout=0, disconnect_on_close_timeout=True) as coordinator:
-        leader = SlowLeader(coordinator.election(path), threads)
-        threads.submit(coordinator.lock(path).__enter__)
-        queue_has(client, path, 2)
-    leader.step_ends.set()
-
-    leader.loop.result(WITHIN_S)
-    assert [f"{path}/{name}" for name in client.get_children(path)] == [leader.tenure.znode]
-
-
 def test_a_holder_that_closes_does_not_wait_and_keeps_its_znode_until_it_leaves(server, client, path):
     coordinator = connect(server, close_timeout=3600).start()
     for tenure in coordinator.election(path):

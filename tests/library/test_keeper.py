@@ -100,19 +100,3 @@ async def test_closing_warns_after_its_timeout_and_keeps_the_lock_until_the_hold
     await quiet()
 
     assert waiter.held is not None
-
-
-async def test_closing_with_the_disconnect_option_leaves_the_session_to_expire(rig, autojump_clock, caplog):
-    client = rig.client()
-    attempt = await client.contend()
-    waiter = await rig.client().contend()
-    calls = rig.record_calls()
-
-    attempt.interrupt("closed")
-    await client.holder.close(30.5, disconnects=True)
-    await quiet()
-
-    assert client.zookeeper.kept_at == 30.5
-    assert calls.count("multi") == 30
-    assert not waiter.acquired.done()
-    assert f"to leave the lock {PATH}." in caplog.text

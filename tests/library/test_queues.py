@@ -1,5 +1,6 @@
 """The queues of locks on a real server: ACLs, containers, a lack of space, and a start without a server."""
 
+import concurrent.futures
 import contextlib
 import uuid
 
@@ -159,14 +160,42 @@ def test_asking_for_a_leader_leaves_no_watch(log_in, path):
 
 
 @pytest.mark.parametrize(
-    ("prefix", "warnings"), [("_c_1-lock-", 1), ("_c_1-latch-", 1), ("_c_1-__WRIT__", 1), ("block-", 0)]
+    "prefix", ["_c_1-lock-", "lock-", "_c_1-latch-", "_c_1-__WRIT__", "_c_1-__READ__", "x-72057-", "n_"]
 )
-def test_znodes_of_other_libraries_get_a_warning(log_in, client, path, prefix, warnings, caplog):
-    client.create(f"{path}/{prefix}", sequence=True, makepath=True)
+def test_a_lock_waits_for_a_holder_of_another_library(log_in, client, path, prefix):
+    foreign = client.create(f"{path}/{prefix}", b"other", ephemeral=True, sequence=True, makepath=True)
     coordinator = log_in()
+    with pytest.raises(quorate.LockTimeout, match=f"{foreign} holds it"), coordinator.lock(path, timeout=0):
+        pass
+    assert next(coordinator.leaders(path)).name == "other"
+
+    client.delete(foreign)
     take(coordinator, path)
-    take(coordinator, path)
-    assert caplog.text.count("Curator") == warnings
+
+
+def test_other_sequential_znodes_do_not_hold_a_lock(log_in, client, path):
+    client.create(f"{path}/block-", sequence=True, makepath=True)
+    with log_in().lock(path, timeout=0) as tenure:
+        assert client.exists(tenure.znode)
+
+
+def test_a_waiter_queues_behind_a_later_contender_of_another_library(log_in, client, path):
+    def join():
+        return client.create(f"{path}/_c_1-lock-", ephemeral=True, sequence=True, makepath=True)
+
+    def numbers():
+        return [int(name[-10:]) for name in client.get_children(path) if "__lock__" in name]
+
+    first, coordinator = join(), log_in()
+    with concurrent.futures.ThreadPoolExecutor() as threads, contextlib.closing(coordinator):
+        waiter = threads.submit(lambda: next(iter(coordinator.election(path))).token)
+        wait_until(numbers, "nobody waits")
+        second = join()
+        client.delete(first)
+        wait_until(lambda: waiter.done() or numbers() == [3], "the waiter has kept its position")
+        assert not waiter.done()
+        client.delete(second)
+        waiter.result(WITHIN_S)
 
 
 @pytest.mark.parametrize(

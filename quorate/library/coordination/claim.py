@@ -35,7 +35,6 @@ class Claim:
             name.encode(errors="replace"),
             ensure_root=session.zookeeper.ensure_chroot,
             create_container=session.zookeeper.create_container if container else None,
-            on_foreign=session.warn_of_foreign,
         )
         self.proof = -math.inf
         """The newest proof, on the session's clock."""

@@ -26,27 +26,22 @@ class ClosingWait:
     thread: LoopThread[Holder]
     attempts: Attempts
     deadline: float
-    disconnects: bool
-    """Whether the Coordinator disconnects even if holders remain."""
 
     def block(self) -> None:
         for event, timeout_s in self._holder_events():
             event.wait(timeout_s)
-        if self._will_disconnect():
+        if not self.attempts.holding():
             self.thread.wait_closed()
 
     async def wait(self) -> None:
         for event, timeout_s in self._holder_events():
             await until_done_shielded(event, timeout_s)
-        if self._will_disconnect():
+        if not self.attempts.holding():
             await self.thread.until_closed()
-
-    def _will_disconnect(self) -> bool:
-        return self.disconnects or not self.attempts.holding()
 
     def _holder_events(self) -> Iterator[tuple[Pending[None], float]]:
         holder = self.thread.connection
-        if holder is None or not self.thread.can_run or self.disconnects:
+        if holder is None or not self.thread.can_run:
             return
         for attempt in self.attempts.holding():
             yield attempt.unused, max(0, self.deadline - system.elapsed_s())

@@ -52,10 +52,8 @@ class Coordinator:
         timeout: How many seconds to wait for the first connection. The default is 10. A `lock` with a timeout waits
             this much longer if the ensemble does not respond.
         close_timeout: How many seconds `close` waits for lock holders to leave their blocks.
-        disconnect_on_close_timeout: Disconnect after `close_timeout` even if a holder is still working. A stuck holder
-            then loses its lock when the session expires, but a slow holder may overlap with its successor.
-        require_rising_tokens: Fail permanently if the servers come back with lower fencing tokens. By default, the
-            `Coordinator` only logs a warning.
+        require_rising_tokens: Fail permanently if the servers come back with lower fencing tokens. Pass false only for
+            throwaway servers: a lock may then have two holders.
         config: TLS and authentication settings, as a mapping or as the path of a `--command-config` file. The keys are
             listed in docs/configuration.md.
 
@@ -76,8 +74,7 @@ class Coordinator:
         session_timeout: float | None = None,
         timeout: float | None = None,
         close_timeout: float = 10,
-        disconnect_on_close_timeout: bool = False,
-        require_rising_tokens: bool = False,
+        require_rising_tokens: bool = True,
         config: Config | None = None,
     ) -> None:
         settings = _settings(hosts, config)
@@ -88,20 +85,16 @@ class Coordinator:
             check_seconds("timeout", timeout, least=0.1, most=_MAX_TIMEOUT_S)
             settings = attrs.evolve(settings, connect_timeout_ms=round(timeout * 1000))
         check_seconds("close_timeout", close_timeout, least=0, most=_MAX_TIMEOUT_S)
-        _check_flag("disconnect_on_close_timeout", disconnect_on_close_timeout)
         _check_flag("require_rising_tokens", require_rising_tokens)
         settings = attrs.evolve(settings, requires_rising_zxids=require_rising_tokens)
         self._waits_at_start = True
         self._requested_timeout_s = session_timeout
         self._close_timeout_s = close_timeout
-        self._disconnects = disconnect_on_close_timeout
         self._attempts = Attempts("Coordinator")
         self._thread: LoopThread[Holder] = LoopThread(
             "Coordinator",
-            lambda: open_holder(
-                settings, close_timeout, waits=self._waits_at_start, disconnects=self._disconnects
-            ),
-            lingers_s=(close_timeout if self._disconnects else 0) + settings.session_timeout_ms / 1000 / 2,
+            lambda: open_holder(settings, close_timeout, waits=self._waits_at_start),
+            lingers_s=settings.session_timeout_ms / 1000 / 2,
             on_close=self._attempts.close,
             at_exit=self._prepare_exit,
         )
@@ -274,7 +267,7 @@ class Coordinator:
 
     def _closing_wait(self) -> ClosingWait:
         deadline = system.elapsed_s() + self._close_timeout_s
-        return ClosingWait(self._thread, self._attempts, deadline, self._disconnects)
+        return ClosingWait(self._thread, self._attempts, deadline)
 
     def _would_wait_for_caller(self, *, blocks_thread: bool) -> bool:
         """Tells whether a holder cannot leave while the caller waits."""

@@ -63,36 +63,23 @@ class Holder:
         self._queued.add(attempt)
         self._tasks.start_soon(self._hold_and_leave, attempt)
 
-    async def close(self, within_s: float, *, disconnects: bool = False) -> None:
-        """Waits until the holders have left, and keeps checking their locks meanwhile.
-
-        After `within_s` it logs a warning. With `disconnects` it then returns, and leaves the session to expire.
-        """
+    async def close(self, within_s: float) -> None:
+        """Waits until the holders have left, and keeps checking their locks. After `within_s` it logs a warning."""
         await self._until(lambda: not self._holding, within_s)
         self._keeper.report_losses()
-        if self._holding and not disconnects:
-            self._warn_of_holders(within_s, "It stays connected until that work ends or the process exits.")
-        if self._holding:  # no other lock should have to wait for an expiry
-            await self._until(lambda: self._queued == self._holding, SILENCE_SHARE * self.session.timeout_s)
-        if self._holding and disconnects:
-            self.session.zookeeper.keep_session()
-            self._warn_of_holders(
-                within_s, "It disconnects, so the next holder begins when the session expires."
+        if self._holding:
+            log.warning(
+                "The Coordinator has waited %g s for the program to leave %s. It stays connected until that work ends "
+                "or the process exits. Check the tenure more often, or raise close_timeout.",
+                within_s,
+                locks_text([attempt.path for attempt in self._holding]),
             )
-            return
+            # No other lock should have to wait for an expiry.
+            await self._until(lambda: self._queued == self._holding, SILENCE_SHARE * self.session.timeout_s)
         self.close_reported.set_result(None)
         await self._until(lambda: not self._holding, math.inf)
         if self._queued:
             await self.session.prepare_closing()
-
-    def _warn_of_holders(self, waited_s: float, consequence: str) -> None:
-        log.warning(
-            "The Coordinator has waited %g s for the program to leave %s. %s "
-            "Check the tenure more often, or raise close_timeout.",
-            waited_s,
-            locks_text([attempt.path for attempt in self._holding]),
-            consequence,
-        )
 
     async def _until(self, is_true: Callable[[], bool], within_s: float) -> None:
         with trio.move_on_after(within_s):
@@ -182,7 +169,7 @@ def rejections(path: str) -> Iterator[None]:
 
 @contextlib.asynccontextmanager
 async def open_holder(
-    settings: ConnectSettings, close_timeout_s: float, *, waits: bool, disconnects: bool
+    settings: ConnectSettings, close_timeout_s: float, *, waits: bool
 ) -> AsyncIterator[Holder]:
     """Connects to the ensemble, and yields a `Holder`. Raises `Unreachable`, `Rejected` or `InvalidArgument`."""
     async with contextlib.AsyncExitStack() as stack:
@@ -197,7 +184,7 @@ async def open_holder(
                 tasks.start_soon(report_outages, session, settings.hosts)
                 holder = Holder(session, tasks)
                 yield holder
-                await holder.close(close_timeout_s, disconnects=disconnects)
+                await holder.close(close_timeout_s)
         except Exception:
             zookeeper.keep_session()  # holders may still work
             raise

@@ -108,7 +108,7 @@ async def _read_leader(session: Session, path: str, alarm: Alarm | None) -> Lead
     watcher = None if alarm is None else session.alarms.watcher
     await zookeeper.sync()  # this server may lag
     while True:
-        queue = await queue_at(zookeeper, path, KAZOO, session.warn_of_foreign)
+        queue = await queue_at(zookeeper, path, KAZOO)
         if alarm is not None:
             alarm.paths.add(queue[0] if queue else path)
         with ignore_no_node():

@@ -102,13 +102,6 @@ class Session:
             self._warned_at[message] = self.clock()
             log.warning(message, *arguments)
 
-    def warn_of_foreign(self, znode: str) -> None:
-        self.warn(
-            "%s is named like a contender of Curator or of Go's client. Their locks and Quorate's do not exclude "
-            "each other, so use only one of these libraries for a lock.",
-            znode,
-        )
-
     async def prepare_closing(self) -> None:
         """Moves to a server that responds. Only there does closing the session release its locks at once."""
         with trio.move_on_after(self.timeout_s / 2):

@@ -14,7 +14,7 @@ from quorate.zookeeper.kafka_znodes import paths
 
 SECRET_ROOTS: Final = (paths.USERS, paths.BROKER_CONFIGS, paths.TOKENS)
 """The subtrees that hold secrets: user credentials, broker passwords and delegation tokens."""
-_CREATOR: Final = Acl(Permission.ALL, "auth", "")
+CREATOR: Final = Acl(Permission.ALL, "auth", "")
 """The authenticated identity of the session."""
 _READERS: Final = Acl(Permission.READ, "world", "anyone")
 _HIDDEN: Final = ":x"
@@ -41,7 +41,7 @@ class KafkaAcls:
         if self.set_acl or any(
             entry.scheme == "digest" and entry.id.endswith(_HIDDEN) for entry in parent_acl
         ):
-            return (_CREATOR, _READERS) if world & ~hidden & Permission.READ else (_CREATOR,)
+            return (CREATOR, _READERS) if world & ~hidden & Permission.READ else (CREATOR,)
         inherited = (
             attrs.evolve(entry, permissions=entry.permissions & ~hidden) if entry.scheme == "world" else entry
             for entry in parent_acl

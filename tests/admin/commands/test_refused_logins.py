@@ -59,7 +59,7 @@ ARGUMENTS = {
     "users delete": "--user a",
     "zookeeper dump": "dump",
     "zookeeper get": "/",
-    "zookeeper load": "empty",
+    "zookeeper load": "empty --no-acls",
 }
 """What a command needs before it connects."""
 NEED_MORE = (

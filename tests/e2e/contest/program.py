@@ -225,7 +225,15 @@ def _plant(bug: str) -> None:
     elif bug == "no-cancellation":
         ticket.cancelled_at = lambda ending: contextlib.nullcontext()
     elif bug == "release-at-close":
-        holding.Holder.close = lambda holder, within_s, disconnects: holder.session.prepare_closing()
+        holding.Holder.close = lambda holder, within_s: holder.session.prepare_closing()
+    elif bug == "disconnect-at-timeout":
+
+        async def disconnect(holder, within_s):
+            await holder._until(lambda: not holder._holding, within_s)
+            holder.session.zookeeper.keep_session()
+            holder.close_reported.set_result(None)
+
+        holding.Holder.close = disconnect
     elif bug == "no-exit-hook":
         atexit.unregister(interpreter._close_at_exit)
     elif bug == "uncounted-shield":
@@ -258,7 +266,6 @@ def main() -> None:
         session_timeout=session_s,
         timeout=120,
         close_timeout=arguments.close_timeout,
-        disconnect_on_close_timeout=arguments.plant == "disconnect-at-timeout",
     )
     _Program(arguments.kind, contender, coordinator, arguments.shards).run(arguments.end)
 

@@ -115,12 +115,11 @@ async def test_a_recovery_with_other_members_is_followed(nursery, tmp_path, monk
 
 
 @pytest.mark.parametrize("is_strict", [False, True])
-async def test_an_emptied_server_is_a_warning_or_an_error(nursery, tmp_path, caplog, is_strict):
+async def test_an_emptied_server_is_an_error_unless_tokens_may_go_back(nursery, tmp_path, caplog, is_strict):
     server = Server(nursery)
     await server.start(tmp_path / "full", writes=20)
-    async with quorate.Coordinator(
-        settings(server.port).hosts, require_rising_tokens=is_strict
-    ) as coordinator:
+    options = {} if is_strict else {"require_rising_tokens": False}
+    async with quorate.Coordinator(settings(server.port).hosts, **options) as coordinator:
         await server.stop()
         await server.start(tmp_path / "empty")
         with pytest.raises(quorate.Rejected, match="zxid") if is_strict else contextlib.nullcontext():

@@ -45,11 +45,11 @@ def masked_acls(dump: Dump) -> list[str]:
 
 def dump_losses(dump: Dump) -> list[Loss]:
     """Returns what the dump lacks, and what loading it with the default options would lose."""
-    _, behind = counter_steps(dump.tree, loaded_paths(dump.tree, Ephemerals.PERSISTENT), COUNTER_STEPS)
-    hidden = "the server hid the digest ids of {}: `load --acls` needs a dump by a client with the permission ADMIN"
+    _, behind = counter_steps(dump.tree, loaded_paths(dump.tree, Ephemerals.SKIP), COUNTER_STEPS)
+    hidden = "the server hid the digest ids of {}: `load` needs a dump by a client with the permission ADMIN"
     return [
         *_loss("digest_ids", masked_acls(dump), hidden),
-        *load_losses(dump, Ephemerals.PERSISTENT, behind, versions=True, acls=False),
+        *load_losses(dump, Ephemerals.SKIP, behind, versions=True, acls=True),
     ]
 
 
@@ -62,7 +62,7 @@ def load_losses(
     owned = (
         "a load leaves out {}"
         if ephemerals is Ephemerals.SKIP
-        else "a load makes {} persistent, so locks stay held. `load --ephemeral skip` leaves them out"
+        else "a load makes {} persistent, so locks stay held"
     )
     return [
         *_loss(
@@ -75,9 +75,9 @@ def load_losses(
         ),
         *_loss(
             "acls",
-            () if acls else dump.acls,
-            f"a load drops the ACLs of {{}}: they are then {opened}. `load --acls` keeps them",
-            unknown=f"the dump has no ACLs: loaded znodes are {opened}",
+            () if acls and dump.acls is not None else dump.acls,
+            f"a load drops the ACLs of {{}}: they are then {opened}",
+            unknown=f"the dump has no ACLs: after `load --no-acls`, its znodes are {opened}",
         ),
         *_loss(
             "ephemerals", [path for path in tree if tree[path].stat.ephemeral_owner], owned, "ephemeral znode"

@@ -4,16 +4,18 @@ They connect to a running ensemble. All but `load` can read a server's data dire
 """
 
 import base64
+import contextlib
 import gzip
 import pathlib
-from collections.abc import Awaitable, Callable, Sequence
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Annotated, Any, Concatenate, Final, ParamSpec
 
 import attrs
 import trio
 import typer
 
-from quorate.admin.cli.make_command import make_command
+from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import CommandConfigOption, OutputOption
 from quorate.admin.cli.output import OutputFormat, Printer, announce, warn
 from quorate.admin.cli.running_note import note_running
@@ -35,9 +37,12 @@ from quorate.admin.text.wording import plural, printable
 from quorate.ensemble.storage.log_trace import traced_directory
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.raft.log.layout import META_PROPERTIES
+from quorate.zookeeper.acls import OPEN, Acl
+from quorate.zookeeper.client.connect_settings import authenticates
 from quorate.zookeeper.client.session import KazooZooKeeper, connected
 from quorate.zookeeper.interface import ConnectSettings
-from quorate.zookeeper.paths import ROOT, child_of
+from quorate.zookeeper.kafka_znodes.kafka_acls import CREATOR, KafkaAcls
+from quorate.zookeeper.paths import ROOT, child_of, parent_of
 from quorate.zookeeper.tree import ZnodeTree
 from quorate.zookeeper.tree_dump import STAT_KEYS, Dump, dump_lines, dump_of
 from quorate.zookeeper.tree_loading import (
@@ -48,9 +53,11 @@ from quorate.zookeeper.tree_loading import (
     loaded_paths,
     read_dump,
 )
-from quorate.zookeeper.znodes import ErrorCode, Stat, Znode, ZooKeeperError
+from quorate.zookeeper.znodes import Create, ErrorCode, Stat, Znode, ZooKeeperError
 
 P = ParamSpec("P")
+
+_WITHOUT_ACLS: Final = "or add --no-acls, which opens the znodes to all clients"
 
 ConnectTimeoutOption = Annotated[
     float | None,
@@ -78,20 +85,18 @@ _DirectoryOption = Annotated[
         help="Read a member's directory (also while it runs), a snapshot in it, or a backup, instead of --zookeeper.",
     ),
 ]
+_AllowChangesOption = Annotated[
+    bool,
+    typer.Option(
+        "--allow-changes", help="Accept a dump of a changing tree. It may have half of a transaction."
+    ),
+]
 _OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
     ("zookeeper", ZooKeeperOption, None),
     ("output", OutputOption, OutputFormat.TABLE),
     ("timeout", ConnectTimeoutOption, None),
     ("command_config", CommandConfigOption, None),
 )
-
-
-@attrs.frozen
-class Session:
-    """A session with the ensemble, and the printer."""
-
-    zookeeper: KazooZooKeeper
-    printer: Printer
 
 
 @attrs.frozen
@@ -130,17 +135,6 @@ def ensemble_settings(
     return load_zookeeper_settings(hosts, command_config, timeout_s, warn=warn)
 
 
-def zookeeper_command(
-    function: Callable[Concatenate[Session, P], Awaitable[None]],
-) -> Callable[..., None]:
-    """Makes a command of an async function that uses an ensemble."""
-
-    def run(printer: Printer, common: dict[str, Any], values: dict[str, Any]) -> None:
-        _run_connected(common, lambda client: function(Session(client, printer), **values))  # type: ignore[call-arg]
-
-    return make_command(function, _OPTIONS, run)
-
-
 def reading_command(function: Callable[Concatenate[Reading, P], Awaitable[None]]) -> Callable[..., None]:
     """Makes a command of an async function that reads znodes from an ensemble or from --directory.
 
@@ -151,22 +145,17 @@ def reading_command(function: Callable[Concatenate[Reading, P], Awaitable[None]]
         async def read(zookeeper: KazooZooKeeper | StoredTree) -> None:
             await function(Reading(zookeeper, printer), **values)  # type: ignore[call-arg]  # as in cluster_command
 
+        async def read_connected() -> None:
+            settings = ensemble_settings(common["zookeeper"], common["command_config"], common["timeout"])
+            async with connected(settings) as zookeeper:
+                await read(zookeeper)
+
         if common["directory"] is None:
-            _run_connected(common, read)
+            trio.run(read_connected)
         else:
             trio.run(read, _stored_tree(printer, common["directory"]))
 
     return make_command(function, (("directory", _DirectoryOption, None), *_OPTIONS), run)
-
-
-def _run_connected(common: dict[str, Any], use: Callable[[KazooZooKeeper], Awaitable[None]]) -> None:
-    settings = ensemble_settings(common["zookeeper"], common["command_config"], common["timeout"])
-
-    async def main() -> None:
-        async with connected(settings) as zookeeper:
-            await use(zookeeper)
-
-    trio.run(main)
 
 
 def _stored_tree(printer: Printer, path: pathlib.Path) -> StoredTree:
@@ -190,11 +179,12 @@ async def dump(
         bool,
         typer.Option("--acls/--no-acls", help="Read ACLs from the server, with one request per znode."),
     ] = True,
+    allow_changes: _AllowChangesOption = False,
 ) -> None:
     """Dumps the whole tree to a file: paths, data, stats, ACLs.
 
-    No request reads a tree atomically, so it is read until two reads are equal. If clients keep writing, the dump is
-    written with a warning. With --directory it is always a consistent snapshot.
+    No request reads a tree atomically, so it is read until two reads are equal. If clients keep writing, the command
+    fails. With --directory it is always a consistent snapshot.
     A dump is not a backup: see `quorate snapshot save`.
     """
     with session.printer.progress("Reading the tree") as progress:
@@ -213,6 +203,8 @@ async def dump(
         )
     if not contents.tree:
         raise Refused("The chroot does not exist.", remedy="check the path after the hosts in --zookeeper")
+    if contents.changed and not allow_changes:
+        raise _inconsistent(contents, "stop the writers, or read a Quorate member's files with --directory")
     _write(file, contents)
     count, size = len(contents.tree), sum(znode.stat.data_length for znode in contents.tree.values())
     _report(
@@ -223,14 +215,22 @@ async def dump(
     )
 
 
-@zookeeper_command
-async def load(
-    session: Session,
+def _inconsistent(contents: Dump, remedy: str) -> Refused:
+    return Refused(
+        "The dump is not a consistent snapshot.",
+        why=f"{summarize_paths(contents.changed, 'znode')} changed while the tree was read",
+        remedy=f"{remedy}; or accept that with --allow-changes",
+    )
+
+
+@offline_command
+def load(
+    printer: Printer,
     file: FileArgument,
     ephemeral: Annotated[
         Ephemerals,
         typer.Option("--ephemeral", help="Create ephemeral znodes as persistent ones, or skip them."),
-    ] = Ephemerals.PERSISTENT,
+    ] = Ephemerals.SKIP,
     versions: Annotated[
         bool,
         typer.Option(
@@ -238,47 +238,91 @@ async def load(
         ),
     ] = True,
     acls: Annotated[
-        bool, typer.Option("--acls", help="Restore the dump's ACLs. The target must offer their schemes.")
-    ] = False,
+        bool,
+        typer.Option(
+            "--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes."
+        ),
+    ] = True,
     max_steps: Annotated[
-        int,
+        int | None,
         typer.Option(
             "--counter-steps",
             metavar="N",
             min=0,
-            help="Create and delete at most this many znodes to restore sequence counters.",
+            help="Create and delete at most this many znodes to restore sequence counters, and lower the others. "
+            f"Default: refuse a dump that needs more than {COUNTER_STEPS}.",
         ),
-    ] = COUNTER_STEPS,
+    ] = None,
+    allow_changes: _AllowChangesOption = False,
+    zookeeper: ZooKeeperOption = None,
+    timeout: ConnectTimeoutOption = None,
+    command_config: CommandConfigOption = None,
 ) -> None:
     """Loads a dump into an empty ensemble or chroot.
 
-    Keeps paths, data, data versions and sequence counters, and warns about what is lost. Creates the chroot if it is
-    missing. Applies `zookeeper.set.acl` of --command-config.
+    Keeps paths, data, ACLs, data versions and sequence counters, and warns about what is lost. Creates the chroot if it
+    is missing. Applies `zookeeper.set.acl` of --command-config to the znodes that get no ACL from the dump.
     """
+    settings = ensemble_settings(zookeeper, command_config, timeout)
     contents = read_dump_file(file)
     paths = loaded_paths(contents.tree, ephemeral)
-    counters, behind = counter_steps(contents.tree, paths, max_steps)
-    if acls:
-        _check_has_acls(contents, file)
-    await session.zookeeper.ensure_chroot()
-    await _check_is_empty(session.zookeeper)
-    with session.printer.progress("Loading", total=len(contents.tree)) as progress:
-        created = await load_tree(
-            session.zookeeper,
-            contents.tree,
-            ephemerals=ephemeral,
-            versions=versions,
-            counters=counters,
-            progress=progress,
+    counters, behind = counter_steps(contents.tree, paths, COUNTER_STEPS if max_steps is None else max_steps)
+    if contents.changed and not allow_changes:
+        raise _inconsistent(contents, "dump again")
+    if behind and max_steps is None:
+        raise Refused(
+            f"The load would lower the sequence counters of {summarize_paths(behind, 'znode')}.",
+            remedy=f"add --counter-steps {sum(counters.values()) + sum(behind.values())}, or less to accept that",
         )
-    if acls:
-        await _set_acls(session.zookeeper, contents)
+    protected = _acls_to_restore(contents, (ROOT, *paths), file) if acls else {}
+
+    async def run() -> int:
+        async with _protected_target(settings, protected) as target:
+            with printer.progress("Loading", total=len(contents.tree)) as progress:
+                return await load_tree(
+                    target,
+                    contents.tree,
+                    ephemerals=ephemeral,
+                    versions=versions,
+                    counters=counters,
+                    progress=progress,
+                )
+
+    created = trio.run(run)
     _report(
-        session.printer,
+        printer,
         {"file": str(file), "znodes": created},
         f"{plural(created, 'znode')} created from {file}",
         load_losses(contents, ephemeral, behind, versions=versions, acls=acls),
     )
+
+
+@contextlib.asynccontextmanager
+async def _protected_target(
+    settings: ConnectSettings, acls: Mapping[str, tuple[Acl, ...]]
+) -> AsyncIterator[KazooZooKeeper]:
+    """Connects to an empty target. The znodes in `acls` are closed to other clients until they get those at the end.
+
+    They cannot be created with their ACLs, which may lock this client out. Without credentials, it makes some up.
+    """
+    usual_rule = settings.acl or KafkaAcls()
+    closed: set[str] = set()
+
+    def rule(path: str, parent_acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
+        if path in closed:
+            return (CREATOR,)
+        return usual_rule(path, OPEN if parent_of(path) in closed else parent_acl)
+
+    if acls and not authenticates(settings) and usual_rule != KafkaAcls(set_acl=True):
+        settings = attrs.evolve(settings, digest=f"quorate-load:{secrets.token_hex()}")
+    async with connected(attrs.evolve(settings, acl=rule)) as zookeeper:
+        await zookeeper.ensure_chroot()
+        await _check_is_empty(zookeeper)
+        await _check_schemes(zookeeper, acls)
+        closed.update(acls)
+        await zookeeper.set_acls({ROOT: (CREATOR,)} if ROOT in acls else {})
+        yield zookeeper
+        await zookeeper.set_acls(acls)
 
 
 async def _check_is_empty(zookeeper: KazooZooKeeper) -> None:
@@ -291,31 +335,37 @@ async def _check_is_empty(zookeeper: KazooZooKeeper) -> None:
         )
 
 
-def _check_has_acls(contents: Dump, file: pathlib.Path) -> None:
-    if contents.acls is None or masked_acls(contents):
+def _acls_to_restore(
+    contents: Dump, paths: Collection[str], file: pathlib.Path
+) -> dict[str, tuple[Acl, ...]]:
+    masked = set(masked_acls(contents)).intersection(paths)
+    if contents.acls is None or masked:
         raise Refused(
             "The dump lacks ACLs.",
             where=str(file),
-            why="it was written with --no-acls, or by an earlier release"
-            if contents.acls is None
-            else f"the server hid the digest ids of {summarize_paths(masked_acls(contents), 'znode')}",
-            remedy="dump again, as a client with the permission ADMIN or with --directory; or omit --acls",
+            why=f"the server hid the digest ids of {summarize_paths(masked, 'znode')}"
+            if masked
+            else "it was written with --no-acls, or by an earlier release",
+            remedy=f"dump again, as a client with the permission ADMIN or with --directory; {_WITHOUT_ACLS}",
         )
+    return {path: contents.acls[path] for path in paths if path in contents.acls}
 
 
-async def _set_acls(zookeeper: KazooZooKeeper, contents: Dump) -> None:
-    """Restores the dump's ACLs. This is the last step, because an ACL may lock this client out."""
-    try:
-        await zookeeper.set_acls(contents.acls or {})
-    except ZooKeeperError as error:
-        if error.code is not ErrorCode.INVALID_ACL:
-            raise
-        raise Refused(
-            "The znodes are loaded, but some lack their ACLs.",
-            where=printable(error.path),
-            why="the target rejected this znode's ACL: INVALID_ACL",
-            remedy="set up the ACL's scheme (sasl, x509) in the target's zoo.cfg, and load into an empty target again",
-        ) from None
+async def _check_schemes(zookeeper: KazooZooKeeper, acls: Mapping[str, tuple[Acl, ...]]) -> None:
+    """Tries an entry of each scheme, in a transaction that always fails because it creates one znode twice."""
+    samples = {entry.scheme: (entry, path) for path, acl in acls.items() for entry in acl}
+    for entry, path in samples.values():
+        try:
+            await zookeeper.multi([Create("/0", acl=(entry,))] * 2)
+        except ZooKeeperError as error:
+            if error.code is ErrorCode.INVALID_ACL:
+                raise Refused(
+                    "The target rejects an ACL of the dump, so nothing was loaded.",
+                    where=printable(path),
+                    remedy=f"set up the scheme {printable(entry.scheme)} in the target's zoo.cfg; {_WITHOUT_ACLS}",
+                ) from None
+            if error.code is not ErrorCode.NODE_EXISTS:
+                raise
 
 
 def _report(printer: Printer, document: dict[str, Any], text: str, losses: list[Loss]) -> None:

@@ -259,7 +259,9 @@ def ensemble(tmp_path):
 
 def test_plan_and_verify_read_a_running_zookeeper(run, config, tmp_path, ensemble):
     where = ("--zookeeper", ensemble)
-    loaded = run("zookeeper", "load", str(_real("small.jsonl")), *where)
+    loaded = run(
+        "zookeeper", "load", str(_real("small.jsonl")), "--no-acls", "--ephemeral=persistent", *where
+    )
     assert loaded.code == 0, loaded.err
     directory = _directory(tmp_path, real("small"))
 

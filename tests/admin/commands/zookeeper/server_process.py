@@ -13,7 +13,7 @@ from tests.rigs.commands import environment, quorate
 
 
 @contextlib.contextmanager
-def server(directory: pathlib.Path, *options: str) -> Iterator[dict[str, Any]]:
+def server(directory: pathlib.Path, *options: str, listen: str = "127.0.0.1:0") -> Iterator[dict[str, Any]]:
     """What it printed when it was ready; it must end well."""
     words = [
         "zookeeper",
@@ -21,7 +21,7 @@ def server(directory: pathlib.Path, *options: str) -> Iterator[dict[str, Any]]:
         "--directory",
         str(directory),
         "--listen",
-        "127.0.0.1:0",
+        listen,
         "--output",
         "json",
     ]

@@ -27,6 +27,10 @@ def check_output(
     check_golden(f"zookeeper-{name}", f"exit code {ran.code}\n{ran.out}{ran.err}", replaced)
 
 
+WHOLE = ("--no-acls", "--ephemeral", "persistent")
+"""Loads all of a dump that has no ACLs."""
+
+
 def small() -> pathlib.Path:
     (found,) = _ARTEFACT.glob("small.jsonl")
     return found
@@ -40,7 +44,7 @@ def test_real_tree_survives_load_ls_get_and_dump(tmp_path: pathlib.Path) -> None
             json.loads(EXAMPLES["zookeeper start"])
         )
         address = ready["address"]
-        loaded = json_of(address, "load", str(small()))
+        loaded = json_of(address, "load", str(small()), *WHOLE)
         assert (loaded["file"], loaded["znodes"]) == (str(small()), len(tree) - 1)
         assert members(loaded) == members(json.loads(EXAMPLES["zookeeper load"]))
 
@@ -65,7 +69,9 @@ def test_real_tree_survives_load_ls_get_and_dump(tmp_path: pathlib.Path) -> None
         assert ran.code == 0
         assert ran.out.splitlines()[0].split() == ["NAME", "BYTES", "VERSION", "CHILDREN", "OWNER", "MZXID"]
         check_output(
-            "load-not-empty", address, quorate("zookeeper", "load", str(small()), "--zookeeper", address)
+            "load-not-empty",
+            address,
+            quorate("zookeeper", "load", str(small()), *WHOLE, "--zookeeper", address),
         )
         check_output("no-node", address, quorate("zookeeper", "get", "/no", "--zookeeper", address))
         check_output(
@@ -77,7 +83,7 @@ def test_real_tree_survives_load_ls_get_and_dump(tmp_path: pathlib.Path) -> None
         check_output(
             "json-error", address, quorate("zookeeper", "get", "/no", "-o", "json", "--zookeeper", address)
         )
-        assert json_of(f"{address}/a/chroot", "load", str(small()))["znodes"] == len(tree) - 1
+        assert json_of(f"{address}/a/chroot", "load", str(small()), *WHOLE)["znodes"] == len(tree) - 1
         assert json_of(f"{address}/a", "ls")["children"][0]["name"] == "chroot"
 
 
@@ -96,12 +102,12 @@ def test_killed_server_keeps_acknowledged_writes(tmp_path: pathlib.Path) -> None
         assert ready["replayed"] > 300
 
 
-def test_load_can_skip_ephemerals_and_versions(tmp_path: pathlib.Path) -> None:
+def test_load_skips_ephemerals_and_can_skip_versions(tmp_path: pathlib.Path) -> None:
     tree = load_lines(small().read_text().splitlines()).tree
     ephemerals = {path for path, node in tree.items() if node.stat.ephemeral_owner}
     assert ephemerals
     with server(tmp_path / "zk") as ready:
-        options = ("--ephemeral", "skip", "--no-versions")
+        options = ("--no-acls", "--no-versions")
         loaded = json_of(ready["address"], "load", str(small()), *options)
         assert loaded["znodes"] == len(tree) - 1 - len(ephemerals)
         assert json_of(ready["address"], "get", "/controller_epoch")["stat"]["version"] == 0

@@ -62,10 +62,10 @@ def test_a_dump_of_a_directory_loads_with_counters_and_acls(filled: Filled, tmp_
     file = str(tmp_path / "dump")
     dumped = json_of("127.0.0.1:1", "dump", file, "--directory", str(filled.directory))
     assert dumped["consistent"]
-    assert counts(dumped) == {"acls": 2, "ephemerals": 1, "zxids": 10}
+    assert counts(dumped) == {"ephemerals": 1, "zxids": 10}
 
     with server(tmp_path / "new") as ready, client(port_of(ready["address"])) as zk:
-        loaded = json_of(ready["address"], "load", file, "--acls", "--ephemeral", "skip")
+        loaded = json_of(ready["address"], "load", file)
         assert counts(loaded) == {"ephemerals": 1, "zxids": 10}
         assert zk.create("/queue/entry-", sequence=True) == "/queue/entry-0000000010"
         assert zk.get(ODD)[0] == b"hush"
@@ -75,7 +75,7 @@ def test_a_dump_of_a_directory_loads_with_counters_and_acls(filled: Filled, tmp_
         zk.add_auth("digest", "ann:red")
         zk.set("/private", b"")
 
-        lossy = json_of(f"{ready['address']}/other", "load", file, "--counter-steps", "4")
+        lossy = json_of(f"{ready['address']}/other", "load", file, "--no-acls", "--counter-steps", "4")
         assert counts(lossy) == {"acls": 2, "ephemerals": 1, "sequence_counters": 1, "zxids": 10}
 
 
@@ -87,12 +87,11 @@ def test_a_dump_names_what_its_client_may_not_see(filled: Filled, tmp_path: path
     assert found == {
         "unreadable": 1,
         "digest_ids": 1,
-        "acls": 1,
         "ephemerals": 1,
         "lifetimes": None,
         "zxids": 9,
     }
-    refused = json_of(f"{filled.address}/other", "load", file, "--acls", code=1)
+    refused = json_of(f"{filled.address}/other", "load", file, code=1)
     assert refused["error"]["why"] == "the server hid the digest ids of 1 znode (/a\\u2028b)"
 
 

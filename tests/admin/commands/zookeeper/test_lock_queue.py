@@ -11,7 +11,9 @@ import types
 
 import pytest
 
-from tests.admin.commands.zookeeper.locking import DEFAULT_SIGNALS, locking, words
+from tests.admin.commands.zookeeper.locking import DEFAULT_SIGNALS, locking, until_queued, words
+from tests.admin.commands.zookeeper.server_process import server as server_process
+from tests.ensemble.storage.artefacts import client as client_of
 from tests.rigs.commands import quorate
 from tests.testing.kazoo_client import WITHIN_S
 
@@ -123,6 +125,35 @@ def test_a_holder_from_before_the_overflow_stays_first(server, client, path, num
 
     assert (ran.code, ran.out) == (3, "")
     assert f"{holder} holds it" in ran.err
+
+
+def test_the_command_does_not_run_beside_a_curator_holder(server, client, path):
+    holder = client.create(f"{path}/_c_1-lock-", ephemeral=True, sequence=True, makepath=True)
+
+    ran = quorate(*words(server, path, "--wait", "0", "--", "echo", "ran"))
+
+    assert (ran.code, ran.out) == (3, "")
+    assert f"{holder} holds it" in ran.err
+
+
+def test_a_waiting_command_gives_up_if_the_server_comes_back_empty(tmp_path):
+    with (
+        server_process(tmp_path / "full") as ready,
+        client_of(int(ready["address"].rpartition(":")[2])) as holder,
+    ):
+        for _ in range(50):
+            holder.set("/", b"")
+        holder.Lock("/job").acquire()
+        with locking(types.SimpleNamespace(hosts=ready["address"]), "/job", "echo ran") as waiter:
+            until_queued(holder, "/job", 2)
+            ready["process"].kill()
+            ready["process"].wait()
+            holder.stop()
+            with server_process(tmp_path / "empty", listen=ready["address"]):
+                out, err = waiter.communicate()
+
+    assert (waiter.returncode, out) == (1, "")
+    assert "Fencing tokens would go back" in err
 
 
 @pytest.mark.parametrize("code", [0, 75])
