@@ -5,9 +5,10 @@ from typing import Final
 from unittest import mock
 
 from quorate.admin.entry import main
+from quorate.controller.engine.early_fencing import evidence
 from quorate.controller.handlers import partition_change
 
-SEEDS: Final = {"refilled-isr": 4680}
+SEEDS: Final = {"refilled-isr": 4680, "no-proof": 2366}
 """For each bug, a seed whose first round shows it, and passes without it."""
 _STILL_IN_SYNC: Final = partition_change._still_in_sync
 
@@ -23,7 +24,10 @@ def _refilled_isr(partition, target, may_lead, served_until):
     return tuple(filter(may_lead, partition.replicas))
 
 
-_PATCHES: Final = {"refilled-isr": mock.patch.object(partition_change, "_still_in_sync", _refilled_isr)}
+_PATCHES: Final = {
+    "refilled-isr": mock.patch.object(partition_change, "_still_in_sync", _refilled_isr),
+    "no-proof": mock.patch.object(evidence, "is_proven", lambda *_: True),
+}
 
 if __name__ == "__main__":
     with _PATCHES[sys.argv.pop(1)]:
