@@ -14,7 +14,7 @@ from quorate.admin.cli.make_command import OptionGroup, check_can_confirm, confi
 from quorate.admin.cli.options import command_group
 from quorate.admin.client.impact import Impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
-from quorate.admin.errors import WrongUsage
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import first_names, plural, printable
@@ -314,6 +314,10 @@ async def remove_acls(
         heading = f"This removes {what} of: {named} (pattern type {resources.resource_pattern_type})."
         matched = [] if impact is None else impact.targets or ["remove no ACL, since none matches"]
         confirm([heading, *(f"Would {printable(target)}." for target in matched)], "Remove them?")
+        if impact is not None and not {*(await read()).targets} <= {*impact.targets}:
+            raise Refused(
+                "Nothing was changed.", why="more ACLs match than were shown", remedy="repeat the command"
+            )
     await _remove(session, filters)
 
 

@@ -9,6 +9,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import dev_cluster
 from tests.admin.commands.documented_json import check_documented
+from tests.rigs.commands import quorate as run_process
 
 
 @pytest.fixture(scope="module")
@@ -110,6 +111,19 @@ def test_the_question_of_acls_remove_lists_what_the_filter_matches(quorate, monk
     warned = quorate(f"{line} --yes").err
     assert "group * for User:mirror" in warned
     assert "removing a DENY" in warned
+
+
+def test_acls_remove_spares_an_acl_that_was_added_during_its_question(quorate, cluster, monkeypatch):
+    def add_denial(*_, **__):
+        denial = "acls add --group late --deny-principal User:retired --bootstrap"
+        return run_process(*denial.split(), cluster["bootstrap"]).checked()
+
+    quorate("acls add --group late --allow-principal User:app")
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+    monkeypatch.setattr(typer, "confirm", add_denial)
+
+    assert "more ACLs match" in quorate("acls remove --group late", code=1).err
+    assert "User:retired" in quorate("acls list --group late").out
 
 
 def test_a_login_that_may_not_describe_still_destroys(quorate):
