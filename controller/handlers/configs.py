@@ -11,7 +11,7 @@ from typing import Final, Protocol, TypeAlias, TypeVar
 
 import attrs
 
-from quorate.controller.handlers import eligible_leaders, guardrails
+from quorate.controller.handlers import eligible_leaders, guardrails, node_security
 from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.controller.policies import ConfigsToAlter
@@ -426,6 +426,7 @@ def _validate_broker(context: Context, name: str, changes: Changes, validated_ke
         except RequestRejected:
             del values[key]
     validate_broker_configs(values, per_broker=bool(name), release=release)
+    node_security.check_applicable(context, name, (key for key in values if key in validated_keys))
 
 
 def _check_cordoned(context: Context, value: str, current: str | None) -> None:

@@ -20,7 +20,14 @@ from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.connect_string import ConnectString
 from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
 from quorate.metadata.configs.java_values import split_list
-from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue, base_name
+from quorate.metadata.configs.keys import (
+    AUTHORIZER_KEYS,
+    BROKER_KEYS,
+    TOPIC_KEYS,
+    ConfigKey,
+    InvalidConfigValue,
+    base_name,
+)
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
@@ -179,6 +186,11 @@ class ComparedSettings:
     def has_default(self, limit: str) -> bool:
         """Tells whether one of `OWN_LIMITS` has the default of this kind of node."""
         return self.values.get(limit) == (_default(limit) if self.is_kafka else _own_default(limit))
+
+    def without_super_users(self) -> "ComparedSettings":
+        """Returns the same settings, in which the authorizer's keys are hidden, as Kafka hides them."""
+        hidden = {key: None for key in AUTHORIZER_KEYS if self.values[key] != _canonical(key, "")}
+        return attrs.evolve(self, values={**self.values, **hidden})
 
     def without_secrets(self) -> "ComparedSettings":
         """Returns the same settings, in which a secret is only known to be set."""

@@ -196,13 +196,17 @@ def _noun(settings: ComparedSettings) -> str:
 
 def _finding(who: str, difference: Difference, handover: Handover) -> Incompatibility:
     rule = rule_of(difference.key)
-    what = _what(who, difference)
+    what, why = _what(who, difference), rule.why
+    if difference.key == keys.SUPER_USERS and difference.new and difference.old:
+        # A node publishes `what` to clients that may not learn the names.
+        what = f"{difference.name} differs between {who} and {_PREDECESSORS}."
+        why += f". The lists are {one_line(difference.new)} and {one_line(difference.old)}"
     if difference.blocks(handover):
         allows_more = rule.allows_more(*difference.texts)
         return Incompatibility(
-            rule.code, VoterSeverity.NO_VOTE, what, why=rule.why, remedy=rule.remedy, allows_more=allows_more
+            rule.code, VoterSeverity.NO_VOTE, what, why=why, remedy=rule.remedy, allows_more=allows_more
         )
-    return Incompatibility("setting-differs", VoterSeverity.WARNING, what, why=rule.why, remedy=rule.remedy)
+    return Incompatibility("setting-differs", VoterSeverity.WARNING, what, why=why, remedy=rule.remedy)
 
 
 def _what(who: str, difference: Difference) -> str:

@@ -27,6 +27,8 @@ from quorate.metadata.configs.validators import (
     validator_from,
 )
 
+AUTHORIZER_KEYS = ("super.users", "allow.everyone.if.no.acl.found")
+"""The keys of the standard authorizer, which Kafka's brokers do not define."""
 GUARDRAIL_PREFIX = "quorate.guard."
 _AROUND_COMMAS = " \t\n\r\f\v"
 _DOUBLE = re.compile(r"[+-]?([0-9]++\.?[0-9]*+|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[dDfF]?")

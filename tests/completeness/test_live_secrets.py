@@ -71,10 +71,9 @@ def _plant(operator):
     """Returns the new token. Its owner must learn it, so that one output is not searched."""
     alter = "configs alter --broker 101 --add-config"
     operator.succeed(f"users create --user bob --password {secret('scram')}")
-    operator.succeed(
-        f"{alter} listener.name.other.ssl.key.password={secret('old')},of.a.plugin={secret('plugin')}"
-    )
-    operator.succeed(f"{alter} listener.name.other.ssl.key.password={secret('new')} --output json")
+    operator.succeed(f"{alter} plugin.password={secret('old')},of.a.plugin={secret('plugin')}")
+    operator.succeed(f"{alter} plugin.password={secret('new')} --output json")
+    assert operator.run(f"{alter} listener.name.other.ssl.key.password={secret('static')}") != 0
     assert operator.run(f"{alter} ssl.key.password={secret('without-listener')}") != 0
     assert operator.run(f"{alter} delegation.token.secret.key={secret('read-only')}") != 0
     assert operator.run(f"topics create --topic t --config of.a.plugin={secret('topic')}") != 0

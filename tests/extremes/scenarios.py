@@ -102,7 +102,7 @@ def long_topic_configs(client, shape):
 def long_broker_configs(client, shape):
     for part in in_requests(range(shape.many // 2), 10):  # one resource grows over many writes
         client.ask(alter(BROKER, "", {shape.text(f"plugin.{number}."): shape.text() for number in part}))
-    client.ask(alter(BROKER, "1", {"listener.name.a.ssl.key.password": shape.text()}))
+    client.ask(alter(BROKER, "1", {"listener.name.a.delegation.token.secret.key": shape.text()}))
     client.ask(alter(GROUP, shape.text(), {"consumer.session.timeout.ms": "50000"}))
     for number in range(3):  # one value grows beyond the longest string
         client.ask(alter(CLIENT_METRICS, shape.text(), {"metrics": shape.text(number, 15_000)}, APPEND))

@@ -38,8 +38,8 @@ REFUSED = {
     ),
     "a name with a slash in it ('a/b')": new_acls(acl("a/b", "User:a")),
     "configs of 'metrics'": alter(CLIENT_METRICS, "metrics", {"interval.ms": "1000"}),
-    "the password listener.name.a.ssl.key.password": alter(
-        BROKER, "1", {"listener.name.a.ssl.key.password": "a"}
+    "the password listener.name.a.delegation.token.secret.key": alter(
+        BROKER, "1", {"listener.name.a.delegation.token.secret.key": "a"}
     ),
 }
 each_refusal = pytest.mark.parametrize("words", REFUSED)

@@ -326,13 +326,6 @@ async def alter_configs(
     session.printer.warn(
         warning for change in changes for warning in value_warnings.for_value(change.name, change.value or "")
     )
-    if any(entity.type is ResourceType.BROKER for entity in entities):
-        session.printer.warn(
-            warning
-            for change in changes
-            if change.value is not None
-            for warning in value_warnings.for_broker_config(change.name)
-        )
     await _reject_patterns(session, named)
     await _check_deletions(session, entities, parsing.names(delete_config or ()))
     await _show_losses(session, entities, changes)

@@ -20,7 +20,6 @@ from quorate.metadata.acls.permissions import (
     Pattern,
     Resource,
 )
-from quorate.metadata.configs.keys import base_name
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.topic_names import ILLEGAL_CHARACTER
 
@@ -157,15 +156,6 @@ def for_value(key: str, value: str) -> Iterable[str]:
         yield (
             f"the ${{…}} in the value of {key} is sent as plain text: this command does not use config providers. "
             "Give the value itself if that is not intended"
-        )
-
-
-def for_broker_config(key: str) -> Iterable[str]:
-    """Warns about a listener's dynamic TLS config, which only Kafka brokers apply."""
-    if key != base_name(key) and base_name(key).startswith("ssl."):
-        yield (
-            f"{key} takes effect on Apache Kafka nodes only. For a Quorate node, set it in its configuration and "
-            "restart the node; a keystore or truststore that is replaced in place needs no restart"
         )
 
 

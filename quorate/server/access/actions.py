@@ -136,6 +136,10 @@ def _configs(collector: DecisionCollector, operation: Operation, resources: Sequ
 
 def _describe_configs(collector: DecisionCollector, request: configs.DescribeConfigsRequest) -> None:
     _configs(collector, Operation.DESCRIBE_CONFIGS, request.resources)
+    if any(
+        target.resource_type == ResourceType.BROKER and target.resource_name for target in request.resources
+    ):
+        collector.ask([Operation.CLUSTER_ACTION, Operation.ALTER], Resource.CLUSTER, [CLUSTER_NAME])
 
 
 def _alter_configs(

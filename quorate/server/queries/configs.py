@@ -1,7 +1,8 @@
 """The response to DescribeConfigs: the configs of resources, with values and sources (pure; KIP-133, KIP-226).
 
 Inherited values come from the responding node's static and dynamic configs. A running broker or controller
-describes its own BROKER resource (KIP-919).
+describes its own BROKER resource (KIP-919). Kafka hides the authorizer's keys from everybody. Here, other nodes and
+administrators get them, in order to compare them.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
@@ -20,7 +21,7 @@ from quorate.metadata.configs.effective import (
     effective_group_configs,
     effective_topic_configs,
 )
-from quorate.metadata.configs.keys import ConfigKey
+from quorate.metadata.configs.keys import AUTHORIZER_KEYS, ConfigKey
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
@@ -60,14 +61,14 @@ class DescribingNode:
     static: Mapping[str, str]
     own_keys: Mapping[str, ConfigKey]
     """Keys that Kafka does not have: `type(config).own_keys()`."""
-    observed: Callable[[], Mapping[str, str]] = dict
+    observed: Callable[[bool], Mapping[str, str]] = lambda _shows_super_users: {}
     """Returns status values of the node, which a client can request by name as read-only configs."""
     log_levels: Callable[[], Mapping[str, str]] | None = None
     """Returns the level of each logger. It is None if this node's levels can be neither listed nor changed."""
 
     def on_behalf_of(self, node_id: NodeId, static: Mapping[str, str]) -> "DescribingNode":
         """The node on whose behalf this one responds: a broker in ZooKeeper mode, which has no image."""
-        return attrs.evolve(self, node_id=node_id, static=static, observed=dict, log_levels=None)
+        return DescribingNode(node_id=node_id, static=static, own_keys=self.own_keys)
 
     def configs(self, image: MetadataImage) -> NodeConfigs:
         """This node's dynamic, cluster-wide and static configs in the image."""
@@ -200,8 +201,16 @@ class _Describer:
         if name != str(self._node.node_id) and name in map(str, self._image.awaited_brokers):
             return self._awaited_broker_configs(name, keys)
         self._check_is_this_node(name)
-        configs = effective_broker_configs(self._node_configs, keys, self._node.own_keys)
-        observed = self._node.observed() if keys else {}
+        shows_super_users = any(
+            self._permits(operation, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
+            for operation in (Operation.CLUSTER_ACTION, Operation.ALTER)
+        )
+        withheld = (
+            () if shows_super_users else AUTHORIZER_KEYS
+        )  # the value of a key without a definition is hidden
+        own_keys = {name: key for name, key in self._node.own_keys.items() if name not in withheld}
+        configs = effective_broker_configs(self._node_configs, keys, own_keys)
+        observed = self._node.observed(shows_super_users) if keys else {}
         return configs + [_observed(name, observed[name]) for name in observed if name in (keys or ())]
 
     def _awaited_broker_configs(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:

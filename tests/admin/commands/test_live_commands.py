@@ -202,13 +202,13 @@ def test_broker_defaults_are_set_inherited_and_deleted(ask, settled):
     shows("configs describe --broker-defaults")
 
 
-def test_a_dynamic_keystore_config_gets_a_warning_about_a_restart(run, cluster):
+def test_a_dynamic_keystore_config_of_a_quorate_node_is_rejected(run, cluster):
     change = "listener.name.plaintext.ssl.keystore.location=/new.pem"
     words = ("configs", "alter", "--broker", "101", "--add-config", change, "--validate-only")
 
     ran = run(*words, "--bootstrap", cluster["bootstrap"])
 
-    assert (ran.code, "restart the node" in ran.err) == (0, True)
+    assert (ran.code, "restart the node" in " ".join(ran.err.split())) == (1, True)
 
 
 def test_brokers_are_listed_and_an_unknown_id_is_not_registered(ask, cluster):

@@ -132,3 +132,10 @@ def test_a_voter_that_yields_can_take_over_after_a_lockout_unless_it_would_ignor
     assert drifts({}, {}, MISTAKES["deletes topics"])[1].drifted_voters == {3}
     assert drifts(missing, missing, missing | MISTAKES["one listener"])[1].drifted_voters == {3}
     assert drifts({}, {}, missing)[1].drifted_voters == set()
+
+
+def test_the_published_drift_does_not_name_super_users():
+    (conflict,) = drifts(super_users("eve"), {}, {})[1].conflicts
+
+    assert conflict.what == "super.users differs between Quorate controller 1 and Quorate controllers 2, 3."
+    assert conflict.why.endswith("User:eve and User:broker;User:node")

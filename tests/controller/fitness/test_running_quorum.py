@@ -11,12 +11,19 @@ import trio
 
 from quorate.admin.clusters.in_process import NodeTask
 from quorate.admin.ports import HeldPorts
+from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.controller import main
 from quorate.controller.fitness.watch import FitnessWatch
+from quorate.controller.mixed.compared_settings import OBSERVED_REPORT, NodeReport, settings_request
 from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import encode_request
+from quorate.network.addresses import parse_server
 from quorate.network.background import background_tasks
+from quorate.network.security.client_authentication import ClientAuthenticator
+from quorate.network.security.jaas import LoginEntry
+from quorate.network.security.settings import ClientSettings, SaslClientSettings
 from quorate.raft.core.events import Fitness
 from quorate.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
 from quorate.raft.messages_codec import request_to_wire
@@ -308,6 +315,28 @@ async def test_denied_votes_change_nothing(tmp_path, monkeypatch):
 
         await quorum.depose()
         assert [list(quorum.watches[id].mixed.status_findings()) for id in VOTERS] == [[], [], []]
+
+
+async def test_the_report_has_the_super_users_only_for_those_who_may_see_them(tmp_path, monkeypatch):
+    async with running(tmp_path, monkeypatch) as quorum:
+        await soon(lambda: quorum.active() is not None)
+        await quorum.restart(1, {LOGINS: f'{PLAIN} user_app="secret" user_broker="right";'})
+        rights = ("--allow-principal", "User:app", "--cluster", "--operation", "DescribeConfigs")
+        assert (await quorum.command("acls", "add", *rights)).code == 0
+        await soon(lambda: len((quorum.watches[1].machine.caught_up_image or MetadataImage.EMPTY).acls))
+
+        async def super_users(user, password):
+            login = LoginEntry(PLAIN.split()[0], {"username": user, "password": password})
+            sasl = SaslClientSettings(mechanism="PLAIN", login=login)
+            options = RequestOptions(
+                timeout_ms=60_000, security=ClientAuthenticator(ClientSettings(sasl=sasl))
+            )
+            request = settings_request(1, (OBSERVED_REPORT,))
+            response = await call_node(parse_server(quorum.second[1]), request, options)
+            return NodeReport.parse(response.results[0].configs[0].value).settings.values["super.users"]
+
+        assert await super_users("app", "secret") is None
+        assert await super_users("broker", "right") == "User:ANONYMOUS;User:broker"
 
 
 async def test_a_second_leader_fails_the_status_only_beside_kafka_voters(tmp_path, monkeypatch):

@@ -9,7 +9,7 @@ from quorate.controller.handlers.registration import register_controller
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
+from quorate.metadata.protocol.brokers import ControllerRegistrationRequest, Feature
 from quorate.metadata.protocol.configs import (
     AlterableConfig,
     AlterConfigsRequest,
@@ -17,6 +17,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsRequest,
 )
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord
+from quorate.metadata.records.features import SNAPSHOT_FORMAT
 from tests.controller.cluster_state import ClusterState, config, incarnation, permit_only, rejection_code
 from tests.controller.handlers.config_requests import (
     APPEND,
@@ -367,7 +368,55 @@ def test_alter_configs_accepts_the_id_of_a_controller(cluster: ClusterState, nam
         ControllerRegistrationRequest(controller_id=3001, incarnation_id=incarnation(3001)),
     )
 
-    assert alter(cluster, resource(BROKER, name, (SET, "max.connections", "5"))) == [ErrorCode.none]
+    assert alter(cluster, resource(BROKER, name, (SET, "min.insync.replicas", "2"))) == [ErrorCode.none]
+
+
+TRUSTSTORE = "listener.name.ctrl.ssl.truststore.location"
+SECURITY = {
+    TRUSTSTORE: "/ca.pem",
+    "listener.name.ctrl.plain.sasl.jaas.config": "x",
+    "listener.name.ctrl.ssl.client.auth": "required",
+    "listener.name.ctrl.plain.connections.max.reauth.ms": "5",
+    "ssl.enabled.protocols": "TLSv1.3",
+    "sasl.enabled.mechanisms": "PLAIN",
+    "listener.security.protocol.map": "CTRL:SSL",
+    "max.connections.per.ip.overrides": "10.0.0.1:0",
+    "super.users": "User:a",
+    "quorate.audit.log.file": "/audit.log",
+}
+
+
+@pytest.mark.parametrize("key", SECURITY)
+def test_a_security_config_is_rejected_for_quorate_nodes_only(cluster: ClusterState, key: str) -> None:
+    cluster.add_broker(2, lightweight=True)
+    own = Feature(name=SNAPSHOT_FORMAT, min_supported_version=1, max_supported_version=2)
+    for node_id, features in ((3001, (own,)), (3002, ())):
+        request = ControllerRegistrationRequest(
+            controller_id=node_id, incarnation_id=incarnation(node_id), features=features
+        )
+        cluster.run(register_controller, request)
+
+    for name in ("3000", "3001", "2"):
+        assert alter(cluster, resource(BROKER, name, (SET, key, SECURITY[key]))) == [ErrorCode.invalid_config]
+        assert replace(cluster, BROKER, name, {key: SECURITY[key]}) is ErrorCode.invalid_config
+        assert configs_of(cluster, BROKER, name) == {}
+    for name in ("3002", "1"):
+        assert alter(cluster, resource(BROKER, name, (SET, key, SECURITY[key]))) == [ErrorCode.none]
+
+
+def test_cluster_wide_super_users_are_rejected_but_not_limits(cluster: ClusterState) -> None:
+    assert replace(cluster, BROKER, "", {"super.users": "User:a"}) is ErrorCode.invalid_config
+    assert replace(cluster, BROKER, "", {"max.connections.per.ip": "5"}) is ErrorCode.none
+
+
+def test_a_stored_security_config_blocks_no_other_and_can_be_deleted(cluster: ClusterState) -> None:
+    cluster.replay([ConfigRecord(BROKER, "3000", TRUSTSTORE, "/ca.pem")])
+
+    assert (
+        replace(cluster, BROKER, "3000", {TRUSTSTORE: "/ca.pem", "log.retention.ms": "5"}) is ErrorCode.none
+    )
+    assert alter(cluster, resource(BROKER, "3000", (DELETE, TRUSTSTORE, None))) == [ErrorCode.none]
+    assert configs_of(cluster, BROKER, "3000") == {"log.retention.ms": "5"}
 
 
 @pytest.mark.parametrize(

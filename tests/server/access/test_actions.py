@@ -4,6 +4,7 @@ from unittest import mock
 
 import pytest
 
+from quorate.admin.client.configs import node_configs_request
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_log_level_request
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
@@ -65,6 +66,7 @@ REQUESTS = [
     (coordinators.FindCoordinatorRequest(key="g"), 3),
     (coordinators.FindCoordinatorRequest(key_type=coordinators.SHARE, coordinator_keys=("g",)), None),
     (configs.IncrementalAlterConfigsRequest(resources=(_LOGGER,)), None),
+    (node_configs_request(1), None),
     (
         tokens.CreateDelegationTokenRequest(
             owner_principal_type="User", owner_principal_name="bob", max_lifetime_ms=-1

@@ -6,6 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.broker.config import BrokerConfig
+from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.effective import effective_topic_configs
 from quorate.metadata.errors import ErrorCode
@@ -30,7 +31,7 @@ NODE = DescribingNode(
     node_id=NodeId(1),
     static={"log.retention.ms": "1000"},
     own_keys=BrokerConfig.own_keys(),
-    observed=lambda: SEEN,
+    observed=lambda _: SEEN,
 )
 IMAGE = Cluster(
     brokers={},
@@ -220,3 +221,35 @@ def test_many_topics_together_are_described_as_each_alone(
             assert [(c.name, c.value, c.config_source) for c in result.configs] == [
                 (c.name, c.value, c.source) for c in expected
             ]
+
+
+@pytest.mark.parametrize("keys", [None, ("super.users", "quorate.observed.x")])
+@pytest.mark.parametrize(
+    ("granted", "is_shown"),
+    [
+        (Operation.DESCRIBE, False),
+        (Operation.ALTER_CONFIGS, False),
+        (Operation.ALTER, True),
+        (Operation.CLUSTER_ACTION, True),
+    ],
+)
+def test_only_nodes_and_administrators_get_the_super_users(keys, granted, is_shown):
+    node = attrs.evolve(
+        NODE,
+        static={"super.users": "User:root"},
+        observed=lambda shows: {"quorate.observed.x": "User:root" if shows else ""},
+    )
+    resource = DescribeConfigsResource(
+        resource_type=ResourceType.BROKER, resource_name="1", configuration_keys=keys
+    )
+    request = DescribeConfigsRequest(resources=(resource,), include_synonyms=True)
+
+    def permits(operation, *_, **__):
+        return operation in (Operation.DESCRIBE_CONFIGS, granted)
+
+    (result,) = describe_configs_response(IMAGE, request, node, permits).results
+
+    (config,) = (config for config in result.configs if config.name == "super.users")
+    assert (config.value, config.is_sensitive) == (("User:root", False) if is_shown else (None, True))
+    values = [one.value for config in result.configs for one in (config, *config.synonyms)]
+    assert ("User:root" in values) == is_shown
