@@ -7,6 +7,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.guardrails import leader_address
 from quorate.admin.client.partitions import by_topic
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
@@ -91,6 +92,27 @@ async def cordon(session: Session, broker: int, address: Address, *, validate_on
     request = attrs.evolve(request, validate_only=validate_only)
     (result,) = (await session.client.call_at(address, request, session.timeout_ms)).responses
     check_response(f"Could not cordon broker {broker}.", result.error_code, result.error_message)
+
+
+async def lift_cordon(session: Session, broker: int, *, validate_only: bool) -> str | None:
+    """Deletes the cordon that a stopped broker may have. Returns the reason if that fails."""
+    request = configs_request(ResourceType.BROKER, str(broker), {CORDON: None})
+    request = attrs.evolve(request, validate_only=validate_only)
+    (result,) = (await session.write(request)).responses
+    if (
+        result.error_code is ErrorCode.invalid_request
+    ):  # a Kafka broker does not forward another broker's configs
+        for response in (await session.call_each(await leader_address(session), lambda _: request)).values():
+            if isinstance(response, Failure):
+                return f"only the controller can do that, and {response.text}"
+            (result,) = response.responses
+    if result.error_code in (ErrorCode.none, ErrorCode.broker_id_not_registered):
+        return None
+    return result.error_message or result.error_code.name.upper()
+
+
+def uncordon_hint(broker: int) -> str:
+    return f"To lift that, run `quorate configs alter --broker {broker} --delete-config {CORDON}`."
 
 
 def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:

@@ -103,6 +103,17 @@ async def test_a_drain_says_that_it_could_not_ask_the_broker(
     assert cluster.warnings == ["broker 1 could not confirm that it is empty: it is not running"]
 
 
+async def test_a_drain_fails_if_neither_the_broker_nor_the_principal_sees_all_replicas(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    cluster.state.add_topic("payroll", [1, 2])
+    cluster.hidden_topics = ["payroll"]
+    cluster.state.set_broker(1, fenced=True)
+    with pytest.raises(Refused, match="may not be empty"):
+        await drain_command(cluster, 1)
+    assert cluster.shown[-1]["state"] == "incomplete"
+
+
 async def test_a_drain_of_a_lost_broker_moves_all_that_has_a_leader(
     autojump_clock: MockClock, cluster: LaggingCluster
 ) -> None:

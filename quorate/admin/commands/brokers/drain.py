@@ -82,7 +82,7 @@ async def drain(
     if options.cancel and not dry_run:
         await _cancel(command, drained, lifts_mark=mark)
         session.printer.warn(
-            f"broker {broker} stays cordoned. {_uncordon_hint(broker)}"
+            f"broker {broker} stays cordoned. {disks.uncordon_hint(broker)}"
             for broker in cordons
             if cordons[broker]
         )
@@ -185,12 +185,8 @@ async def _offer_cordon(
         announce(
             f"Would cordon broker {broker}."
             if dry_run
-            else f"Cordoned broker {broker}. {_uncordon_hint(broker)}"
+            else f"Cordoned broker {broker}. {disks.uncordon_hint(broker)}"
         )
-
-
-def _uncordon_hint(broker: int) -> str:
-    return f"To lift that, run `quorate configs alter --broker {broker} --delete-config {disks.CORDON}`."
 
 
 async def _show_result(command: MoveCommand, state: MoveState, completed: Plan) -> None:
@@ -212,7 +208,13 @@ async def _show_result(command: MoveCommand, state: MoveState, completed: Plan) 
             remedy=_KEEP_RUNNING,
         )
     if remains.unconfirmed:
-        command.session.printer.warn(await hidden_topic_warnings(command.session))
+        if await hidden_topic_warnings(command.session):
+            command.show_moved("incomplete", state, completed, f"No visible replica is left on {brokers}.")
+            raise Refused(
+                "The broker may not be empty.",
+                why="it could not confirm that, and this principal may not describe all topics",
+                remedy=f"{_KEEP_RUNNING} as a principal that has DESCRIBE on all topics",
+            )
         command.show_moved("drained", state, completed, f"No replica was found on {brokers}.")
     else:
         command.show_moved("drained", state, completed, f"No replica is left on {brokers}.", confirmed=True)

@@ -15,6 +15,7 @@ from quorate.admin.cli.impact import DryRunOption, show_impact
 from quorate.admin.cli.options import command_group
 from quorate.admin.client import early_fencing, impact
 from quorate.admin.client.adding_replicas import try_read_adding_replicas
+from quorate.admin.client.authorized_operations import is_allowed_on_cluster
 from quorate.admin.client.brokers import UNFENCED_BROKERS, BrokerList, read_brokers
 from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.marks import read_marks
@@ -23,13 +24,14 @@ from quorate.admin.client.results import ItemError, check_items, check_response,
 from quorate.admin.commands.brokers.demote import demote_brokers
 from quorate.admin.commands.brokers.drain import drain_brokers
 from quorate.admin.commands.brokers.wait import wait_for_broker
-from quorate.admin.replicas.disks import read_disks
+from quorate.admin.replicas.disks import has_cordons, lift_cordon, read_disks, uncordon_hint
 from quorate.admin.text import parsing
 from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cluster.node_client import API_VERSIONS, call_node
 from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
+from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
@@ -149,7 +151,10 @@ async def unregister_broker(
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The broker's id.")],
     dry_run: DryRunOption = False,
 ) -> None:
-    """Removes a broker's registration. Stop the broker first: a running broker registers again."""
+    """Lifts a broker's cordon, and removes its registration.
+
+    Stop the broker first: a running broker registers again.
+    """
     with contextlib.suppress(NeedsBroker):
         unfenced = await session.read(UNFENCED_BROKERS)  # every release supports this
         session.printer.warn(
@@ -158,6 +163,12 @@ async def unregister_broker(
             if broker.broker_id == id
         )
     await show_impact(session, partial(impact.unregistration_impact, session, id), dry_run=dry_run)
+    # The cordon would outlive the registration, and could then not be lifted until the id is used again.
+    if await has_cordons(session) and await is_allowed_on_cluster(session.read, Operation.ALTER):
+        why = await lift_cordon(session, id, validate_only=dry_run)
+        if why is not None:
+            risk = f"If it has one, the next broker with this id starts cordoned. {uncordon_hint(id)}"
+            session.printer.warn([f"could not lift the cordon of broker {id}: {why.rstrip('.')}. {risk}"])
     if dry_run:
         return
     response = await session.write(UnregisterBrokerRequest(broker_id=id))
