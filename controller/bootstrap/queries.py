@@ -141,6 +141,7 @@ def to_response(report: Report) -> DescribeBootstrapResponse:
         listed_voters=",".join(map(str, report.listed_voters)),
         initial_voters=",".join(map(str, report.initial_voters)),
         reason=report.reason,
+        metadata_version=report.metadata_version,
     )
 
 
@@ -156,6 +157,7 @@ def from_response(response: DescribeBootstrapResponse) -> Report:
             parse_cluster_id(split_quorum_name(response.quorum_name)[0])
         return Report(
             state=State(response.state),
+            metadata_version=response.metadata_version,
             node_id=response.node_id,
             directory_id=response.directory_id,
             quorum_name=response.quorum_name,

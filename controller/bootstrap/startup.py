@@ -20,8 +20,7 @@ from quorate.controller.mixed.scram_restriction import check_voter_authenticatio
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.records.control import KRAFT_VERSION
-from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features, format_records
+from quorate.metadata.records.features import default_features, format_records
 from quorate.network.addresses import is_wildcard
 from quorate.network.background import background_tasks
 from quorate.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format
@@ -71,6 +70,8 @@ async def bootstrap_directory(
         if meta is not None and directory.is_unused(meta):
             _explain_unused_directory(meta)
         return as_static_voter(config) if meta is not None and meta.static_voters else config
+    level = config.first_metadata_version
+    own_report = attrs.evolve(own_report, metadata_version=level)
     check_writable(directory.path)
     check_audit_path(config.audit_log_file)
     certificates.set_advertised((await with_advertised_hosts(config)).advertised_listeners)
@@ -85,12 +86,7 @@ async def bootstrap_directory(
             decision = await _decide(config, bootstrap, service, peers, own_report, meta=meta)
     if stop.is_set():
         return None
-    features = {
-        name: level
-        for name, level in default_features(DEFAULT_METADATA_VERSION).items()
-        if name != KRAFT_VERSION
-    }
-    directory.format(own_report, decision, format_records(DEFAULT_METADATA_VERSION, features), rng)
+    directory.format(own_report, decision, format_records(level, default_features(level)), rng)
     _log_decision(config, own_report, decision)
     return as_static_voter(config) if decision.static_voters else config
 

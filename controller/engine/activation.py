@@ -5,7 +5,7 @@ bootstrap records of an empty log. Also builds an idle controller's NoOp record 
 from collections.abc import Sequence
 
 from quorate.controller.handlers import eligible_leaders
-from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import (
@@ -35,13 +35,15 @@ def activate(
     Bootstrap records that do not fit one batch form a transaction, as in Kafka. The log's metadata.version takes
     precedence over the one that this node was formatted with. A quorum with Kafka voters prepares no migration,
     because they would not write to ZooKeeper.
+
+    Unlike in Kafka, the default min.insync.replicas is not stored, because it would override the brokers' own values.
     """
     aborted = [AbortTransactionRecord(reason="The leader that began it is gone.")] if transaction_open else []
     records: list[AnyDataRecord] = []
     if is_new(context.image):
         bootstrap_records = bootstrap or features.format_records()
         records += bootstrap_records
-        if eligible_leaders.is_enabled_by(bootstrap_records):
+        if eligible_leaders.is_enabled_by(bootstrap_records) and MIN_ISR in context.config.static:
             records += eligible_leaders.enablement_records(context.image, context.config)
         level = _metadata_version(bootstrap_records)
         if level >= features.MIGRATION_SINCE:

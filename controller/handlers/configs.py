@@ -19,7 +19,7 @@ from quorate.controller.wording import listed, one_line
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.configs.effective import effective_topic_value
-from quorate.metadata.configs.java_values import split_list
+from quorate.metadata.configs.java_values import split_list, trimmed_for_controller
 from quorate.metadata.configs.keys import GUARDRAIL_PREFIX, TOPIC_KEYS
 from quorate.metadata.configs.lists import append_to_list, subtract_from_list
 from quorate.metadata.configs.validation import (
@@ -292,7 +292,8 @@ class _Alteration:
         if self.context.image.configs.guardrails:
             self.guard = self.guard or guardrails.ConfigGuard(self.context)
             self.guard.admit((type_, name), changes)
-        for key, value in changes.items():
+        for key, text in changes.items():
+            value = text and trimmed_for_controller(key, text)
             if writes_unchanged or current.get(key) != value:
                 record = config_record(type_, name, key, value)
                 self.records.append(record)
@@ -494,7 +495,7 @@ def check_topic_configs(context: Context, configs: Mapping[str, str | None]) -> 
     """
     if configs:
         _validate_topic(context, configs, {})
-    return {name: value for name, value in configs.items() if value is not None}
+    return {name: trimmed_for_controller(name, value) for name, value in configs.items() if value is not None}
 
 
 def config_record(type_: int, name: str, key: str, value: str | None) -> ConfigRecord:

@@ -6,8 +6,8 @@ cluster-level value, and no per-broker value. A list of eligible replicas is cle
 example, a replica that left an ISR of two has every committed write while writes need two replicas, but not once
 they need only one.
 
-The cluster-level value overrides the brokers' static configuration. If there is none yet, it is taken from the
-controller's configuration file. So enabling the feature may lower the effective value.
+The cluster-level value overrides the brokers' static configuration. If there is none yet, UpdateFeatures takes it from
+the controller's configuration file, which may lower the effective value. A new cluster may have the feature without it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,7 +18,6 @@ from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import reject
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
@@ -28,6 +27,13 @@ from quorate.metadata.records.features import ELR_VERSION
 
 CLUSTER: Final = ""
 """The BROKER resource with the configs of all brokers."""
+NO_MIN_ISR: Final = f"eligible leader replicas are enabled, and no cluster-wide {MIN_ISR} is stored"
+NO_MIN_ISR_RISK: Final = (
+    "a Kafka controller would assume its own value, and could elect a replica that lacks messages"
+)
+STORE_MIN_ISR: Final = (
+    f"run `quorate configs alter --broker-defaults --add-config {MIN_ISR}=N`, with the brokers' value as N"
+)
 
 
 class MinIsrDecrease(NamedTuple):
@@ -44,25 +50,20 @@ NO_DECREASE: Final = MinIsrDecrease(None, counts=False)
 def enablement_records(image: MetadataImage, config: ControllerConfig) -> Iterator[ConfigRecord]:
     """The records before the feature is enabled: one value for the cluster, none for single brokers."""
     if MIN_ISR not in image.configs.of(ResourceType.BROKER, CLUSTER):
-        static = effective_topic_value(
-            MIN_ISR, {}, NodeConfigs(broker_dynamic={}, cluster_dynamic={}, static=config.static)
-        )
-        yield _min_isr(CLUSTER, static or "1")
+        yield _min_isr(CLUSTER, str(parse_min_isr(config.static.get(MIN_ISR))))
     for (type_, name), values in image.configs.resources():
         if type_ == ResourceType.BROKER and name != CLUSTER and MIN_ISR in values:
             yield _min_isr(name, None)
 
 
-def min_isr_decrease(context: Context, static_values: Mapping[int, int]) -> MinIsrDecrease:
-    """Compares min.insync.replicas before and after `enablement_records`. `static_values` has each broker's static
-    value, as far as the client knows it.
-    """
+def min_isr_decrease(context: Context) -> MinIsrDecrease:
+    """Compares min.insync.replicas before and after `enablement_records`. The brokers' files are not visible."""
     image = context.image
     cluster_value = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)
     after = parse_min_isr(cluster_value or context.config.static.get(MIN_ISR))
     before: dict[str, int | None] = {}
     if cluster_value is None:
-        before = {str(broker_id): static_values.get(broker_id) for broker_id in sorted(image.cluster.brokers)}
+        before = dict.fromkeys(map(str, sorted(image.cluster.brokers)))
     for (type_, name), values in image.configs.resources():
         if type_ == ResourceType.BROKER and name != CLUSTER and MIN_ISR in values:
             before[name] = parse_min_isr(values[MIN_ISR])
@@ -90,6 +91,13 @@ def is_enabled_by(records: Iterable[AnyDataRecord]) -> bool:
     return any(
         isinstance(record, FeatureLevelRecord) and record.name == ELR_VERSION and record.feature_level > 0
         for record in records
+    )
+
+
+def lacks_min_isr(image: MetadataImage) -> bool:
+    """Whether the feature is enabled without a cluster-wide value, as in a new cluster. Kafka has no such state."""
+    return image.features.level(ELR_VERSION) > 0 and MIN_ISR not in image.configs.of(
+        ResourceType.BROKER, CLUSTER
     )
 
 

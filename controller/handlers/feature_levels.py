@@ -29,7 +29,6 @@ from quorate.metadata.protocol.features import (
     UpdatableFeatureResult,
     UpdateFeaturesRequest,
     UpdateFeaturesResponse,
-    unpack_min_isr,
 )
 from quorate.metadata.records import AnyDataRecord, FeatureLevelRecord, VersionRange
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -78,7 +77,7 @@ def update_features(
         for config in configs:
             guardrails.check_min_isr(context, CLUSTER, config.value)
         records[:0] = configs
-        decrease = eligible_leaders.min_isr_decrease(context, unpack_min_isr(request.brokers_min_isr))
+        decrease = eligible_leaders.min_isr_decrease(context)
     named = request.feature_updates if context.api_version <= LAST_VERSION_WITH_RESULTS else ()
     results = tuple(UpdatableFeatureResult(feature=update.feature) for update in named)
     response = UpdateFeaturesResponse(

@@ -10,6 +10,12 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.controller.handlers.eligible_leaders import (
+    NO_MIN_ISR,
+    NO_MIN_ISR_RISK,
+    STORE_MIN_ISR,
+    lacks_min_isr,
+)
 from quorate.controller.wording import listed, one_line
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
@@ -142,6 +148,11 @@ def image_findings(image: MetadataImage, node_id: int) -> Iterator[Incompatibili
             f"Lightweight brokers are registered: {listed(lightweight)}.",
             why="they cannot follow a Kafka leader",
             remedy="stop them, and remove each with `quorate brokers unregister`",
+        )
+    if lacks_min_isr(image):
+        what = f"{NO_MIN_ISR.capitalize()}."
+        yield Incompatibility(
+            "min-isr", VoterSeverity.WARNING, what, why=NO_MIN_ISR_RISK, remedy=STORE_MIN_ISR
         )
     if image.cluster.broker(node_id) is not None:
         yield broker_id(node_id)

@@ -9,6 +9,12 @@ from collections.abc import Collection
 from typing import Final
 
 from quorate.controller.engine.active import ActiveController
+from quorate.controller.handlers.eligible_leaders import (
+    NO_MIN_ISR,
+    NO_MIN_ISR_RISK,
+    STORE_MIN_ISR,
+    lacks_min_isr,
+)
 from quorate.controller.handlers.migration_guard import is_handed_back, is_migrating
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -37,6 +43,8 @@ def kafka_voter_obstacle(image: MetadataImage, *, is_recovered: bool = False) ->
             f"broker {listed(lightweight)} is lightweight, and cannot follow a Kafka leader. Stop it, and run "
             "`quorate brokers unregister`"
         )
+    if lacks_min_isr(image):
+        return f"{NO_MIN_ISR}, so {NO_MIN_ISR_RISK}. First {STORE_MIN_ISR}"
     return None
 
 

@@ -15,12 +15,19 @@ BLANKS: Final = "".join(map(chr, range(0x21)))
 MAX_INT: Final = 2**31 - 1
 MAX_LONG: Final = 2**63 - 1
 CLASS_NAME: Final = re.compile(r"([A-Za-z_$][A-Za-z0-9_$]*\.)*[A-Za-z_$][A-Za-z0-9_$]*")
+READ_BY_CONTROLLER: Final = ("min.insync.replicas", "unclean.leader.election.enable")
+"""The configs that a Kafka controller parses itself. Unlike brokers and its own validation, it does not trim them."""
 
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,20}")
 _DURATION: Final = re.compile(
     r"P(?=.)(?:([0-9]++)D)?(?:T(?=.)(?:([0-9]++)H)?(?:([0-9]++)M)?(?:([0-9]++)(?:[.,][0-9]{0,9})?S)?)?",
     re.IGNORECASE | re.ASCII,
 )
+
+
+def trimmed_for_controller(key: str, value: str) -> str:
+    """Returns the value to store for a topic or broker config. Of `READ_BY_CONTROLLER`, it removes the blanks."""
+    return value.strip(BLANKS) if key in READ_BY_CONTROLLER else value
 
 
 def split_list(text: str | None, separator: str = ",") -> list[str]:

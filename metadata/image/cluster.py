@@ -165,6 +165,8 @@ class ClusterImage:
     brokers: Map[NodeId, BrokerRegistration]
     controllers: Map[NodeId, ControllerRegistration]
     """The registrations that the log has, including those that are marked `UNREGISTERED`."""
+    may_have_had_brokers: bool = attrs.field(default=False, eq=False, repr=False)
+    """Whether a broker has ever registered. A snapshot does not store that, so it is assumed after one is loaded."""
 
     def broker(self, broker_id: int) -> BrokerRegistration | None:
         return self.brokers.get(NodeId(broker_id))
@@ -269,7 +271,9 @@ class ClusterDelta:
 
     def apply(self) -> ClusterImage:
         return ClusterImage(
-            patched(self._base.brokers, self.brokers), patched(self._base.controllers, self.controllers)
+            patched(self._base.brokers, self.brokers),
+            patched(self._base.controllers, self.controllers),
+            self._base.may_have_had_brokers or bool(self.brokers),
         )
 
 

@@ -140,7 +140,8 @@ class SnapshotLoad:
 
     def image(self) -> MetadataImage:
         """Returns the image at the snapshot's end."""
-        return attrs.evolve(self._image, provenance=self._provenance())
+        cluster = attrs.evolve(self._image.cluster, may_have_had_brokers=self._id.offset > 0)
+        return attrs.evolve(self._image, cluster=cluster, provenance=self._provenance())
 
     def _provenance(self) -> Provenance:
         return Provenance(

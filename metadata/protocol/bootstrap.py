@@ -11,6 +11,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
+from quorate.metadata.protocol.own_tags import own_tag
 
 
 @attrs.frozen(kw_only=True)
@@ -38,3 +39,4 @@ class DescribeBootstrapResponse:
     listed_voters: str = ""
     initial_voters: str = ""
     reason: str = ""
+    metadata_version: int = own_tag(10_000, "int16", default=0)

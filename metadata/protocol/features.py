@@ -1,17 +1,11 @@
 """The UpdateFeatures request and response, which change the cluster's finalized feature levels."""
 
-import struct
-from collections.abc import Mapping
-from itertools import islice
-from typing import ClassVar, Final
+from typing import ClassVar
 
 import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.own_tags import own_tag
-
-_ID_AND_VALUE: Final = struct.Struct("!ii")
-_MAX_BROKERS: Final = 10_000
 
 
 @attrs.frozen(kw_only=True)
@@ -28,22 +22,9 @@ class UpdateFeaturesRequest:
     timeout_ms: int = 60000
     feature_updates: tuple[FeatureUpdateKey, ...] = ()
     validate_only: bool = False
-    brokers_min_isr: bytes = own_tag(10_000, "bytes", default=b"")
-    """Each broker's static min.insync.replicas, because a controller cannot see broker configuration files."""
 
     def response_type(self) -> "type[UpdateFeaturesResponse]":
         return UpdateFeaturesResponse
-
-
-def pack_min_isr(by_broker: Mapping[int, int]) -> bytes:
-    """The value of `UpdateFeaturesRequest.brokers_min_isr`."""
-    return b"".join(_ID_AND_VALUE.pack(*pair) for pair in islice(by_broker.items(), _MAX_BROKERS))
-
-
-def unpack_min_isr(data: bytes) -> dict[int, int]:
-    """The values by broker id; none if `pack_min_isr` cannot have written these bytes."""
-    count, rest = divmod(len(data), _ID_AND_VALUE.size)
-    return {} if rest or count > _MAX_BROKERS else dict(_ID_AND_VALUE.iter_unpack(data))
 
 
 @attrs.frozen(kw_only=True)

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
+import attrs
 import trio
 
 from quorate.admin.clusters import kafka_distribution
@@ -18,7 +19,7 @@ from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.clusters.security_files import ADMIN, APP, MECHANISM, PROTOCOL, SecurityFiles
 from quorate.broker.config import BrokerConfig
-from quorate.controller.config import ControllerConfig
+from quorate.controller.config import RELEASE_KEY, ControllerConfig
 from quorate.metadata.explained import ExplainedError
 from quorate.server.config.settings import closest_key
 from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, config_texts, unused_directory
@@ -180,7 +181,7 @@ def cluster(
         processes: Run each node as a process, which takes seconds to start. By default, nodes share a thread.
         secure: Enable TLS, SASL and ACLs, with the super user "admin" and the ordinary user "app".
         kafka: Run Apache Kafka brokers, which store messages and need Java 17. Pass a release such as "4.4.0", which
-            Maven downloads once, or the path of an unpacked distribution.
+            Maven downloads once, or the path of an unpacked distribution. The cluster gets its feature levels.
         controller_config: Additional controller settings; see docs/configuration.md.
         broker_config: Additional broker settings.
         directory: A new or empty directory in which to keep data and logs. The default is a temporary directory, which
@@ -213,6 +214,9 @@ def cluster(
         path = stack.enter_context(unused_directory(directory))
         with as_cluster_error():
             kafka_brokers = None if kafka is None else _find_kafka(kafka, brokers)
+            if kafka_brokers is not None and RELEASE_KEY not in spec.controller_settings:
+                level = kafka_distribution.newest_metadata_version(kafka_brokers.class_path)
+                spec = attrs.evolve(spec, metadata_version=level)
             nodes, token = stack.enter_context(
                 in_thread(launch(path, spec, kafka_brokers, processes=processes, timeout=timeout))
             )

@@ -208,6 +208,11 @@ class Bootstrap:
             return _difference(VOTERS_KEY, _joined(report.listed_voters), _joined(own.listed_voters))
         if report.quorum_name != own.quorum_name and own.state is State.EMPTY:
             return _difference(CLUSTER_ID_KEY, report.quorum_name, own.quorum_name)
+        if report.metadata_version not in (0, own.metadata_version) and own.state is State.EMPTY:
+            return (
+                f"would start at metadata.version {report.metadata_version}, but this controller at "
+                f"{own.metadata_version}: give them the same quorate.bootstrap.release.version"
+            )
         return None
 
 

@@ -20,9 +20,9 @@ def cluster(tmp_path_factory):
     directory = tmp_path_factory.mktemp("dev") / "cluster"
     guarded = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
     patient = {"broker.session.timeout.ms": "120000"}  # a stalled machine must not fence a broker
-    with dev_cluster(
-        directory, ClusterSpec(controller_settings=guarded | patient, broker_settings=guarded)
-    ) as ready:
+    # The lowest level leaves features to upgrade.
+    spec = ClusterSpec(controller_settings=guarded | patient, broker_settings=guarded, metadata_version=21)
+    with dev_cluster(directory, spec) as ready:
         yield ready
 
 

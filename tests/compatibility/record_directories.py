@@ -24,7 +24,7 @@ SETTINGS: Final = {
     "metadata.log.max.record.bytes.between.snapshots": "1500",
 }
 """Of both nodes: ACLs need an authorizer, and both directories should have snapshots."""
-_DEV: Final = "dev --dir cluster --controllers 1 --brokers 1 -o json"
+_DEV: Final = "dev --dir cluster --controllers 1 --brokers 1 --release-version 3.9 -o json"
 _WRITES: Final = (
     "topics create --topic orders --partitions 3 --config retention.ms=3600000",
     "topics create --topic payments --topic removed --partitions 1",

@@ -39,6 +39,7 @@ def _cluster(release: str) -> ClusterSpec:
         controller_settings=SETTINGS,
         broker_settings=SETTINGS,
         cluster_id=info["cluster_id"],
+        metadata_version=21,  # the recorded lines upgrade it
     )
 
 

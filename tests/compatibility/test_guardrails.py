@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 async def test_0_6_0_keeps_guardrails_and_the_status_warns_about_it(tmp_path, run):
     needs("git")
-    async with Cluster(tmp_path / "cluster", Layout(controller_kind=Kind.QUORATE, controllers=1)) as cluster:
+    layout = Layout(controller_kind=Kind.QUORATE, controllers=1, level=21)
+    async with Cluster(tmp_path / "cluster", layout) as cluster:
         await cluster.start()
         (node,) = cluster.voters
         at = f"--bootstrap {cluster.bootstrap_controllers}"

@@ -16,7 +16,6 @@ NO_SECRETS = {
     "EnvelopeRequest.client_host_address",
     "EnvelopeRequest.new_spelling",
     "EnvelopeRequest.request_principal",
-    "UpdateFeaturesRequest.brokers_min_isr",
     # These are directory ids.
     "BeginQuorumEpochRequest.participants",
     "VoteRequest.participants",

@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 @pytest.mark.parametrize("starts_kafka", [False, pytest.param(True, marks=pytest.mark.full)])
 async def test_the_admission_is_in_the_log_until_a_controller_starts(tmp_path, starts_kafka):
-    async with Cluster(tmp_path, Layout(controller_kind=Kind.QUORATE)) as cluster:
+    async with Cluster(tmp_path, Layout(controller_kind=Kind.QUORATE, level=21)) as cluster:
         await cluster.start()
         voter = await cluster.leader()
         await voter.stop()
@@ -39,6 +39,33 @@ async def test_the_admission_is_in_the_log_until_a_controller_starts(tmp_path, s
         await voter.start()
         await cluster.ready()
         await cluster.until(lambda: not is_announced(), "Quorate registers")
+
+
+async def test_a_new_cluster_is_handed_back_once_it_stores_a_min_isr(tmp_path):
+    async with Cluster(tmp_path, Layout(controller_kind=Kind.QUORATE)) as cluster:
+        await cluster.start()
+        voter = await cluster.leader()
+        await voter.stop()
+        kafka = cluster.new_node(Kind.KAFKA, voter.place)
+        hand_back = (
+            "storage",
+            "hand-back",
+            voter.files.data,
+            "--into",
+            kafka.files.data,
+            "--kafka-release",
+            "4.4",
+        )
+        store = "configs alter --broker-defaults --add-config min.insync.replicas="
+        assert store in (await cluster.try_quorate(*hand_back)).checked(1).err
+
+        await voter.start()
+        await cluster.quorate(*f"{store}2".split(), "--bootstrap", cluster.bootstrap_controllers)
+        await cluster.until(
+            lambda: LogFiles.at(voter.files.data).image().configs.of(4, ""), "the voter has it"
+        )
+        await voter.stop()
+        await cluster.quorate(*hand_back)
 
 
 @pytest.mark.full

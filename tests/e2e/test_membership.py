@@ -118,7 +118,8 @@ async def test_a_controller_with_a_new_disk_is_replaced_by_one_command(make_clus
 async def test_unregister_controller_accepts_only_a_stopped_non_voter(
     make_cluster: MakeCluster, level: str
 ) -> None:
-    async with make_cluster(controllers=1, brokers=0) as cluster:
+    lowest = {"quorate.bootstrap.release.version": "3.9"}
+    async with make_cluster(controllers=1, brokers=0, controller_settings=lowest) as cluster:
         with HeldPorts() as ports:
             gone = str(await spare(cluster, ports))
 

@@ -163,7 +163,9 @@ async def roll_forward_and_back(cluster, writer, release, _scratch):
 
 async def check_under_writes(tmp_path, release, steps):
     """Starts a cluster of the release, runs the steps, and checks that all nodes have every acknowledged write."""
-    spec = ClusterSpec(controllers=3, brokers=1, controller_settings=SETTINGS, broker_settings=SETTINGS)
+    spec = ClusterSpec(
+        controllers=3, brokers=1, controller_settings=SETTINGS, broker_settings=SETTINGS, metadata_version=21
+    )
     with HeldPorts() as ports:
         cluster = Cluster(lay_out(tmp_path / "cluster", ports, random.Random(), spec), EitherRelease)
         writer = Writer(cluster)

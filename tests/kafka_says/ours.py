@@ -8,10 +8,10 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
-    DEFAULT_METADATA_VERSION,
     METADATA_VERSION,
     METADATA_VERSIONS,
     NEEDED_METADATA_VERSION,
+    NEW_CLUSTER_METADATA_VERSION,
     SUPPORTED,
     default_features,
 )
@@ -65,7 +65,7 @@ def _features() -> Iterator[tuple[str, str]]:
 def _default(feature: str) -> str:
     """The level of a new cluster, and the metadata.version since which it is that."""
     if feature == METADATA_VERSION:
-        return str(DEFAULT_METADATA_VERSION)
+        return str(NEW_CLUSTER_METADATA_VERSION)
     if feature == KRAFT_VERSION:  # `storage format` knows no other
         return f"{SUPPORTED[KRAFT_VERSION].highest} since {SUPPORTED[METADATA_VERSION].lowest}"
     steps, last = [], 0

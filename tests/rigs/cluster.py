@@ -63,7 +63,7 @@ class Layout:
     first_broker_id: int = 101
     log_dirs: int = 1
     level: int | None = None
-    """The metadata.version. None leaves it to the tool that formats."""
+    """The metadata.version. None is the newest that `version` supports."""
     format_options: tuple[str, ...] = ()
     is_static: bool = False
     """Whether Kafka's nodes have controller.quorum.voters."""
@@ -257,6 +257,8 @@ class Cluster:
         options = list(self.layout.format_options)
         if self.layout.level is not None:
             options += ["--feature", f"metadata.version={self.layout.level}"]
+        elif self.layout.controller_kind is Kind.QUORATE and self.layout.version != VERSIONS[-1]:
+            options += ["--release-version", self.layout.version.rpartition(".")[0]]
         if not self.is_static or self.layout.controller_kind is Kind.QUORATE:
             options += ["--initial-controllers", self.new_voter_list()]
         return options

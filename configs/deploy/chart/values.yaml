@@ -35,6 +35,9 @@ clusterId: ""
 # If the cluster has run before, leave this off, and recover lost volumes (docs/kubernetes.md).
 # Only if it has never run: this lets empty controllers create a quorum with that clusterId.
 bootstrapWithClusterId: false
+# Controllers only. The Kafka release whose feature levels a new cluster gets, such as "3.9". Name that of the oldest
+# broker. Empty: the newest. It does not change an existing cluster.
+releaseVersion: ""
 
 storage:
   # The default is 5Gi for a controller, and 10Gi for an ensemble member.

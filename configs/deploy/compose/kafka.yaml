@@ -21,6 +21,8 @@ x-controller-environment: &controller-environment
   # If the cluster has run before and its volumes are lost, see docs/recovery.md.
   # Only the first start may create a quorum: BOOTSTRAP_QUORUM=true docker compose up
   BOOTSTRAP_QUORUM: ${BOOTSTRAP_QUORUM:-false}
+  # A new cluster gets the newest feature levels. With an older KAFKA_VERSION, set RELEASE_VERSION to it too.
+  QUORATE_BOOTSTRAP_RELEASE_VERSION: ${RELEASE_VERSION:-}
 
 x-broker: &broker
   image: apache/kafka:${KAFKA_VERSION:-4.4.0}

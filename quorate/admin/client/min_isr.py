@@ -7,7 +7,7 @@ disagree. Each caller chooses whose value counts:
 - `read_highest`: the highest, because any broker may lead after a reassignment.
 - `read_at_broker`: that of one broker, in a rolling restart.
 - `read_at_controller`: the active controller's, on which guardrails act.
-- `read_own_defaults`: each broker's own, which eligible leader replicas would override.
+- `read_common_default`: the one of all brokers, which eligible leader replicas must not lower.
 """
 
 import contextlib
@@ -15,14 +15,15 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 import attrs
-import trio
 
 from quorate.admin.client.authorized_operations import may_describe_configs
-from quorate.admin.client.brokers import BrokerList
+from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.configs import describe_request, described, node_configs_request
 from quorate.admin.client.results import check_response
-from quorate.admin.client.session import Session, call_nodes
+from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
+from quorate.admin.errors import Refused
+from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import parse_min_isr
@@ -35,7 +36,6 @@ from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import Failure
 
 MIN_ISR: Final = "min.insync.replicas"
-_BROKERS_ASKED_AT_ONCE: Final = 50
 UNKNOWN_MIN_ISR: Final = (
     f"{MIN_ISR} is unknown for some topics: it needs DESCRIBE_CONFIGS, and a connection to the brokers"
 )
@@ -75,8 +75,11 @@ async def read_defaults(session: Session, brokers: BrokerList) -> BrokerDefaults
 
 async def ask_brokers(session: Session, addresses: Mapping[int, Address]) -> dict[int, int]:
     """Returns the default of each of these brokers that responds promptly."""
-    impatient = attrs.evolve(session, timeout_ms=min(session.timeout_ms, session.probe_ms))
-    responses = await impatient.call_each(addresses, lambda id: node_configs_request(id, MIN_ISR))
+    return await _ask(attrs.evolve(session, timeout_ms=min(session.timeout_ms, session.probe_ms)), addresses)
+
+
+async def _ask(session: Session, addresses: Mapping[int, Address]) -> dict[int, int]:
+    responses = await session.call_each(addresses, lambda id: node_configs_request(id, MIN_ISR))
     return {
         id: setting.value
         for id, response in responses.items()
@@ -138,39 +141,57 @@ async def read_at_broker(session: Session, address: Address, topics: Collection[
 
 async def read_at_controller(session: Session, leader: Mapping[int, Address]) -> tuple[int, str | None]:
     """Returns the active controller's default, and the cluster-wide one, which is assumed if it does not respond."""
-    cluster_wide = (described(await session.write(node_configs_request("", MIN_ISR))) or {}).get(MIN_ISR)
+    cluster_wide = await read_cluster_wide(session)
     at_leader = await ask_brokers(session, leader)
     return max(at_leader.values(), default=parse_min_isr(cluster_wide)), cluster_wide
 
 
-async def read_own_defaults(session: Session) -> dict[int, int | None]:
-    """Returns each broker's own min.insync.replicas, or None for one that did not respond in time.
+async def read_cluster_wide(session: Session) -> str | None:
+    """Returns the value that is stored for all brokers, or None."""
+    return (described(await session.write(node_configs_request("", MIN_ISR))) or {}).get(MIN_ISR)
 
-    A broker that uses the cluster-wide default counts as 1.
+
+async def read_common_default(session: Session) -> int:
+    """Returns the default that all registered brokers have. Lightweight brokers count only if there is no other.
+
+    Raises:
+        Refused: the brokers differ, or cannot be asked.
     """
     try:
-        brokers = (await session.brokers())[0].brokers
-    except RequestRejected:  # Kafka controllers do not list brokers
-        return {}
-    min_isr: dict[int, int | None] = dict.fromkeys(broker.broker_id for broker in brokers)
-    with trio.move_on_after(session.timeout_ms / 1000):
-        for part in in_parts(brokers, _BROKERS_ASKED_AT_ONCE):  # finished parts survive the timeout
-            requests = {
-                broker.broker_id: (
-                    Address(broker.host, broker.port),
-                    node_configs_request(broker.broker_id, MIN_ISR),
-                )
-                for broker in part
-            }
-            responses = await call_nodes(requests, session.request_options)
-            min_isr |= {broker_id: _own_min_isr(response) for broker_id, response in responses.items()}
-    return min_isr
+        listing = await read_brokers(session)
+    except RequestRejected as error:  # Kafka controllers do not list brokers
+        raise _no_common_default(
+            f"this server does not list the brokers: {error}", "name a broker with --bootstrap"
+        ) from error
+    with_data = {id: broker for id, broker in listing.by_id.items() if broker.kind != "lightweight"}
+    addresses = {id: Address(broker.host, broker.port) for id, broker in (with_data or listing.by_id).items()}
+    if not addresses:
+        raise _no_common_default("no broker is registered", "start the brokers")
+    values = await _ask(session, addresses)
+    if missing := sorted(addresses.keys() - values.keys()):
+        raise _no_common_default(
+            f"broker {listed(missing)} did not report it",
+            "start all brokers, and use credentials that may describe their configs",
+        )
+    common, *others = set(values.values())
+    if others:
+        groups = [
+            f"{value} at broker {listed([id for id in addresses if values[id] == value])}"
+            for value in sorted({common, *others})
+        ]
+        raise _no_common_default(f"it is {'; '.join(groups)}", "give all brokers the same value")
+    return common
 
 
-def _own_min_isr(response: DescribeConfigsResponse | Failure) -> int | None:
-    for setting in () if isinstance(response, Failure) else settings_in(response).values():
-        return 1 if setting.source == ConfigSource.DYNAMIC_DEFAULT_BROKER else setting.value
-    return None
+def _no_common_default(why: str, remedy: str) -> Refused:
+    return Refused(
+        f"Eligible leader replicas could lower a broker's {MIN_ISR}, so no feature was changed.",
+        why=why,
+        remedy=f"{remedy}. Or store a value for all of them:\n"
+        f"`quorate configs alter --broker-defaults --add-config {MIN_ISR}=N`\n"
+        "and remove any that single brokers have: "
+        f"`quorate configs alter --broker ID --delete-config {MIN_ISR}`",
+    )
 
 
 def _topics_request(names: Iterable[str]) -> DescribeConfigsRequest:

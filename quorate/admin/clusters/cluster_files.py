@@ -32,8 +32,8 @@ from quorate.broker.config import BrokerConfig
 from quorate.cluster.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
-from quorate.metadata.records import UserScramCredentialRecord
-from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features, format_records
+from quorate.metadata.records import AnyDataRecord
+from quorate.metadata.records.features import default_features, format_records
 from quorate.network.connection import ClientSecurity
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.raft.log.initial_voters import InitialVoter
@@ -134,8 +134,8 @@ class ClusterSpec:
     """The administrator's client settings, if the nodes require authentication."""
     secure: bool = False
     """TLS, SASL and ACLs, with generated certificates and users. An existing secure cluster stays secure."""
-    metadata_version: int = DEFAULT_METADATA_VERSION
-    """The metadata version of a new cluster, which also selects its default features."""
+    metadata_version: int | None = None
+    """The metadata version of a new cluster, which also selects its features. None leaves it to the controllers."""
     cluster_id: str | None = None
     """The id of a new cluster, or None to generate one."""
     first_controller_id: int = 1
@@ -342,14 +342,21 @@ def _create(directory: pathlib.Path, ports: HeldPorts, rng: random.Random, spec:
     for node in files.nodes:
         extra = spec.controller_settings if node.role == "controller" else spec.broker_settings
         _write_config(node, files, extra)
+    level = spec.metadata_version or _configured_level(files.controllers[0])
+    first_records = (*format_records(level, default_features(level)), *users)
     for node in files.nodes:
-        _format(node, files.cluster_id, voters, rng, spec.metadata_version, users)
+        _format(node, files.cluster_id, voters, rng, first_records)
     if spec.client_settings:
         write_private(directory / _CLIENT_FILE, properties_text(spec.client_settings))
     summary = json.dumps({"cluster_id": files.cluster_id}) + "\n"
     (directory / _UNFINISHED_FILE).write_text(summary)
     (directory / _UNFINISHED_FILE).rename(directory / _SUMMARY_FILE)
     return files
+
+
+def _configured_level(controller: NodeFiles) -> int:
+    config, _ = ControllerConfig.load(controller.config, {})
+    return config.first_metadata_version
 
 
 def _plan_node(
@@ -402,8 +409,7 @@ def _format(
     cluster_id: str,
     voters: tuple[InitialVoter, ...],
     rng: random.Random,
-    metadata_version: int = DEFAULT_METADATA_VERSION,
-    credentials: Sequence[UserScramCredentialRecord] = (),
+    first_records: Sequence[AnyDataRecord] = (),
 ) -> None:
     """`quorate storage format`, with the initial voters for controllers and without voters for brokers."""
     is_controller = node.role == "controller"
@@ -415,6 +421,6 @@ def _format(
         is_controller=is_controller,
         quorum=Quorum.INITIAL_CONTROLLERS if is_controller else Quorum.NONE,
         initial=voters,
-        first_records=(*format_records(metadata_version, default_features(metadata_version)), *credentials),
+        first_records=first_records,
     )
     format_directory(plan, rng)

@@ -7,11 +7,13 @@ file has no address. The class path is cached as a list of paths, one file per v
 import hashlib
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 from typing import Final
 
 from quorate.admin.errors import Refused, TimedOut
+from quorate.metadata.records.features import NEW_CLUSTER_METADATA_VERSION, parse_supported_release
 from quorate.metadata.reporting import Announce, ignore
 
 DEFAULT_VERSION: Final = "4.4.0"
@@ -161,6 +163,17 @@ def from_maven(version: str, announce: Announce = ignore, *, with_tools: bool = 
     _run_maven(command, version)
     unfinished.rename(cached)
     return cached.read_text().strip()
+
+
+def newest_metadata_version(class_path: str) -> int:
+    """The newest metadata.version of the Kafka on this class path. An unknown release counts as the newest."""
+    home = class_path.removesuffix("*")
+    jars = os.listdir(home) if home != class_path else class_path.split(os.pathsep)
+    release = re.search(r"\bkafka_2\.\d+-(\d+\.\d+)[^/ ]*\.jar", " ".join(jars))
+    try:
+        return parse_supported_release(release[1] if release else "")
+    except ValueError:
+        return NEW_CLUSTER_METADATA_VERSION
 
 
 def _run_maven(command: list[str], version: str) -> None:

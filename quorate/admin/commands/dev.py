@@ -32,10 +32,11 @@ from quorate.admin.clusters.cluster_files import (
 from quorate.admin.clusters.ensemble import MAX_MEMBERS, Ensemble, MemberFiles, MemberProcess
 from quorate.admin.clusters.readiness import READY_WITHIN_S, Readiness
 from quorate.admin.clusters.security_files import ADMIN, APP
-from quorate.admin.errors import WrongUsage
+from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.ports import HeldPorts
 from quorate.admin.process import stop_signals
 from quorate.admin.text.wording import plural
+from quorate.metadata.records.features import parse_supported_release
 from quorate.network.background import background_tasks
 
 app = App(rich_markup_mode=None, add_completion=False)
@@ -55,6 +56,15 @@ MembersOption = Annotated[
         min=1,
         max=MAX_MEMBERS,
         help="With --zookeeper: size of the ZooKeeper ensemble of a new cluster. Default: 1.",
+    ),
+]
+
+
+ReleaseOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="VERSION",
+        help="The Kafka release whose feature levels a new cluster gets, such as 3.9. Default: the newest.",
     ),
 ]
 
@@ -93,6 +103,7 @@ def dev(
         bool, typer.Option("--in-process", help="Run all nodes in this process instead of one process each.")
     ] = False,
     secure: SecureOption = False,
+    release_version: ReleaseOption = None,
     zookeeper: Annotated[
         bool,
         typer.Option(
@@ -109,12 +120,14 @@ def dev(
     or `quorate broker start CONFIG`.
     """
     if zookeeper:
-        _reject_quorum_options(controllers, in_process=in_process, secure=secure)
+        _reject_quorum_options(controllers, release_version, in_process=in_process, secure=secure)
         _dev_on_zookeeper(printer, dir, brokers, members)
         return
     if members is not None:
         raise WrongUsage("--members needs --zookeeper.", remedy="add --zookeeper, or use --controllers")
-    spec = ClusterSpec(controllers=controllers, brokers=brokers, secure=secure)
+    with option_value("--release-version"):
+        level = None if release_version is None else parse_supported_release(release_version)
+    spec = ClusterSpec(controllers=controllers, brokers=brokers, secure=secure, metadata_version=level)
     with HeldPorts() as ports:
         files = lay_out(dir, ports, random.SystemRandom(), spec)
         trio.run(_run, files, printer, _starter(in_process=in_process))
@@ -131,10 +144,13 @@ def _dev_on_zookeeper(
         trio.run(_run, files.brokers, printer, partial(zookeeper_cluster.running_on, ensemble), ensemble)
 
 
-def _reject_quorum_options(controllers: int | None, *, in_process: bool, secure: bool) -> None:
+def _reject_quorum_options(
+    controllers: int | None, release: str | None, *, in_process: bool, secure: bool
+) -> None:
     """Raises `WrongUsage` for an option that does not apply to ZooKeeper mode."""
     for is_given, option, why in (
         (controllers is not None, "--controllers", "a cluster in ZooKeeper mode has no separate controllers"),
+        (release is not None, "--release-version", "a cluster in ZooKeeper mode has no feature levels"),
         (in_process, "--in-process", "each broker in ZooKeeper mode is a process"),
         (secure, "--secure", "--secure writes its users to the metadata log of a quorum"),
     ):

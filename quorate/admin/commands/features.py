@@ -4,22 +4,28 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Final
 
+import attrs
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.client.min_isr import MIN_ISR, read_own_defaults
+from quorate.admin.client.min_isr import MIN_ISR, read_cluster_wide, read_common_default
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.cluster.node_client import API_VERSIONS
+from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.configs import (
+    IncrementalAlterableConfig,
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResource,
+)
 from quorate.metadata.protocol.features import (
     FeatureUpdateKey,
     UpdateFeaturesRequest,
     UpdateFeaturesResponse,
-    pack_min_isr,
 )
 from quorate.metadata.records.features import (
     ELR_VERSION,
@@ -107,7 +113,11 @@ async def upgrade(
     metadata: MetadataOption = None,
     dry_run: DryRunOption = False,
 ) -> None:
-    """Upgrades features. Every node must support the levels. Either all features change, or none."""
+    """Upgrades features. Every node must support the levels. Either all features change, or none.
+
+    Before it enables eligible leader replicas, it stores the brokers' min.insync.replicas for the whole cluster. It
+    refuses if they differ or cannot be asked.
+    """
     await _update(session, _levels(feature, metadata), _UPGRADE, "upgraded", dry_run=dry_run)
 
 
@@ -172,23 +182,22 @@ async def _update(
         feature.name: feature.max_version_level
         for feature in (await session.write(API_VERSIONS)).finalized_features
     }
+    request = UpdateFeaturesRequest(
+        timeout_ms=session.timeout_ms,
+        feature_updates=tuple(
+            FeatureUpdateKey(feature=name, max_version_level=level, upgrade_type=kind)
+            for name, level in levels.items()
+        ),
+        validate_only=dry_run,
+    )
     enables_elr = levels.get(ELR_VERSION, 0) > 0 and before.get(ELR_VERSION, 0) == 0
-    min_isr = await read_own_defaults(session) if enables_elr else {}
-    response = await session.write(
-        UpdateFeaturesRequest(
-            timeout_ms=session.timeout_ms,
-            feature_updates=tuple(
-                FeatureUpdateKey(feature=name, max_version_level=level, upgrade_type=kind)
-                for name, level in levels.items()
-            ),
-            validate_only=dry_run,
-            brokers_min_isr=pack_min_isr({id: value for id, value in min_isr.items() if value is not None}),
-        )
+    response, lines = (
+        await _enable_elr(session, request) if enables_elr else (await session.write(request), [])
     )
     outcomes = dict.fromkeys(levels, (response.error_code, response.error_message))
     if response.error_code is ErrorCode.none:  # Kafka 3.9 decides about each feature separately
         outcomes |= {result.feature: (result.error_code, result.error_message) for result in response.results}
-    documents, lines, errors = [], [], []
+    documents, errors = [], []
     for name, level in levels.items():
         code, message = outcomes[name]
         error = error_document(code, message)
@@ -199,8 +208,7 @@ async def _update(
             lines.append(_outcome_line(name, before.get(name, 0), level, verb, dry_run=dry_run))
         else:
             errors.append(ItemError(item=f"feature {name}", code=code, message=message))
-    is_enabled = enables_elr and outcomes[ELR_VERSION][0] is ErrorCode.none
-    warnings = _min_isr_warnings(response, min_isr) if is_enabled else []
+    warnings = [response.warning] if response.warning else []
     session.printer.show({"features": documents, "dry_run": dry_run, "warnings": warnings}, *lines)
     session.printer.warn(warnings)
     check_response(
@@ -212,24 +220,39 @@ async def _update(
     check_items(verb, errors, len(levels))
 
 
-def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, int | None]) -> list[str]:
-    """Returns warnings about how eligible leader replicas affect min.insync.replicas.
+async def _enable_elr(
+    session: CommandSession, request: UpdateFeaturesRequest
+) -> tuple[UpdateFeaturesResponse, list[str]]:
+    """Stores the brokers' min.insync.replicas for the cluster, and then sends the request. Also returns what to print.
 
-    The controller's own warning is preferred. Kafka controllers and earlier releases do not compare the values, so
-    for them the warning is built from the brokers' values.
+    UpdateFeatures alone would store the controller's value, which overrides those of the brokers.
     """
-    if response.min_isr_compared:
-        return [response.warning] if response.warning else []
-    if min_isr and set(min_isr.values()) == {1}:
-        return []
-    highest = max(filter(None, min_isr.values()), default=1)
-    of_highest = f"; the highest is {highest}" if highest > 1 else ""
-    warning = (
-        f"With eligible leader replicas, the brokers' own values of {MIN_ISR} no longer count"
-        f"{of_highest}. Topics that do not set it get the cluster's value, "
-        "or else the one in the controller's configuration. Check it with `quorate configs describe --broker-defaults`."
+    trial = await session.write(attrs.evolve(request, validate_only=True))
+    # A guardrail may reject the controller's value, and accept the brokers'.
+    if trial.error_code not in (ErrorCode.none, ErrorCode.policy_violation):
+        return trial, []
+    lowers_nothing = trial.min_isr_compared and not trial.warning
+    if lowers_nothing and await read_cluster_wide(session) is not None:
+        return await session.write(request), []
+    value = await read_common_default(session)
+    change = IncrementalAlterableConfig(name=MIN_ISR, config_operation=AlterOperation.SET, value=str(value))
+    cluster = IncrementalAlterConfigsResource(
+        resource_type=ResourceType.BROKER, resource_name="", configs=(change,)
     )
-    return [warning]
+    stored = await session.write(
+        IncrementalAlterConfigsRequest(resources=(cluster,), validate_only=request.validate_only)
+    )
+    for result in stored.responses:
+        check_response(
+            f"Could not store {MIN_ISR}={value}, so no feature was changed.",
+            result.error_code,
+            result.error_message,
+        )
+    if request.validate_only:
+        return UpdateFeaturesResponse(), [
+            f"Would store the brokers' {MIN_ISR}={value} for the whole cluster."
+        ]
+    return await session.write(request), [f"Stored the brokers' {MIN_ISR}={value} for the whole cluster."]
 
 
 def _remedy(message: str | None) -> str | None:

@@ -31,11 +31,20 @@ from quorate.admin.process import stop_signals
 from quorate.admin.text.shell import quote
 from quorate.admin.text.wording import plural
 from quorate.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
+from quorate.controller.config import RELEASE_KEY
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.raft import DescribeQuorumResponse
-from quorate.metadata.records.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED
+from quorate.metadata.records.features import (
+    GROUP_VERSION,
+    METADATA_VERSION,
+    SHARE_VERSION,
+    STREAMS_VERSION,
+    SUPPORTED,
+    describe_level,
+    release_name,
+)
 from quorate.network.addresses import Address
 from quorate.network.background import background_tasks
 from quorate.network.cluster_client import NoResponse
@@ -99,6 +108,7 @@ async def up(
     java = kafka_distribution.java()
     class_path = await trio.to_thread.run_sync(_class_path, version, kafka_home)
     quorum = await _describe_quorum(session)
+    check_release(await session.read(API_VERSIONS), kafka_distribution.newest_metadata_version(class_path))
     rng = random.SystemRandom()
     with HeldPorts() as ports:
         broker_files = [
@@ -117,6 +127,19 @@ def _class_path(version: str, home: pathlib.Path | None) -> str:
         if home is None
         else kafka_distribution.from_home(home)
     )
+
+
+def check_release(versions: ApiVersionsResponse, newest: int) -> None:
+    """Refuses brokers whose newest metadata.version is below the cluster's. They could not read its log."""
+    levels = {feature.name: feature.max_version_level for feature in versions.finalized_features}
+    if levels.get(METADATA_VERSION, 0) > newest:
+        release = release_name(newest)
+        raise Refused(
+            f"Kafka {release} is too old for this cluster.",
+            why=f"the cluster has metadata.version {describe_level(levels[METADATA_VERSION])}",
+            remedy=f"give a newer --version, or create a cluster for this one:\n"
+            f"`quorate dev --release-version {release}`, or controllers with {RELEASE_KEY}={release}",
+        )
 
 
 @attrs.frozen

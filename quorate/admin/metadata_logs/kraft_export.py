@@ -23,6 +23,12 @@ from quorate.admin.metadata_logs.kraft_import import check_copy, opening_batches
 from quorate.admin.metadata_logs.new_directory import sealed
 from quorate.admin.metadata_logs.offline_log import LogFiles, refuse_kafka_directory
 from quorate.admin.text.wording import plural
+from quorate.controller.handlers.eligible_leaders import (
+    NO_MIN_ISR,
+    NO_MIN_ISR_RISK,
+    STORE_MIN_ISR,
+    lacks_min_isr,
+)
 from quorate.controller.handlers.recovery import has_counters_to_raise, holds_kafka_brokers
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
@@ -220,6 +226,13 @@ def _read_source(directory: pathlib.Path) -> _Source:
             where=str(directory),
             why="Kafka controllers would not complete it, so the brokers could lose messages",
             remedy="run the cluster on Quorate controllers until `quorate quorum check-recovery` passes",
+        )
+    if lacks_min_isr(image):
+        raise Refused(
+            "Kafka controllers cannot safely lead this cluster yet.",
+            where=str(directory),
+            why=f"{NO_MIN_ISR}, so {NO_MIN_ISR_RISK}",
+            remedy=f"start the Quorate controllers again, and\n{STORE_MIN_ISR}",
         )
     newest = next((snapshot_id for snapshot_id in reversed(files.snapshots) if snapshot_id.offset > 0), None)
     end = newest or LOG_START

@@ -19,6 +19,7 @@ from quorate.admin.client.quorum_voters import VoterReport, describe_voters, wor
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs import kraft_log
+from quorate.admin.mixed_quorum.config_values import misread_settings, misread_values
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.nodes import (
     DescribedNode,
@@ -354,6 +355,8 @@ def _compare(
     stopped = [voter for voter in voters if voter.node_id == settings.node_id and voter.versions is None]
     unknown = [voter for voter in voters if voter.node_id not in texts and voter not in stopped]
     findings = [*settings_findings(settings, kafka_settings), *unchecked_node_findings(unknown)]
+    for node_id in sorted(texts):
+        findings += misread_settings(node_id, texts[node_id])
     return Verdict(findings=worst_first(findings), node_id=settings.node_id, compared_with=sorted(texts))
 
 
@@ -492,7 +495,8 @@ async def _log_findings(
             return [_other_cluster(cluster_id)]
         return [_cannot_fetch(error)]
     findings = [*image_findings(image, file.config.node_id), *spelling_findings(image)]
-    return [finding for finding in findings if is_mixed or finding.severity is VoterSeverity.REFUSED]
+    findings = [finding for finding in findings if is_mixed or finding.severity is VoterSeverity.REFUSED]
+    return [*findings, *misread_values(image)]
 
 
 def _own_session(admin: Session, file: ControllerFile) -> contextlib.AbstractAsyncContextManager[Session]:

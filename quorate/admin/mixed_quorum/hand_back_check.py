@@ -9,6 +9,7 @@ from quorate.admin.client.quorum_voters import describe_voters
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
 from quorate.admin.metadata_logs.voter_swap import StoppedVoter
+from quorate.admin.mixed_quorum.config_values import misread_values
 from quorate.controller.handlers.unfinished_jobs import brokers_with_unfinished_jobs
 from quorate.controller.mixed.voter_admission import kafka_voter_obstacle
 from quorate.controller.wording import listed, one_line
@@ -36,7 +37,7 @@ def check_log(
     obstacle = kafka_voter_obstacle(image, is_recovered=voter.meta.recovery_id is not None)
     if obstacle is not None:
         raise _refused(obstacle, "start the Quorate controller again, and resolve that first")
-    warnings = list(_check_levels(voter, supported))
+    warnings = [*_check_levels(voter, supported), *map(str, misread_values(image))]
     if is_offline and not voter.is_static:
         brokers = brokers_with_unfinished_jobs(voter.image)
         if failure is not None and (failure.changes_partitions if brokers else failure.has_quorate_writes):

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 import attrs
 
 from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.java_values import trimmed_for_controller
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.findings import Category
 from quorate.metadata.ids import NodeId
@@ -96,7 +97,7 @@ class ConfigsReader:
             self.issues.undecodable(Category.BROKER_CONFIGS, path, error)
             return
         for key in sorted(settings):
-            value = self._clear_text(path, key, settings[key])
+            value = self._clear_text(path, key, trimmed_for_controller(key, settings[key]))
             if value is not None:
                 yield ConfigRecord(resource_type=BROKER, resource_name=name, name=key, value=value)
 

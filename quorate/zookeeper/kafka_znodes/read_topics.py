@@ -7,6 +7,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.configs.java_values import trimmed_for_controller
 from quorate.metadata.findings import Category
 from quorate.metadata.ids import FIRST_FREE_UUID, MIGRATING_DIRECTORY, uuid_to_text
 from quorate.metadata.image.configs import TOPIC
@@ -176,7 +177,8 @@ class TopicsReader:
             self.issues.undecodable(Category.TOPIC_CONFIGS, path, error, message)
             return
         for key in sorted(settings):
-            yield ConfigRecord(resource_type=TOPIC, resource_name=name, name=key, value=settings[key])
+            value = trimmed_for_controller(key, settings[key])
+            yield ConfigRecord(resource_type=TOPIC, resource_name=name, name=key, value=value)
 
     def _check_orphan_configs(self) -> None:
         topic_names = set(self.child_index.children(paths.TOPICS))

@@ -209,7 +209,7 @@ def test_quorate_without_arguments_prints_the_help():
         ("format-unknown-feature", f"--cluster-id {_CLUSTER} --standalone --feature something.version=1"),
         (
             "format-feature-too-new",
-            f"--cluster-id {_CLUSTER} --standalone --feature eligible.leader.replicas.version=1",
+            f"--cluster-id {_CLUSTER} --standalone -r 3.9 --feature eligible.leader.replicas.version=1",
         ),
         ("format-kraft-version-0", f"--cluster-id {_CLUSTER} --standalone --feature kraft.version=0"),
     ],

@@ -55,7 +55,7 @@ _IN_ORDER = {
     "users create": "bob --password x",
     "users list": "",
     "users delete": "bob",
-    "features downgrade": "--metadata 21 --dry-run",
+    "features downgrade": "--metadata 33 --dry-run",
     "features disable": "--feature group.version --dry-run",
     "quorum watch": "--count 1",
     "quorum unregister-controller": "--id 9",

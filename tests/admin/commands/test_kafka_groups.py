@@ -1,8 +1,10 @@
-"""The warning of `quorate kafka up` about kinds of groups that are supported but not enabled."""
+"""`quorate kafka up` compares the feature levels of its brokers with the cluster's."""
 
 import pytest
 
-from quorate.admin.commands.kafka import missing_groups
+from quorate.admin.clusters.kafka_distribution import from_home, newest_metadata_version
+from quorate.admin.commands.kafka import check_release, missing_groups
+from quorate.admin.errors import Refused
 from quorate.metadata.protocol.cluster import ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey
 
 
@@ -38,3 +40,21 @@ def test_disabled_group_features_are_reported_with_the_upgrade_command():
 )
 def test_enabled_or_unsupported_group_features_are_not_reported(supported, finalized):
     assert missing_groups(response(supported, finalized), "127.0.0.1:9092") == []
+
+
+@pytest.mark.parametrize(
+    ("version", "level"), [("3.9.2", 21), ("4.1.0-rc1", 27), ("4.4.0", 33), ("9.0.0", 33)]
+)
+def test_the_release_of_a_broker_is_read_from_its_jar(tmp_path, version, level):
+    jar = tmp_path / "libs" / f"kafka_2.13-{version}.jar"
+    jar.parent.mkdir()
+    jar.touch()
+    assert newest_metadata_version(from_home(tmp_path)) == level
+    assert newest_metadata_version(f"/kafka_2.13-4.0.0/other-1.2.jar:{jar}") == level
+
+
+def test_a_broker_that_is_too_old_is_refused_with_the_way_to_create_its_cluster():
+    check_release(response({}, {"metadata.version": 21}), 21)
+    with pytest.raises(Refused) as caught:
+        check_release(response({}, {"metadata.version": 22}), 21)
+    assert "quorate dev --release-version 3.9" in caught.value.text()

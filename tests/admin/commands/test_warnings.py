@@ -1,4 +1,4 @@
-"""`quorum status` and `features upgrade` show what a running controller finds."""
+"""`quorum status` shows what a running controller finds."""
 
 import json
 import time
@@ -8,52 +8,12 @@ import pytest
 import trio
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.commands.features import _min_isr_warnings
 from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
-from quorate.metadata.protocol.features import UpdateFeaturesResponse
 from quorate.network.addresses import parse_server
 from tests.admin.command import dev_cluster
 from tests.controller.stepped_controller import registration
-
-ENABLE = ("features", "upgrade", "--metadata", "4.1", "--feature", "eligible.leader.replicas.version=1")
-
-
-@pytest.mark.e2e
-@pytest.mark.slow
-def test_features_upgrade_warns_of_the_min_isr_in_the_brokers_files(tmp_path, run):
-    spec = ClusterSpec(controllers=1, brokers=2, broker_settings={"min.insync.replicas": "2"})
-    with dev_cluster(tmp_path / "cluster", spec) as ready:
-        dry = run(*ENABLE, "--dry-run", "--bootstrap", ready["bootstrap_controllers"], "--output", "json")
-        real = run(*ENABLE, "--bootstrap", ready["bootstrap"])
-        again = run(*ENABLE, "--bootstrap", ready["bootstrap"])
-
-    (warning,) = json.loads(dry.out)["warnings"]
-    assert "It falls from 2 at broker 101, from 2 at broker 102." in warning
-    advice, _, options = warning.partition("min.insync.replicas=2 ")
-    assert set(options.removesuffix("`.").split()) == {
-        "--dry-run",
-        "--bootstrap",
-        ready["bootstrap_controllers"],
-    }
-    assert real.messages == f"warning: {advice}min.insync.replicas=2 --bootstrap {ready['bootstrap']}`.\n"
-    assert real.code == 0
-    assert (again.code, again.messages) == (0, "")
-
-
-@pytest.mark.parametrize(
-    ("values", "said"),
-    [
-        ({1: 1, 2: 1}, None),
-        ({1: 1, 2: 3}, "count; the highest is 3."),
-        ({1: 1, 2: None}, "count."),
-        ({}, "count."),
-    ],
-)
-def test_features_upgrade_warns_by_itself_if_the_controller_does_not_compare(values, said):
-    warnings = _min_isr_warnings(UpdateFeaturesResponse(), values)
-    assert [said in one for one in warnings] == ([] if said is None else [True])
 
 
 def _start_broker(ready, broker_id):

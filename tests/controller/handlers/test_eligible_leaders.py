@@ -43,7 +43,6 @@ from quorate.metadata.records import (
     NO_LEADER,
     RECOVERED,
     RECOVERING,
-    AnyDataRecord,
     ClearElrRecord,
     ConfigRecord,
     FeatureLevelRecord,
@@ -464,17 +463,34 @@ def test_enabling_elr_requires_metadata_version_23() -> None:
     assert "depends on metadata.version 23 (4.0-IV1)" in response.error_message
 
 
-def test_cluster_formatted_with_elr_gets_a_min_isr_in_its_first_records() -> None:
-    cluster = ClusterState()
+@pytest.mark.parametrize(
+    ("features", "in_file", "stored"),
+    [
+        ({ELR_VERSION: 1}, "2 ", ["2"]),
+        ({ELR_VERSION: 1}, "1", ["1"]),
+        ({ELR_VERSION: 1}, None, []),
+        ({}, "2", []),
+    ],
+)
+def test_a_new_cluster_with_elr_stores_only_a_configured_min_isr(features, in_file, stored) -> None:
+    cluster = ClusterState(config=config(static={MIN_ISR: in_file} if in_file else {}))
     empty = cluster.context(image=MetadataImage.EMPTY)
-    first: list[AnyDataRecord] = [*format_records(25, {ELR_VERSION: 1})]
 
-    records = activate(empty, first, transaction_open=False).records
+    records = activate(empty, format_records(25, features), transaction_open=False).records
 
-    assert ConfigRecord(resource_type=4, resource_name="", name=MIN_ISR, value="1") in records
-    assert not any(
-        isinstance(r, ConfigRecord) for r in activate(empty, first[:1], transaction_open=False).records
-    )
+    assert [record for record in records if isinstance(record, ConfigRecord)] == [
+        ConfigRecord(resource_type=4, resource_name="", name=MIN_ISR, value=value) for value in stored
+    ]
+
+
+@pytest.mark.parametrize(("stored", "eligible"), [(None, ()), ("2", (2,))])
+def test_only_a_stored_min_isr_makes_a_replica_eligible(stored, eligible) -> None:
+    cluster = cluster_with(2, (1, 2), static={MIN_ISR: "2"})
+    cluster.replay([ConfigRecord(2, "t", MIN_ISR, None), ConfigRecord(4, "", MIN_ISR, stored)])
+
+    fence(cluster, 2)
+
+    assert state(cluster)[:3] == (1, (1,), eligible)
 
 
 def disable(cluster: ClusterState) -> None:

@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest, pack_min_isr
+from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.controller.cluster_state import config
 from tests.controller.hosted_controller import HostedController
@@ -34,61 +34,45 @@ def cluster(
     return node
 
 
-def enable(node: HostedController, told: dict[int, int], **fields: Any) -> str:
-    response = node.call(attrs.evolve(ENABLE, brokers_min_isr=pack_min_isr(told), **fields))
+def enable(node: HostedController, **fields: Any) -> str:
+    response = node.call(attrs.evolve(ENABLE, **fields))
     assert (response.error_code, response.min_isr_compared) == (ErrorCode.none, True)
     return str(response.warning)
 
 
 @pytest.mark.parametrize(
-    ("in_file", "dynamic", "told", "said", "counted"),
+    ("in_file", "dynamic", "said", "counted"),
     [
-        (None, {}, {1: 2, 2: 1}, "is 1 for all topics that do not set it. It falls from 2 at broker 1. To", 1),
-        ("2", {}, {1: 2, 2: 3}, "is 2 for all topics that do not set it. It falls from 3 at broker 2. To", 1),
-        (None, {"": "2", "1": "3", "2": "1"}, {}, "It falls from 3 at broker 1. To", 1),
-        (None, {"1": "3"}, {2: 2}, f"--broker-defaults --add-config {MIN_ISR}=3`", 1),
-        (None, {}, {1: 1}, "It falls at broker 2 if that broker's configuration file has a higher value", 1),
-        ("2", {}, {}, "It falls at broker 1, 2 if that broker's configuration file has a higher value", 0),
+        ("2", {"1": "1", "2": "3"}, "is 2 for all topics that do not set it. It falls from 3 at broker 2. To", 1),
+        (None, {"": "2", "1": "3", "2": "1"}, "It falls from 3 at broker 1. To", 1),
+        (None, {"1": "3"}, f"--broker-defaults --add-config {MIN_ISR}=3`", 1),
+        (None, {"1": "1"}, "It falls at broker 2 if that broker's configuration file has a higher value", 1),
+        ("2", {}, "It falls at broker 1, 2 if that broker's configuration file has a higher value", 0),
     ],
 )  # fmt: skip
 def test_a_value_that_falls_or_may_fall_is_said_once(
-    in_file: str | None, dynamic: dict[str, str], told: dict[int, int], said: str, counted: int
+    in_file: str | None, dynamic: dict[str, str], said: str, counted: int
 ) -> None:
     node = cluster(in_file, dynamic)
-    warning = enable(node, told)
+    warning = enable(node)
     assert said in warning
     assert node.call(ENABLE).warning == ""
     assert (node.warnings, node.controller.counters.min_isr_lowered) == ([warning], counted)
 
 
-@pytest.mark.parametrize(
-    ("in_file", "dynamic", "told"),
-    [
-        (None, {}, {1: 1, 2: 1, 77: 5}),
-        ("2", {}, {1: 2, 2: 1}),
-        (None, {"": "2"}, {1: 3}),
-        (None, {"1": "1"}, {1: 3, 2: 1}),
-    ],
-)
-def test_a_value_that_stays_or_rises_is_not_mentioned(
-    in_file: str | None, dynamic: dict[str, str], told: dict[int, int]
-) -> None:
+@pytest.mark.parametrize(("in_file", "dynamic"), [("2", {"1": "2", "2": "1"}), (None, {"": "2"})])
+def test_a_value_that_stays_or_rises_is_not_mentioned(in_file: str | None, dynamic: dict[str, str]) -> None:
     node = cluster(in_file, dynamic)
-    assert enable(node, told) == ""
+    assert enable(node) == ""
     assert (node.warnings, node.controller.counters.min_isr_lowered) == ([], 0)
 
 
 def test_a_dry_run_warns_only_its_client() -> None:
-    node = cluster()
-    assert "falls from 2" in enable(node, {1: 2}, validate_only=True)
+    node = cluster(dynamic={"1": "2"})
+    assert "falls from 2" in enable(node, validate_only=True)
     assert (node.warnings, node.controller.counters.min_isr_lowered) == ([], 0)
 
 
-@pytest.mark.parametrize("data", [b"abc", pack_min_isr({1: 1}) * 10_001], ids=["cut", "long"])
-def test_malformed_values_of_the_client_count_as_unknown(data: bytes) -> None:
-    response = cluster().call(attrs.evolve(ENABLE, brokers_min_isr=data))
-    assert "It falls at broker 1, 2 if" in response.warning
-
-
 def test_the_warning_names_ten_brokers() -> None:
-    assert "from 2 at broker 10 and 5 more." in enable(cluster(brokers=15), dict.fromkeys(range(1, 16), 2))
+    node = cluster(dynamic=dict.fromkeys(map(str, range(1, 16)), "2"), brokers=15)
+    assert "from 2 at broker 10 and 5 more." in enable(node)

@@ -6,6 +6,7 @@ from typing import Any
 import attrs
 import pytest
 
+from quorate.admin.metadata_logs.new_directory import sealed
 from quorate.controller.handlers.producer_ids import BLOCK_SIZE, allocate_producer_ids, init_producer_id
 from quorate.controller.handlers.registration import (
     register_broker,
@@ -13,8 +14,9 @@ from quorate.controller.handlers.registration import (
     unregister_broker,
     unregister_controller,
 )
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import Endpoint, NodeId, Offset, ReplicaKey
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
+from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.protocol.brokers import (
     AllocateProducerIdsRequest,
     BrokerRegistrationRequest,
@@ -515,3 +517,35 @@ def test_a_negative_broker_id_is_rejected(cluster: ClusterState) -> None:
     negative = attrs.evolve(registration(), broker_id=-1)
 
     assert rejection_code(cluster, register_broker, negative) is ErrorCode.invalid_registration
+
+
+def advice_for_a_broker_of_3_9(cluster: ClusterState) -> str:
+    with pytest.raises(RequestRejected) as caught:
+        cluster.decide(register_broker, registration(7, features={METADATA_VERSION: (1, 21)}))
+    assert caught.value.code is ErrorCode.unsupported_version
+    assert "too old: upgrade it to Kafka 4.0 or newer" in caught.value.message
+    return caught.value.message
+
+
+def test_an_unused_cluster_may_be_formatted_again_for_a_broker_that_is_too_old() -> None:
+    assert "format them again with quorate.bootstrap.release.version=3.9" in advice_for_a_broker_of_3_9(
+        at_level(25)
+    )
+
+
+@pytest.mark.parametrize("past", ["broker", "unregistered broker", "topic", "snapshot"])
+def test_formatting_is_not_suggested_for_a_cluster_that_may_have_been_used(past: str) -> None:
+    cluster = at_level(25)
+    if past == "topic":
+        cluster.add_topic("t", (1,))
+    elif past == "snapshot":
+        snapshot_id = OffsetAndEpoch(Offset(cluster.next_offset), Epoch(1))
+        load = SnapshotLoad(snapshot_id)
+        list(load.steps(sealed(snapshot_id, cluster.image, None)))
+        cluster.image = load.image()
+    else:
+        cluster.run(register_broker, registration())
+    if past == "unregistered broker":
+        cluster.run(unregister_broker, UnregisterBrokerRequest(broker_id=1))
+
+    assert "format" not in advice_for_a_broker_of_3_9(cluster)

@@ -46,7 +46,8 @@ class Tools:
 async def test_kafkas_tools_show_the_eligible_leaders_of_an_empty_isr(make_cluster: MakeCluster) -> None:
     for program in ("java", "mvn"):
         needs(program)
-    async with make_cluster(controllers=3, brokers=2) as cluster:
+    without_elr = {"quorate.bootstrap.release.version": "3.9"}
+    async with make_cluster(controllers=3, brokers=2, controller_settings=without_elr) as cluster:
         with Jvm(VERSIONS[-1]) as jvm:
             tools = Tools(jvm, cluster)
             await tools.done("kafka-features upgrade --feature metadata.version=23")

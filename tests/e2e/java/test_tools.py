@@ -137,7 +137,7 @@ def cell(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     directory = tmp_path_factory.mktemp("java")
     security = secured(mode, directory / "security")
     with (
-        started(directory, _wanted(security)) as found,
+        started(directory, attrs.evolve(_wanted(security), metadata_version=21)) as found,
         Jvm(version) as jvm,
     ):
         place = _place(found, None)

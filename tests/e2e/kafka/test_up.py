@@ -55,7 +55,7 @@ def test_kafka_up_starts_brokers_stops_them_cleanly_and_reuses_their_directories
 ) -> None:
     needs("java")
     needs("mvn")
-    with started(tmp_path, ClusterSpec(controllers=1, brokers=0)) as quorum:
+    with started(tmp_path, ClusterSpec(controllers=1, brokers=0, metadata_version=21)) as quorum:
         controllers = quorum["bootstrap_controllers"]
         with up(tmp_path / "kafka", controllers) as first:
             assert first["cluster_id"] == quorum["cluster_id"]

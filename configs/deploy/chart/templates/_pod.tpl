@@ -141,6 +141,10 @@ env:
   - name: {{ $.Values.bootstrapWithClusterId | ternary "QUORATE_BOOTSTRAP_CLUSTER_ID" "QUORATE_CLUSTER_ID" }}
     value: {{ quote . }}
   {{- end }}
+  {{- with .Values.releaseVersion }}
+  - name: QUORATE_BOOTSTRAP_RELEASE_VERSION
+    value: {{ quote . }}
+  {{- end }}
   - name: QUORATE_METRICS_LISTENER
     value: 0.0.0.0:9464
   {{- end }}

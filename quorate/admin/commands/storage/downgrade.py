@@ -31,9 +31,12 @@ from quorate.admin.metadata_logs.unwrapping import WrappedBatches, find_wrapped,
 from quorate.admin.text.wording import plural
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
+from quorate.controller.handlers.context import MIN_ISR
+from quorate.controller.handlers.eligible_leaders import NO_MIN_ISR, STORE_MIN_ISR, lacks_min_isr
 from quorate.metadata.files import Files, RealFiles, failing_storage
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT
+from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.voters import VoterSet
 from quorate.raft.log.directory import DirectoryInfo
@@ -83,6 +86,8 @@ def downgrade_storage(
     refuse_kafka_directory(directory)
     info = described(directory)  # before the lock file is created in a directory that is not a node's
     printer.warn(_voter_warnings(info, target))
+    if info.log.end.offset:
+        printer.warn(_check_min_isr(directory, config))
     settings = {} if config is None else _unsupported_settings(config, target)
     printer.warn(settings.values())
     reminder = _settings_reminder(target) if config is None else []
@@ -121,6 +126,24 @@ def _voter_warnings(info: DirectoryInfo, target: Release) -> list[str]:
     if info.election is not None and info.election.has_lost_log and target.number < (0, 6, 0):
         return [_LOST_LOG]
     return []
+
+
+def _check_min_isr(directory: pathlib.Path, config: NodeConfig | None) -> list[str]:
+    """Refuses a controller that would assume more than 1 where none is stored. Without `config`, it warns."""
+    is_harmless = config is not None and (
+        not isinstance(config, ControllerConfig) or parse_min_isr(config.static.get(MIN_ISR)) == 1
+    )
+    if is_harmless or not lacks_min_isr(LogFiles.at(directory).image()):
+        return []
+    why = f"{NO_MIN_ISR}. An earlier release assumes the controller's own value, and can lose messages if it is above 1"
+    if config is None:
+        return [f"{why}. In that case, first {STORE_MIN_ISR}"]
+    raise Refused(
+        "An earlier release cannot safely lead this cluster yet.",
+        where=str(directory),
+        why=why,
+        remedy=f"start this controller again, and\n{STORE_MIN_ISR}",
+    )
 
 
 def _target(release: str | None) -> Release:

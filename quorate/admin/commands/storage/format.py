@@ -28,9 +28,9 @@ from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
-    DEFAULT_METADATA_VERSION,
     METADATA_VERSION,
     NEEDED_METADATA_VERSION,
+    NEW_CLUSTER_METADATA_VERSION,
     SUPPORTED,
     default_features,
     describe_level,
@@ -60,7 +60,8 @@ ReleaseOption = Annotated[
         "--release-version",
         "-r",
         metavar="VERSION",
-        help="The initial metadata.version, such as 21, 3.9 or 3.9-IV0.",
+        help="The initial metadata.version, such as 21, 3.9 or 3.9-IV0. Name the release of the oldest broker. "
+        "Default: quorate.bootstrap.release.version, which defaults to the newest.",
     ),
 ]
 FeatureOption = Annotated[
@@ -126,7 +127,7 @@ def format_storage(
         return
     node = load_either(config)
     _check_same_cluster(node, cluster_id)
-    metadata_version, others = _features(release_version, feature)
+    metadata_version, others = _features(node, release_version, feature)
     plan = FormatPlan(
         directory=node.metadata_log_dir,
         cluster_id=cluster_id,
@@ -238,14 +239,19 @@ def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool)
     return Quorum.NONE
 
 
-def _features(release: str | None, texts: list[str] | None) -> tuple[int, list[tuple[str, int]]]:
+def _features(
+    node: NodeConfig, release: str | None, texts: list[str] | None
+) -> tuple[int, list[tuple[str, int]]]:
     """Returns the initial metadata.version, and the levels of the other features."""
     levels = parsing.one_pair_each("--feature", texts or ())
     if release is not None and METADATA_VERSION in levels:
         raise WrongUsage(
             "--release-version and --feature metadata.version exclude each other.", remedy="give one of them"
         )
-    version_text = release or levels.pop(METADATA_VERSION, str(DEFAULT_METADATA_VERSION))
+    default = (
+        node.first_metadata_version if isinstance(node, ControllerConfig) else NEW_CLUSTER_METADATA_VERSION
+    )
+    version_text = release or levels.pop(METADATA_VERSION, str(default))
     with option_value("metadata.version"):
         metadata_version = parse_metadata_version(version_text)
     _check_offered(METADATA_VERSION, metadata_version)

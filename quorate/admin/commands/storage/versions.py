@@ -9,10 +9,10 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
-    DEFAULT_METADATA_VERSION,
     METADATA_VERSION,
     METADATA_VERSIONS,
     NEEDED_METADATA_VERSION,
+    NEW_CLUSTER_METADATA_VERSION,
     SUPPORTED,
     default_features,
     parse_metadata_version,
@@ -34,7 +34,7 @@ def version_mapping(
 ) -> None:
     """Shows the default feature levels of a release."""
     with option_value("--release-version"):
-        version = parse_metadata_version(release_version or str(DEFAULT_METADATA_VERSION))
+        version = parse_metadata_version(release_version or str(NEW_CLUSTER_METADATA_VERSION))
     levels = dict.fromkeys(SUPPORTED, 0) | default_features(version)
     levels |= {METADATA_VERSION: version, KRAFT_VERSION: int(version >= SUPPORTED[METADATA_VERSION].lowest)}
     printer.show({"features": levels}, *(_text(name, level) for name, level in levels.items()))

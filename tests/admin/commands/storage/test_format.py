@@ -83,11 +83,42 @@ def test_release_version_sets_the_same_feature_levels_as_in_kafka(run, config, t
     assert {record.name: record.feature_level for record in _records(tmp_path / "data")} == levels
 
 
+@pytest.mark.parametrize(
+    ("settings", "options", "level"),
+    [
+        ("", (), 33),
+        ('"quorate.bootstrap.release.version" = "4.0"', (), 25),
+        ('"quorate.bootstrap.release.version" = 3.9', (), 21),
+        ('"quorate.bootstrap.release.version" = "4.0"', ("-r", "4.1"), 27),
+        ('"zookeeper.metadata.migration.enable" = true\n"zookeeper.connect" = "127.0.0.1:1"', (), 21),
+    ],
+)
+def test_format_defaults_to_the_newest_release_unless_the_configuration_needs_another(
+    run, config, tmp_path, settings, options, level
+):
+    config.write_text(config.read_text() + settings)
+    assert run("storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone", *options).code == 0
+
+    levels = {record.name: record.feature_level for record in _records(tmp_path / "data")}
+    assert levels["metadata.version"] == level
+    assert levels.get("eligible.leader.replicas.version", 0) == (level >= 27)
+
+
+@pytest.mark.parametrize("release", ["3.8", "9.9", "latest"])
+def test_an_unsupported_release_in_the_configuration_formats_nothing(run, config, tmp_path, release):
+    config.write_text(f'{config.read_text()}"quorate.bootstrap.release.version" = "{release}"')
+    ran = run("storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone")
+
+    assert ran.code != 0
+    assert "quorate.bootstrap.release.version" in ran.err
+    assert not (tmp_path / "data").exists()
+
+
 def test_add_scram_writes_credentials_to_the_bootstrap_records(run, config, tmp_path):
     first = "SCRAM-SHA-256=[name=alice,password=a,b]"
     second = "SCRAM-SHA-512=[name=alice,iterations=8192,salt=c29tZSBzYWx0IG9mIG1pbmU=,password=c]"
     words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone"]
-    ran = run(*words, "--add-scram", first, "-S", second)
+    ran = run(*words, "-r", "3.9", "--add-scram", first, "-S", second)
     assert ran.code == 0, ran.err
 
     features, *users = _records(tmp_path / "data")
@@ -128,7 +159,7 @@ def test_a_password_is_stored_as_typed(run, config, tmp_path, password):
     ran = run(*words, "-S", f"SCRAM-SHA-256=[name=al,password={password}]")
 
     assert (ran.code, ran.err) == (0, "")
-    stored = _records(tmp_path / "data")[1]
+    stored = _records(tmp_path / "data")[-1]
     assert stored.stored_key == scram_credential(SCRAM_SHA_256, password, stored.salt, 4096).stored_key
 
 

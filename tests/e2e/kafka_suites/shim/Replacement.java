@@ -227,6 +227,7 @@ public final class Replacement {
         Path directory = home.resolve("quorate-" + node.id);
         Properties file = new Properties();
         file.putAll(settings);
+        file.putIfAbsent("min.insync.replicas", "1"); // a Kafka controller stores its default in a new cluster
         file.put("listeners", joined(listeners, "://localhost:"));
         file.put("controller.listener.names", String.join(",", listeners.keySet()));
         file.put("node.id", "" + node.id);
