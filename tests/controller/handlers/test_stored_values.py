@@ -1,5 +1,6 @@
 """A Kafka controller stores any text as a broker config. No such value may make a request or an election fail."""
 
+import attrs
 import pytest
 
 from quorate.controller.handlers.configs import config_record
@@ -9,6 +10,7 @@ from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import Kind
 from quorate.metadata.isr_conditions import parse_min_isr
+from quorate.metadata.protocol.topics import CreatableTopicConfig
 from tests.controller.cluster_state import ClusterState
 from tests.controller.handlers.config_requests import BROKER, SET, TOPIC, alter, resource
 from tests.controller.stepped_controller import create
@@ -48,3 +50,41 @@ def test_no_stored_value_makes_a_request_fail(text, synonym):
     assert created.error_code is ErrorCode.none or "guardrail" in created.error_message
     safest = [(SET, "retention.ms", "-1"), (SET, "min.insync.replicas", "3")]
     assert alter(cluster, resource(TOPIC, "orders", *safest)) == [ErrorCode.none]
+
+
+UNCLEAN = "unclean.leader.election.enable"
+WITH_BLANKS = pytest.mark.parametrize(
+    ("key", "text", "stored"),
+    [("min.insync.replicas", "2 ", "2"), (UNCLEAN, "\ttrue\r\n", "true"), ("retention.ms", "5 ", "5 ")],
+)
+
+
+@WITH_BLANKS
+def test_a_new_topic_stores_no_blanks_that_a_kafka_controller_would_misread(key, text, stored):
+    cluster = ClusterState()
+    cluster.add_broker(1)
+    topic = attrs.evolve(create("new").topics[0], configs=(CreatableTopicConfig(name=key, value=text),))
+
+    cluster.run(create_topics, attrs.evolve(create(), topics=(topic,)))
+
+    assert cluster.image.configs.of(TOPIC, "new")[key] == stored
+
+
+@WITH_BLANKS
+def test_a_change_stores_no_blanks_that_a_kafka_controller_would_misread(key, text, stored):
+    cluster = ClusterState()
+    cluster.add_broker(1)
+    cluster.add_topic("orders", [1])
+
+    assert alter(cluster, resource(TOPIC, "orders", (SET, key, text))) == [ErrorCode.none]
+    assert cluster.image.configs.of(TOPIC, "orders")[key] == stored
+    end = cluster.next_offset
+    alter(cluster, resource(TOPIC, "orders", (SET, key, text)))
+    assert cluster.next_offset == end
+
+
+@pytest.mark.parametrize(("text", "is_allowed"), [("TRUE", True), ("true ", False)])
+def test_a_stored_blank_disables_unclean_elections_as_in_kafka(text, is_allowed):
+    cluster = ClusterState()
+    cluster.replay([config_record(BROKER, "", UNCLEAN, text)])
+    assert cluster.context().unclean_election_allowed("orders") is is_allowed
