@@ -138,6 +138,8 @@ class Trial:
         files.config.parent.mkdir()
         source = ("--write-from", kafka.config, "--metadata-log-dir", files.data)
         await self._quorate("quorum", "check-controller", files.config, *source)
+        with files.config.open("a") as config:  # the brokers have registered under Kafka, without proof
+            config.write("quorate.early.fencing.assume.no.proxy=true\n")
         await self._quorum.kill([self._quorate_id])
         await self._leader_id()
         await self._quorate("storage", "take-over", kafka.data, "--config", files.config)

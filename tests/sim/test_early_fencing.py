@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from quorate.controller.engine.early_fencing import detector, evidence, isr_check
+from quorate.controller.engine.early_fencing import detector, evidence, isr_check, proof
 from quorate.sim.failover.worlds import generate_failover
 from quorate.sim.world import World
 from tests.controller.model import histories
@@ -21,10 +21,15 @@ REMOVED_CHECKS = {
         "did not outlive",
     ),
     "rebooted peer": (
-        Bug(evidence.BrokerEvidence.has_fetched, "self.owns_fetch_connection", "True", 12),
+        Bug(evidence.BrokerEvidence.has_fetched, "self.owns_fetch_connection", "True", 41),
         "did not outlive",
     ),
     "ISR": (Bug(isr_check.is_too_small, "len({*isr, *adding}) < replica_count", "False", 1), "leaves only"),
+    "proof": (Bug(evidence.BrokerEvidence.on_heartbeat, "self.assumes_no_proxy", "True", 3), "is alive"),
+    "connection of the registration": (
+        Bug(proof.RegistrationProbes.release, "not pending.connected()", "False", 9),
+        "although a proxy holds",
+    ),
     "recheck": (
         Bug(evidence.BrokerEvidence.needs_recheck, "bool(self.accepted_ms)", "False", 5),
         "state unreachable",
@@ -44,6 +49,7 @@ def test_simulated_clusters_keep_the_invariants():
     assert marks["a broker is fenced early"] > len(seeds)
     assert marks["a broker host loses power"]
     assert marks["broker fault: firewall rejects probes"]
+    assert marks["broker fault: proxy restarts"]
 
 
 @pytest.mark.parametrize("is_mixed", [False, True])

@@ -133,6 +133,11 @@ async def test_a_quorate_leader_of_kafka_voters_fences_a_crashed_broker_early(
         )
         writes = Writes(cluster)
         await hand_over(cluster, writes, successor)
+        await cluster.until_availability(**{"no-proof": 3})  # they registered under a Kafka leader
+        for broker in cluster.brokers:
+            await broker.stop()
+            await broker.start()
+            await cluster.ready()
 
         await check_messages_survive_a_crash(cluster)
 

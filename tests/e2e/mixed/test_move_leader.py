@@ -56,6 +56,10 @@ async def test_moves_lose_nothing_and_fence_no_broker_and_kafka_outlives_the_quo
     async with journey_in(tmp_path, cell) as journey:
         cluster = journey.cluster
         ours = await take_over_a_follower(journey)
+        await ours.stop()
+        ours.override({"quorate.early.fencing.assume.no.proxy": "true"})  # the brokers registered under Kafka
+        await ours.start()
+        await manual.wait_until_healthy(cluster)
         kafkas = cluster.of_kind(Kind.KAFKA)
         assert "both run Kafka" in await refusal(journey, await journey.next_voter(Kind.KAFKA))
         attempts = 0

@@ -146,6 +146,10 @@ async def test_quorate_voters_fence_early_and_are_recovered_while_brokers_serve(
                 await writes.settle()
                 if len(cluster.of_kind(Kind.QUORATE)) == 1:
                     await replace_disk(cluster, successor)
+            for broker in cluster.brokers:  # they registered under Kafka, so they lack proof of their ports
+                await broker.stop()
+                await broker.start()
+                await cluster.quorate("brokers", "wait", "--id", broker.id, *manual.reach(cluster))
             await crash_and_restart(cluster, cluster.brokers[1])
             await writes.settle()
 
