@@ -21,6 +21,7 @@ from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, decided
+from tests.controller.stepped_controller import registration
 from tests.network.security.cases import READS, SECRET, WRITES, Case
 from tests.network.security.rights import ALICE, Right, acl_records, on_cluster, on_topic
 
@@ -267,6 +268,15 @@ def test_an_envelope_needs_cluster_action_for_any_inner_principal() -> None:
 
     assert outer.response.error_code is ErrorCode.cluster_authorization_failed
     assert backend.submitted == []
+
+
+@pytest.mark.parametrize(("operation", "submitted"), [(Operation.ALTER, 0), (Operation.CLUSTER_ACTION, 1)])
+def test_a_registration_needs_cluster_action_before_it_can_cause_a_probe(
+    operation: Operation, submitted: int
+) -> None:
+    backend = Controller(on_cluster(operation)).handle(Sent(registration(), principal=ALICE))
+
+    assert len(backend.submitted) == submitted
 
 
 def test_a_host_acl_matches_the_clients_address_and_not_the_brokers() -> None:

@@ -29,7 +29,9 @@ def _start_broker(ready, broker_id):
 @pytest.mark.e2e
 @pytest.mark.slow
 def test_quorum_status_warns_of_a_shared_address_and_stays_healthy(tmp_path, run):
-    spec = ClusterSpec(controllers=1, brokers=0, controller_settings={"broker.session.timeout.ms": "600000"})
+    # The brokers do not own the port that they register, so it must not be probed.
+    settings = {"broker.session.timeout.ms": "600000", "quorate.early.fencing.enable": "false"}
+    spec = ClusterSpec(controllers=1, brokers=0, controller_settings=settings)
     with dev_cluster(tmp_path / "cluster", spec) as ready:
         status = ("quorum", "status", "--bootstrap", ready["bootstrap_controllers"])
         empty = run(*status)
