@@ -38,6 +38,7 @@ from quorate.metadata.protocol.acls import (
     DeleteAclsRequest,
     DescribeAclsRequest,
 )
+from quorate.metadata.topic_names import is_topic_name
 
 app = command_group("List, add and remove ACLs.")
 
@@ -219,10 +220,18 @@ def _list_filters(
 
 @app.command("add")
 @cluster_command
-async def add_acls(session: CommandSession, resources: _Resources, access: _Access) -> None:
+async def add_acls(
+    session: CommandSession,
+    resources: _Resources,
+    access: _Access,
+    as_typed: Annotated[
+        bool, typer.Option("--as-typed", help="Add a DENY even if it seems to match nothing.")
+    ] = False,
+) -> None:
     """Adds ACLs. Existing ones are left unchanged.
 
     Adds an ACL for each operation, principal and host, on each resource. Default operation: All.
+    --topic a,b names two topics.
     """
     pattern = _pattern(resources.resource_pattern_type)
     if pattern not in (Pattern.LITERAL, Pattern.PREFIXED):
@@ -239,9 +248,17 @@ async def add_acls(session: CommandSession, resources: _Resources, access: _Acce
         raise WrongUsage(
             "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
         )
-    targets = _required(list(dict.fromkeys(target.trimmed() for target in _targets(resources))))
+    named = (new for target in _targets(resources) for new in _new_targets(target.trimmed(), pattern))
+    targets = _required(list(dict.fromkeys(named)))
     rights = _resource_operations(targets, access)
     acls = _build_acls(rights, pattern, grantees)
+    denied = [grantee for grantee in grantees if grantee[0] is Permission.DENY]
+    if denied and not as_typed and (doubts := dict.fromkeys(_warnings(rights, pattern, denied))):
+        raise WrongUsage(
+            "This DENY would probably protect nothing.",
+            why="\n".join(doubts),
+            remedy="correct it, or add --as-typed if it is intended",
+        )
     session.printer.warn(_warnings(rights, pattern, grantees))
     response = await session.write(
         CreateAclsRequest(creations=tuple(convert_acl(acl, AclCreation) for acl in acls))
@@ -257,6 +274,23 @@ async def add_acls(session: CommandSession, resources: _Resources, access: _Acce
         {"acls": documents}, _table(added), *([f"Added {plural(len(added), 'ACL')}."] if added else [])
     )
     check_items("added", errors, len(acls))
+
+
+def _new_targets(target: _Target, pattern: int) -> list[_Target]:
+    """Splits a list of topics, and rejects a name or prefix that no topic can have."""
+    if target.type is not Resource.TOPIC:
+        return [target]
+    names = [parsing.trim(name) for name in parsing.names([target.name])] or [target.name]
+    also_valid = (WILDCARD,) if pattern == Pattern.LITERAL else (".", "..")
+    for name in names:
+        if not is_topic_name(name) and name not in also_valid:
+            raise WrongUsage(
+                "Invalid --topic.",
+                why=f"no topic can have the {'name' if pattern == Pattern.LITERAL else 'prefix'} {name!a}",
+                remedy="for all topics, use --topic '*' without --resource-pattern-type. For a prefix, give it "
+                "without a *, and add --resource-pattern-type prefixed",
+            )
+    return [_Target(target.type, name) for name in names]
 
 
 # --- remove
@@ -275,7 +309,7 @@ async def remove_acls(
 ) -> None:
     """Removes the ACLs that `add` creates with the same options.
 
-    Without a principal, removes all ACLs of the given resources.
+    Without a principal, removes all ACLs of the given resources. Names are literal, so repeat --topic for several.
     """
     pattern = _pattern(resources.resource_pattern_type)
     targets = _required(_targets(resources))
@@ -378,6 +412,8 @@ async def _as_stored(
             matches = [acl for acl in matches if acl.resource_name == name]
         if not matches:
             _reject_blank_names(trimmed)
+        if exact.resource_type_filter == Resource.TOPIC and name and "," in name:
+            session.printer.warn([f"{name!a} is read as one name. For several topics, repeat --topic"])
         chosen.append(exact if matches else trimmed)
     return tuple(dict.fromkeys(chosen))
 

@@ -1,8 +1,7 @@
 """Warns about ACL, quota, user and config arguments that are valid but probably mistaken, such as an ACL principal
 or host that matches no client, or a config value with leftover quotation marks (pure).
 
-Each function yields sentences that say how the value was read, and what to write if something else was intended. The
-request is sent anyway.
+Each function yields sentences that say how the value was read, and what to write if something else was intended.
 """
 
 import re
@@ -21,7 +20,6 @@ from quorate.metadata.acls.permissions import (
     Resource,
 )
 from quorate.metadata.configs.placeholders import has_placeholder
-from quorate.metadata.topic_names import ILLEGAL_CHARACTER
 
 _USER: Final = "User:"
 _PRINCIPAL_SEPARATOR: Final = re.compile(r"(?<![,;|:\s])[,;|\s]+(?=User:)", re.IGNORECASE)
@@ -86,7 +84,7 @@ def resource_option(resource: Resource) -> str:
 
 
 def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
-    """Warns about `pa*` as a literal name, `*` as a prefix, and two topics given as one."""
+    """Warns about `pa*` as a literal name, `*` as a prefix, and two groups given as one."""
     kind = resource.name.lower().replace("_", "-")
     option, start = resource_option(resource), name.rstrip("*")
     all_names = f"{option} '*', without --resource-pattern-type"
@@ -100,14 +98,6 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
             f"'{name}' is the literal name of one {kind}. For all names with that prefix, use {option} "
             f"{in_quotes(start)} --resource-pattern-type prefixed"
         )
-    elif resource is Resource.TOPIC and name != WILDCARD and ILLEGAL_CHARACTER.search(name):
-        several = name.replace(",", " ").split()
-        fix = (
-            f"For several topics, use {_repeated(option, several)}"
-            if len(several) > 1
-            else f"Use a name, a prefix (--resource-pattern-type prefixed), or {all_names}"
-        )
-        yield f"'{name}' is not a valid topic name. {fix}"
     elif resource is Resource.USER and ":" not in name and name != WILDCARD and not _USER.startswith(name):
         yield f"'{name}' matches no token owner: the type is missing. Use {option} {in_quotes(_USER + name)}"
     elif resource is Resource.USER and pattern == Pattern.LITERAL and ":" in name:

@@ -101,7 +101,7 @@ def test_names_are_trimmed_as_by_kafka_acls(ask, topic):
     access = ("--deny-principal", f" User:{topic}\r", "--deny-host", "10.0.0.1\r")
     args = (*names, f"--transactional-id={topic}\r", "--cluster", "kafka-cluster", *access)
 
-    code, added = ask("acls add", *args)
+    code, added = ask("acls add --as-typed", *args)
 
     assert code == 0
     assert [acl["resource_name"] for acl in added["acls"]] == [
@@ -125,7 +125,7 @@ def test_stored_untrimmed_names_are_listed_and_removed_without_their_replacement
         earlier_release.setattr(parsing, "trim", str)
         earlier_release.setattr("quorate.admin.cli.given_values.reject_empty", lambda *_: None)
         for group, principal in [*stored, (topic, user)]:
-            assert ask("acls add", "--group", group, "--deny-principal", principal)[0] == 0
+            assert ask("acls add --as-typed", "--group", group, "--deny-principal", principal)[0] == 0
     replacement = (user, "ALL", "GROUP", topic, "DENY")
     settled("acls list", lambda document: replacement in _acls(document))
 
@@ -139,3 +139,60 @@ def test_stored_untrimmed_names_are_listed_and_removed_without_their_replacement
     assert ask("acls remove --yes", "--group", topic, "--deny-principal", user, "--deny-host", " ")[0] == 2
     assert ask("acls add", "--group", topic, "--deny-principal", "User: ")[0] == 2
     assert _acls(ask("acls remove --yes", "--group", topic)[1]) == [replacement]
+
+
+def _names(document):
+    return sorted(acl["resource_name"] for acl in document["acls"])
+
+
+@pytest.mark.parametrize("pattern", ["literal", "prefixed"])
+def test_add_splits_topics_but_not_groups(ask, topic, pattern):
+    both = f"{topic}-a, {topic}-b"
+    line = f"acls add --allow-principal User:a --resource-pattern-type {pattern}"
+
+    code, added = ask(line, "--topic", both, "--topic", f"{topic}-a", "--group", both)
+
+    assert (code, _names(added)) == (0, [f"{topic}-a", both, f"{topic}-b"])
+
+
+@pytest.mark.parametrize(
+    "names",
+    ["a*", "ok,a|b", "..", "grün", "x" * 250, "a;b", "* --resource-pattern-type prefixed"],
+    ids=lambda names: names[:9],
+)
+def test_add_refuses_a_name_that_no_topic_can_have(ask, names):
+    code, refused = ask(f"acls add --allow-principal User:a --group g --topic {names}")
+
+    assert (code, refused["error"]["why"].startswith("no topic can have")) == (2, True)
+
+
+def test_a_stored_list_of_topics_is_listed_and_removed_literally(ask, settled, topic, monkeypatch):
+    both, rights = f"{topic}-a,{topic}-b", f"--deny-principal User:{topic}"
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("quorate.admin.commands.acls._new_targets", lambda target, _: [target])
+        assert ask(f"acls add --topic {both} {rights} --as-typed")[0] == 0
+    assert ask(f"acls add --topic {both} {rights}")[0] == 0
+    settled(f"acls list --principal User:{topic}", lambda document: len(document["acls"]) == 3)
+
+    assert _names(ask(f"acls list --topic {both}")[1]) == [both]
+    assert _names(ask(f"acls remove --topic {both} {rights} --yes")[1]) == [both]
+    settled(f"acls list --principal User:{topic}", lambda document: len(document["acls"]) == 2)
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        "--deny-principal User:a,User:b",
+        "--deny-principal user:a",
+        "--deny-principal User:app-*",
+        "--deny-principal User:a --deny-host 0.0.0.0",
+        "--deny-principal User:a --group billing-*",
+        "--deny-principal User:a --operation ClusterAction",
+    ],
+)
+def test_a_deny_that_seems_to_match_nothing_is_added_only_as_typed(ask, mistake):
+    code, refused = ask(f"acls add --topic doubted {mistake}")
+
+    assert (code, "--as-typed" in str(refused["error"])) == (2, True)
+    assert ask(f"acls add --topic doubted {mistake} --as-typed")[0] == 0
+    assert ask(f"acls add --topic doubted {mistake.replace('--deny', '--allow')}")[0] == 0
