@@ -48,16 +48,17 @@ class ClientSettings:
         if self.security.sasl is not None and self.security.sasl.mechanism == GSSAPI:
             from quorate.network.security.kerberos.quorum_port import client_account
 
-            account = client_account(self.security.sasl, lambda warning: warn([warning]))
+            account = client_account(self.security.sasl)
         elif self.security.sasl is not None and self.security.sasl.oauth is not None:
             from quorate.network.security.oauth import oauth_account
 
             account = oauth_account(self.security.sasl.oauth, self.security.sasl.issuer_tls)
             if (issuer_tls := self.security.sasl.issuer_tls) and issuer_tls.identity:
-                from quorate.network.security.tls import read_stores
-                from quorate.network.security.tls_checks import key_warnings
+                from quorate.network.security.tls import make_context, read_stores
 
-                warn(key_warnings(read_stores(issuer_tls), serves=False))
+                make_context(
+                    issuer_tls, read_stores(issuer_tls), serves=False
+                )  # fails before the first request
         credentials = ClientAuthenticator(self.security, logger=renewals, account=account)
         if (
             credentials.tls is not None

@@ -6,6 +6,8 @@ ignored. Unknown keys get a warning. Unsupported security settings are errors.
 
 import os
 import pathlib
+from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final
 
 import attrs
@@ -18,7 +20,7 @@ from quorate.metadata.reporting import Warn, ignore
 from quorate.network.addresses import SecurityProtocol, parse_servers
 from quorate.network.security import jaas
 from quorate.network.security.oauth_settings import LOGIN_HANDLERS, TOKEN_URL
-from quorate.network.security.settings import KEY_ALIAS, REFUSED, client_settings
+from quorate.network.security.settings import KEY_ALIAS, REFUSED, client_settings, uses
 from quorate.network.security.settings import USED as SECURITY_KEYS
 from quorate.network.security.settings import ClientSettings as SecuritySettings
 from quorate.server.config import jaas_file
@@ -92,7 +94,9 @@ def load_client_settings(path: pathlib.Path | None, warn: Warn = ignore) -> Clie
     return client_settings_from(read(path), warn)
 
 
-def examine(raw: RawSettings, warnings: list[str]) -> tuple[Reader, SecuritySettings]:
+def examine(
+    raw: RawSettings, warnings: list[str], jvm_environment: Mapping[str, str]
+) -> tuple[Reader, SecuritySettings]:
     """Checks resolved settings. The reader has their problems, and `warnings` gets those about TLS and SASL."""
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
@@ -105,10 +109,10 @@ def examine(raw: RawSettings, warnings: list[str]) -> tuple[Reader, SecuritySett
         {key: text.value.strip() for key, text in raw.texts.items()},
         lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)),
         warn,
-        jaas_file.read_entry,
+        partial(jaas_file.read_entry, environment=jvm_environment),
         reader.login_entries,
     )
-    warnings += jaas_file.flag_warnings(reader.login_entries.values())
+    jaas_file.check_flags(reader, jvm_environment)
     for key in raw.texts:
         if (
             security.sasl is None
@@ -120,11 +124,19 @@ def examine(raw: RawSettings, warnings: list[str]) -> tuple[Reader, SecuritySett
     return reader, security
 
 
-def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> ClientSettings:
-    """Parses and validates client settings. Raises `InvalidSettings`, which lists all errors."""
+def client_settings_from(
+    unresolved_settings: RawSettings, warn: Warn, *, reads_jvm_flags: bool = True
+) -> ClientSettings:
+    """Parses and validates client settings. JVM flags are those in variables such as KAFKA_OPTS.
+
+    Raises:
+        InvalidSettings: lists all errors.
+    """
     raw = config_providers.resolved(unresolved_settings, os.environ).cleaned(_forbids_quotes)
     security_warnings: list[str] = []
-    reader, security = examine(raw, security_warnings)
+    reader, security = examine(raw, security_warnings, os.environ if reads_jvm_flags else {})
+    in_use = [key for key in raw.texts if key not in reader.unused and uses(security.protocol, key)]
+    config_providers.check_secrets(reader, in_use)
     reader.check()
     warn(str(warning) for warning in reader.warnings if warning.key not in _KNOWN_KEYS - REFUSED.keys())
     warn(security_warnings)

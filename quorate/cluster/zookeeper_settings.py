@@ -75,6 +75,7 @@ def zookeeper_settings(
         elif key.startswith(_PREFIXES) and key not in _KNOWN_KEYS:
             check_unknown(reader, key, _KNOWN_KEYS | _UNSUPPORTED, _SECURITY_KEYS, "ZooKeeper client")
     settings = connect_settings(hosts, texts, reject, reader.warn)
+    config_providers.check_secrets(reader, texts.keys() & KEYS)
     if problems or reader.problems:
         raise InvalidSettings([*reader.problems, *problems])
     warn(str(problem) for problem in reader.warnings if problem not in raw.warnings)

@@ -32,7 +32,7 @@ from quorate.network.security.settings import (
     listener_prefix,
     with_stores,
 )
-from quorate.network.security.tls import TlsConfigError
+from quorate.network.security.tls import AmbiguousKey, TlsConfigError
 from quorate.network.security.tls_contexts import READ_EVERY_MS, TlsContexts
 from quorate.network.security.values import SecurityValues
 from quorate.server.config.node import NodeConfig
@@ -110,7 +110,8 @@ class NodeCertificates:
             if client.sasl is not None and client.sasl.mechanism == GSSAPI:
                 from quorate.network.security.kerberos.nodes import node_account
 
-                servers = self._config.bootstrap_servers if name == self._controller_listener else ()
+                own = [endpoint for endpoint in self._config.advertised_listeners if endpoint.name == name]
+                servers = self._config.bootstrap_servers if name == self._controller_listener else own
                 self._accounts[name] = node_account(name, client.sasl, [server.host for server in servers])
 
     def set_advertised(self, endpoints: Iterable[Endpoint]) -> None:
@@ -209,10 +210,12 @@ class NodeCertificates:
         return use
 
     def _for_zookeeper(self, settings: TlsSettings) -> TlsContexts | None:
-        """Loads the TLS contexts for ZooKeeper. A failure only warns, because a controller can serve without it."""
+        """Loads the TLS contexts for ZooKeeper. Unusable files only warn: a controller can serve without it."""
         use = TlsUse(name=_ZOOKEEPER, connects=True)
         try:
             return TlsContexts(settings, use, reread=partial(self._reread_zookeeper, settings))
+        except AmbiguousKey:
+            raise
         except TlsConfigError as error:
             _log.warning("the certificates for ZooKeeper cannot be used", why=str(error))
             return None

@@ -94,7 +94,6 @@ class ZooKeeperBrokerConfig(BrokerConfig):
                 warn=reader.warn,
                 jaas_file=jaas_file.read_entry,
             )
-            values.follows_kafka = reader.follows_kafka
             fields["between_brokers"] = broker_client_settings(values, *protocol)
         hosts = reader.values.get(zookeeper.CONNECT, "")
         texts = {key: text.value.strip() for key, text in reader.raw.texts.items()}

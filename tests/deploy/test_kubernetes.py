@@ -13,6 +13,7 @@ import uuid
 import pytest
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
+from tests import ROOT
 from tests.deploy.files import BOTH, CONTROLLERS, DEPLOY, chart_of_0_6_0, foreign_stateful_set
 from tests.deploy.site import wait_for_site
 from tests.e2e.conftest import needs
@@ -339,3 +340,18 @@ def test_the_notes_name_recovery_before_they_say_how_to_bootstrap(namespace):
     assert (
         notes.index("has run before") < notes.index("recover it") < notes.index("bootstrapWithClusterId=true")
     )
+
+
+def test_the_manuals_check_before_an_upgrade_gets_the_volumes_and_variables_of_the_node(plane):
+    section = (ROOT / "docs/kubernetes.md").read_text().partition("\n## Upgrade\n")[2]
+    lines = section.split("\n\n")[1].splitlines()[1:]
+    script = (
+        "\n".join(lines).replace("--attach", "").replace("kubectl", 'kubectl "$0"')
+    )  # $0 is the namespace
+    ran = plane.run("sh", "-ec", script, POD=plane.names[0], CONFIG="FILE")
+    assert ran.returncode == 0, ran.stderr
+
+    pod = json.loads(plane.kubectl("get", "pod", plane.names[0], "--output=json"))["spec"]
+    (node,), (check,) = pod["containers"], pod["ephemeralContainers"]
+    assert check["command"] == ["quorate-container", "storage", "info", "FILE"]
+    assert (check["env"], check["volumeMounts"]) == (node["env"], node["volumeMounts"])

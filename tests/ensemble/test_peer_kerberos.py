@@ -191,9 +191,7 @@ async def test_a_command_logs_in_with_a_principal_of_a_members_host(realm, tmp_p
 async def test_a_command_is_told_what_is_wrong_with_its_keytab(realm, tmp_path, has_file, why):
     keytab = realm.keytab(SECOND) if has_file else tmp_path / "missing.keytab"
     login = parse_login_entry(entry(realm, FIRST, keytab), [KERBEROS])
-    account = client_account(
-        SaslClientSettings(mechanism="GSSAPI", login=login, server_principal=FIRST), print
-    )
+    account = client_account(SaslClientSettings(mechanism="GSSAPI", login=login, server_principal=FIRST))
 
     with pytest.raises(AuthenticationFailed, match=why):
         await account.begin(Address("127.0.0.1", 2888))

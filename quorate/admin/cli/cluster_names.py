@@ -75,6 +75,7 @@ async def _query_cluster(query: _Query, values: Mapping[str, str]) -> list[str]:
         "command_config": file,
     }
     servers, settings = connection.resolve(connection.target_of(common), file, ignore)
+    connection.reject_forgotten_profile(common, servers, settings)
     async with open_session(
         servers,
         reporter=CollectedWarnings(),

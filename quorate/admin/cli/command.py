@@ -105,6 +105,7 @@ async def command_session(
     """
     target = connection.target_of(common)
     servers, settings = connection.resolve(target, common["command_config"], warn, defaults)
+    connection.reject_forgotten_profile(common, servers, settings)
     async with open_session(
         servers,
         reporter=printer,

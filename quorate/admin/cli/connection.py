@@ -12,6 +12,7 @@ from quorate.admin.cli.target import BOOTSTRAP_VARIABLE, PROFILE_VARIABLE, Targe
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.text.wording import printable
 from quorate.cluster.access import ClientSettings
+from quorate.metadata.records.mechanism_names import OAUTHBEARER, PLAIN
 from quorate.metadata.reporting import Warn
 from quorate.network.addresses import Address, parse_server, parse_servers
 
@@ -77,13 +78,36 @@ def name_cluster(cluster_id: str | None, address: Address | None = None, profile
     announce(f"Cluster: {', '.join(str(part) for part in parts if part)}")
 
 
+def reject_forgotten_profile(
+    common: Mapping[str, Any], servers: tuple[Address, ...], settings: ClientSettings
+) -> None:
+    """Raises `WrongUsage` if the profile in the environment would give its password or token to another server."""
+    sasl = settings.security.sasl if settings.security else None
+    sends_secret = sasl is not None and sasl.mechanism in (PLAIN, OAUTHBEARER)
+    if (
+        sends_secret
+        and (name := _inherited_profile(common))
+        and not set(servers) <= set(settings.servers or ())
+    ):
+        raise WrongUsage(
+            f"--bootstrap is not an address of the profile {name}.",
+            why=f"{PROFILE_VARIABLE} names that profile, so this server would get its password or token",
+            remedy=f"for the same cluster, add --profile {name}. For another one, unset {PROFILE_VARIABLE}",
+        )
+
+
+def _inherited_profile(common: Mapping[str, Any]) -> str | None:
+    """Returns the profile in the environment, if it supplies the credentials for --bootstrap."""
+    target = target_of(common)
+    return target.profile if all(target) and not common["profile"] and not common["command_config"] else None
+
+
 def forgotten_profile_warnings(common: Mapping[str, Any]) -> list[str]:
     """Explains a failure to connect, if the profile in the environment may be meant for another cluster."""
-    target = target_of(common)
-    if not all(target) or common["profile"] or common["command_config"]:
+    if (name := _inherited_profile(common)) is None:
         return []
     remedy = f"for another cluster, unset {PROFILE_VARIABLE}"
-    return [f"the settings of the profile {target.profile} were used for --bootstrap; {remedy}"]
+    return [f"the settings of the profile {name} were used for --bootstrap; {remedy}"]
 
 
 def _with_profile(

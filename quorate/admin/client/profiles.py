@@ -10,7 +10,13 @@ from typing import Final
 import attrs
 
 from quorate.admin.client import profile_files
-from quorate.admin.client.saved_settings import KEY_FORM, Examined, for_saving, with_paths
+from quorate.admin.client.saved_settings import (
+    KEY_FORM,
+    Examined,
+    for_saving,
+    relative_credentials,
+    with_paths,
+)
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.config_text import properties_text
 from quorate.admin.text.shell import quote
@@ -18,6 +24,7 @@ from quorate.cluster.access import ClientSettings
 from quorate.cluster.client_settings import client_settings_from, examine, is_public
 from quorate.metadata.reporting import Warn
 from quorate.network.security import jaas
+from quorate.network.security.login_entries import JAAS_KEY
 from quorate.server.config import files, jaas_file
 from quorate.server.config.settings import InvalidSettings, RawSettings, SettingProblem
 
@@ -31,32 +38,17 @@ class Profile:
 
     path: pathlib.Path
     raw: RawSettings = attrs.field(repr=False)
-    relative_keys: tuple[str, ...] = ()
-    """The keys with a path that starts at the working directory."""
 
     def client_settings(self, warn: Warn) -> ClientSettings:
         """Validates the settings. Raises `InvalidSettings`, which lists all errors."""
         warn(self.warnings())
-        settings = client_settings_from(self.raw, warn)
-        entry = settings.security.sasl.login if settings.security and settings.security.sasl else None
-        if entry and entry.section and not self.shown().get(jaas.FILE_KEY):
-            source = f"the JAAS file of this shell's KAFKA_OPTS, {jaas_file.jaas_path(None)}"
-            warn([f"{self.path}: its credentials come from {source}. Set {jaas.FILE_KEY} in the profile"])
-        elif entry and entry.uses_properties:
-            warn(
-                [
-                    f"{self.path}: its JAAS file takes a ${{NAME}} from this shell's KAFKA_OPTS. Write the value out"
-                ]
-            )
-        return settings
+        return _client_settings(self.raw, warn)
 
     def shown(self) -> dict[str, str | None]:
         """Returns the settings, with None for each value that may be a secret. Placeholders are not resolved."""
         return {key: text.value.strip() if is_public(key) else None for key, text in self.raw.texts.items()}
 
     def warnings(self) -> Iterator[str]:
-        for key in self.relative_keys:
-            yield f"{self.path}: {key}: a relative path was found only in the working directory. Make it absolute"
         shown = self.shown()
         if None in shown.values() and self.path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
             yield f"other users have access to the credentials of a profile; run `chmod 600 {quote(self.path)}`"
@@ -83,22 +75,11 @@ def read(name: str) -> Profile:
         )
     raw = files.read(path)
     _reject_misplaced_secrets(raw)
-    relative_keys = []
 
-    def absolute(key: str, relative: str) -> str:
-        if relative.startswith("${"):
-            return relative
-        # Release 0.7.0 saved these forms as they were, and looked for them in the working directory.
-        is_unconverted = not re.search(rf'("|\$\{{[^:]*:){re.escape(relative)}', raw.texts[key].value)
-        is_only_here = os.path.exists(relative) and not os.path.exists(path.parent / relative)
-        is_url = raw.texts[key].value.strip().startswith("file:")
-        if (is_url or key == "sasl.jaas.config") and is_unconverted and is_only_here:
-            relative_keys.append(key)
-            return relative
-        return os.path.join(path.parent, relative)
+    def absolute(_key: str, relative: str) -> str:
+        return relative if relative.startswith("${") else os.path.join(path.parent, relative)
 
-    relocated = with_paths(raw, absolute)
-    return Profile(path, relocated, tuple(relative_keys))
+    return Profile(path, with_paths(raw, absolute))
 
 
 def create(name: str, raw: RawSettings, warn: Warn, *, replace: bool) -> Profile:
@@ -113,13 +94,34 @@ def create(name: str, raw: RawSettings, warn: Warn, *, replace: bool) -> Profile
         saved.raw, warnings=tuple(note for note in raw.warnings if note.key not in saved.dropped)
     )
     _reject_misplaced_secrets(raw)
-    settings = client_settings_from(raw, warn)
+    if flags := [problem for problem in saved.problems if problem.key.startswith("-D")]:
+        raise InvalidSettings(flags)
+    settings = _client_settings(raw, warn)
     if settings.servers is None:
         raise WrongUsage("A profile needs an address.", remedy="add --bootstrap HOST:PORT")
     settings.client_security(warn)  # reads the certificates
     warn(saved.warnings)
     content = properties_text({key: text.value for key, text in raw.texts.items()})
     return Profile(profile_files.write(name, content, replace=replace), raw)
+
+
+def _client_settings(raw: RawSettings, warn: Warn) -> ClientSettings:
+    """Validates a profile. The shell's JVM flags and working directory may be meant for another cluster."""
+    try:
+        settings = client_settings_from(raw, warn, reads_jvm_flags=False)
+    except InvalidSettings as error:
+        if any(problem.key.startswith("sasl.") for problem in error.problems) and jaas_file.jvm_properties(
+            os.environ
+        ):
+            why = f"a profile never reads it. Set {JAAS_KEY} or {jaas.FILE_KEY}, and write each ${{NAME}} out"
+            note = SettingProblem(origin="environment", key="KAFKA_OPTS", why=why, is_warning=True)
+            raise InvalidSettings(error.problems, [note]) from None
+        raise
+    sasl = settings.security.sasl if settings.security else None
+    if sasl and sasl.login.section and (options := relative_credentials(sasl.login)):
+        why = f"In that file, {options[0]} is a relative path. Make it absolute."
+        raise InvalidSettings([SettingProblem(origin=raw.file, key=jaas.FILE_KEY, why=why)])
+    return settings
 
 
 def _reject_misplaced_secrets(raw: RawSettings) -> None:
@@ -137,6 +139,6 @@ def _reject_misplaced_secrets(raw: RawSettings) -> None:
 
 
 def _examine(raw: RawSettings) -> Examined:
-    reader, security = examine(raw, [])
+    reader, security = examine(raw, [], os.environ)
     servers = next(filter(None, map(reader.values.get, ADDRESS_KEYS)), ())
     return Examined(reader, servers, security.sasl, {"": security.tls})

@@ -17,9 +17,8 @@ from quorate.network.security import jaas
 from quorate.network.security.login_entries import IMPLEMENTED, JAAS_KEY
 from quorate.network.security.oauth_settings import TOKEN_URL
 from quorate.network.security.settings import KERBEROS_SERVICE, KEY_ALIAS, SaslClientSettings, TlsSettings
-from quorate.network.security.values import OtherIdentity
 from quorate.server.config import jaas_file, providers
-from quorate.server.config.settings import RawSettings, Reader, SettingProblem, Text
+from quorate.server.config.settings import InvalidSettings, RawSettings, Reader, SettingProblem, Text
 
 KEY_FORM: Final = re.compile(r"[a-z]+(\.[\w-]+)+")
 """A line that begins otherwise may be the rest of a secret."""
@@ -55,7 +54,11 @@ class Saved(NamedTuple):
 
 
 def for_saving(source: RawSettings, examine: Callable[[RawSettings], Examined], *, is_node: bool) -> Saved:
-    """Makes paths absolute, records the environment's JAAS file and Kafka's choices, and leaves out unused keys."""
+    """Makes paths absolute, records the environment's JAAS file and Kafka's choices, and leaves out unused keys.
+
+    Raises:
+        InvalidSettings: the saved file would have other credentials than its source has in Kafka.
+    """
 
     def absolute(key: str, path: str) -> str:
         resolved = providers.available_value(source, key, path, os.environ) or path
@@ -72,23 +75,23 @@ def for_saving(source: RawSettings, examine: Callable[[RawSettings], Examined], 
         for key, text in raw.texts.items()
     }
     configured = (values.get(jaas.FILE_KEY) or "").strip()
-    file = jaas_file.jaas_path(configured)
+    file = jaas_file.jaas_path(configured, os.environ)
     ignored = [key for key in texts if _is_ignored_by_kafka(key, is_node=is_node)]
-    has_entry = file or (not is_node and JAAS_KEY in texts)
-    dropped = {key: "Kafka ignores it" for key in ignored if has_entry or not key.endswith(JAAS_KEY)}
+    is_only_source = not (is_node or file or JAAS_KEY in texts)
+    dropped = {key: "Kafka ignores it" for key in ignored if not (is_only_source and key.endswith(JAAS_KEY))}
     examined = examine(
         attrs.evolve(raw, texts={key: text for key, text in texts.items() if key not in dropped})
     )
     reader = examined.reader
     invalid = {problem.key for problem in reader.problems}  # An unsupported protection must not be dropped.
     dropped |= {key: why for key, why in reader.unused.items() if key not in invalid}
-    warnings = [
-        f"{texts[key].origin}: {key}: Kafka ignores this key. If it has a JAAS file, export its KAFKA_OPTS and repeat"
-        for key in ignored
-        if key not in dropped
-    ]
-    warnings += [str(note) for note in reader.warnings if isinstance(note.why, OtherIdentity)]
-    warnings += dict.fromkeys(_variable_warnings(reader))
+    if (
+        is_node
+        and not file
+        and any(key.endswith(JAAS_KEY) and key not in texts.keys() - ignored for key in invalid)
+    ):
+        _reject_ignored_entries({key: texts[key] for key in ignored if key.endswith(JAAS_KEY)})
+    warnings = list(_variable_warnings(reader))
     added = dict(
         [*_kafka_keys(examined, warnings), *_kafka_realm(examined), *_entries(reader, absolute, warnings)]
     )
@@ -98,6 +101,17 @@ def for_saving(source: RawSettings, examine: Callable[[RawSettings], Examined], 
     raw = providers.without_unused(attrs.evolve(raw, texts={**kept, **RawSettings.of(added, raw.file).texts}))
     dropped |= {key: "no remaining value uses that provider" for key in kept if key not in raw.texts}
     return Saved(raw, dropped, added, warnings, reader.problems)
+
+
+def _reject_ignored_entries(ignored: Mapping[str, Text]) -> None:
+    why = (
+        "Kafka ignores this key, so it has its credentials from a JAAS file. Export that node's KAFKA_OPTS, and "
+        f"repeat. To use this key instead, rename it to listener.name.NAME.MECHANISM.{JAAS_KEY} in a copy."
+    )
+    if ignored:
+        raise InvalidSettings(
+            SettingProblem(origin=text.origin, key=key, why=why) for key, text in ignored.items()
+        )
 
 
 def with_paths(raw: RawSettings, relocate: Callable[[str, str], str]) -> RawSettings:
@@ -112,6 +126,15 @@ def with_paths(raw: RawSettings, relocate: Callable[[str, str], str]) -> RawSett
 
 def _if_relative(change: Callable[[str], str], path: str) -> str:
     return path if _NOT_RELATIVE.match(path) else change(path)
+
+
+def relative_credentials(entry: jaas.LoginEntry) -> list[str]:
+    """Returns the options of a JAAS entry whose credentials depend on the working directory."""
+    return [
+        name
+        for name, value in _implemented(entry).items()
+        if "truststore" not in name and _relocated(os.path.abspath, name, value) != value
+    ]
 
 
 def _relocated(change: Callable[[str], str], name: str, value: str) -> str:
@@ -137,17 +160,14 @@ def _is_ignored_by_kafka(key: str, *, is_node: bool) -> bool:
 def _entries(
     reader: Reader, absolute: Callable[[str, str], str], warnings: list[str]
 ) -> Iterator[tuple[str, str]]:
-    """Copies the Kerberos entries of a JAAS file that depend on this shell. Others have secrets, and get a warning."""
+    """Writes out the Kerberos entries that depend on this shell. Others have secrets, and get a warning."""
     for key, entry in reader.login_entries.items():
-        used = {
-            name: value
-            for name, value in entry.options.items()
-            if re.fullmatch(IMPLEMENTED[entry.module], name)
-        }
+        used = _implemented(entry)
         options = {name: _relocated(partial(absolute, key), name, value) for name, value in used.items()}
+        options |= _session_principal(entry, key, reader.raw.file)
         if options == used and not entry.uses_properties:
             continue
-        if entry.module == jaas.KERBEROS and entry.section:
+        if entry.module == jaas.KERBEROS:
             written = " ".join(f"{name}={jaas.quoted(value)}" for name, value in options.items())
             yield key, f"{entry.module} required {written};"
         else:
@@ -157,24 +177,35 @@ def _entries(
             )
 
 
+def _implemented(entry: jaas.LoginEntry) -> dict[str, str]:
+    pattern = IMPLEMENTED[entry.module]
+    return {name: value for name, value in entry.options.items() if re.fullmatch(pattern, name)}
+
+
+def _session_principal(entry: jaas.LoginEntry, key: str, origin: str) -> dict[str, str]:
+    """Returns the option that fixes the user whom KRB5CCNAME selects. That cache may end with this session."""
+    is_named = entry.principal or "ticketCache" in entry.options
+    if entry.module != jaas.KERBEROS or is_named or "KRB5CCNAME" not in os.environ:
+        return {}
+    from quorate.network.security.kerberos.library import cached_principal
+
+    if (principal := cached_principal(None, None)) is None:
+        why = (
+            "KRB5CCNAME has no ticket, so the user is unknown. Run kinit, or add principal to the JAAS entry."
+        )
+        raise InvalidSettings([SettingProblem(origin=origin, key=key, why=why)])
+    return {"principal": principal}
+
+
 def _variable_warnings(reader: Reader) -> Iterator[str]:
-    """Names the Kerberos variables that select an identity here. A cache is not saved: it may end with this session."""
-    for entry in reader.login_entries.values():
-        if entry.module != jaas.KERBEROS:
-            continue
-        if (path := os.environ.get("KRB5_CONFIG")) not in (None, "/etc/krb5.conf"):
-            yield f"KRB5_CONFIG={path} is not saved. Set it wherever these settings are used"
-        if "KRB5CCNAME" in os.environ and not (entry.principal or "ticketCache" in entry.options):
-            yield (
-                "KRB5CCNAME is not saved, so another shell may act as another user. "
-                "Add principal or ticketCache to the JAAS entry"
-            )
+    uses_kerberos = any(entry.module == jaas.KERBEROS for entry in reader.login_entries.values())
+    if uses_kerberos and (path := os.environ.get("KRB5_CONFIG")) not in (None, "/etc/krb5.conf"):
+        yield f"KRB5_CONFIG={path} is not saved. Set it wherever these settings are used"
 
 
 def _kafka_keys(examined: Examined, warnings: list[str]) -> Iterator[tuple[str, str]]:
     """Yields the setting that picks Kafka's key, for each keystore with several."""
-    from quorate.network.security.tls import TlsConfigError, read_stores  # reading a profile needs no TLS
-    from quorate.network.security.tls_checks import kafka_key
+    from quorate.network.security.tls import TlsConfigError, kafka_key, read_stores  # a profile needs no TLS
 
     for prefix, tls in examined.tls.items():
         if tls is None or tls.identity is None or tls.identity.alias:

@@ -28,7 +28,7 @@ from quorate.admin.mixed_quorum.nodes import (
     unchecked_node_findings,
 )
 from quorate.admin.mixed_quorum.spellings import spelling_findings
-from quorate.admin.mixed_quorum.stores import identity_finding, kerberos_findings, settings_with_stores
+from quorate.admin.mixed_quorum.stores import kerberos_findings, settings_with_stores
 from quorate.admin.mixed_quorum.take_over_check import directory_findings, host_findings, voter_list_findings
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image, try_fetch
 from quorate.cluster.access import ClientSettings
@@ -66,7 +66,6 @@ from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import CallFailed, ClientSecurity, ConnectFailed
 from quorate.network.security.certificates import FaultKind
 from quorate.network.security.tls import TlsConfigError
-from quorate.network.security.values import OtherIdentity
 from quorate.raft.log.identity import read_meta
 from quorate.server.config.files import read
 from quorate.server.config.settings import InvalidSettings
@@ -151,7 +150,6 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
             certificate_findings=(
                 *_certificate_findings(start.certificates, settings),
                 *kerberos_findings(config),
-                *(identity_finding(str(note)) for note in warnings if isinstance(note.why, OtherIdentity)),
             ),
         )
     findings = [
@@ -173,9 +171,6 @@ def _certificate_findings(
     """Tries the controller's own certificates with OpenSSL. Its principal may have ACLs in place of super.users."""
     for name, contexts in certificates.by_listener.items():
         for fault in contexts.faults(wall_ms() / 1000):
-            if fault.kind is FaultKind.KEY_CHOICE:
-                yield identity_finding(fault.why)
-                continue
             finding = Incompatibility(
                 "certificate",
                 VoterSeverity.WARNING

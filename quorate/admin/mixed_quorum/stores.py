@@ -16,7 +16,6 @@ from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.network.security.certificates import Certificate, parse_certificates
 from quorate.network.security.jks import JavaStore
 from quorate.network.security.kerberos.quorum_port import full_name
-from quorate.network.security.kerberos.selection import cache_warnings, realm_warnings
 from quorate.network.security.settings import TlsSettings, listener_prefix, with_stores
 from quorate.network.security.store_formats import UnusableStore, is_jceks, is_jks
 from quorate.network.security.tls import Store, TlsConfigError, Truststore, read_stores
@@ -41,22 +40,11 @@ def settings_with_stores(node_id: int, texts: Texts, *, is_kafka: bool) -> Compa
             trusted = _certificates(TlsSettings(trusted=tls.trusted))
             values[AUTHORITIES] = "\n".join(sorted(set(map(_authority, trusted)))) or None
         if ISSUER in values:
-            chain = _certificates(
-                TlsSettings(identity=tls.identity and attrs.evolve(tls.identity, as_kafka=is_kafka))
-            )
+            identity = tls.identity and attrs.evolve(tls.identity, alias=None) if is_kafka else tls.identity
+            chain = _certificates(TlsSettings(identity=identity))
             values[ISSUER] = f"issued by {chain[-1].issuer}" if chain else None
         listeners[name] = attrs.evolve(listener, values=values)
     return attrs.evolve(settings, listeners=listeners)
-
-
-def identity_finding(why: str) -> Incompatibility:
-    return Incompatibility(
-        "identity",
-        VoterSeverity.WARNING,
-        "Kafka may select another identity from these settings.",
-        why=why,
-        remedy="make the choice explicit, or write a new file with --write-from",
-    )
 
 
 def kerberos_findings(config: ControllerConfig) -> Iterator[Incompatibility]:
@@ -65,10 +53,6 @@ def kerberos_findings(config: ControllerConfig) -> Iterator[Incompatibility]:
     A trial fetch cannot show that. It only warns, because the DNS and the KDC may have aliases.
     """
     client = config.controller_security.sasl
-    if client is not None and client.server_principal is not None:
-        yield from map(identity_finding, cache_warnings(client.login))
-        for server in config.bootstrap_servers:
-            yield from map(identity_finding, realm_warnings(client.server_principal, server.host))
     for endpoint in config.advertised_listeners:
         sasl = config.listener_security[endpoint.name].sasl
         if sasl is None or sasl.kerberos is None:

@@ -45,7 +45,6 @@ class FaultKind(enum.Enum):
     TRUST = enum.auto()
     PRINCIPAL = enum.auto()
     PEER = enum.auto()
-    KEY_CHOICE = enum.auto()
 
 
 @attrs.frozen

@@ -49,6 +49,10 @@ class UnsetPlaceholder(ValueError):
     """A JAAS file has a `${name}` without a value. Java rejects such a file too."""
 
 
+class NoSection(ValueError):
+    """A JAAS file is missing, or has no section for this listener or client."""
+
+
 @attrs.frozen
 class LoginEntry:
     """One login module with its options. Its `repr` hides the options: they are passwords."""
@@ -168,7 +172,7 @@ def kafka_entry(text: str, names: Sequence[str], module: str, properties: Proper
     """
     name = next((name for name in names if has_section(text, name)), None)
     if name is None:
-        raise ValueError(f"It has no section {' or '.join(names)}")
+        raise NoSection(f"It has no section {' or '.join(names)}")
     section = _section(text, name)
     if not section or section[-1] != (";", True):
         raise ValueError(f"The section {name} must end with a semicolon and a closing brace")

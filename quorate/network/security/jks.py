@@ -9,7 +9,7 @@ import io
 from typing import Final, NamedTuple
 
 from quorate.network.security import der
-from quorate.network.security.key_choice import KeyChoice, choose_key, hashtable_order, ranked
+from quorate.network.security.key_choice import KeyChoice, choose_key, hashtable_order
 from quorate.network.security.settings import StoreSource
 from quorate.network.security.store_formats import Block, UnusableStore
 
@@ -84,7 +84,7 @@ class JavaStore:
             )
         try:
             listed = {alias: keys[alias] for alias in hashtable_order(self._entries) if alias in keys}
-            return choose_key(listed, self._source, default=ranked(keys)[0])
+            return choose_key(listed, self._source)
         except (ValueError, IndexError):
             raise _damaged("a certificate is malformed") from None
 

@@ -1,6 +1,6 @@
 """Chooses among the keys of a keystore, and ranks them as Java's default key manager does (pure).
 
-Python's TLS has one key for all peers, while Java chooses in each handshake. `tls_checks` warns of that.
+Python's TLS has one key for all peers, while Java chooses in each handshake. So `make_context` needs an alias.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -27,16 +27,16 @@ class KeyChoice(NamedTuple):
     chains: Chains
 
 
-def choose_key(chains: Chains, source: StoreSource, default: str) -> KeyChoice:
-    """Chooses the configured key, or else the format's `default`, which must stay so that upgrades keep principals.
+def choose_key(chains: Chains, source: StoreSource) -> KeyChoice:
+    """Chooses the configured key, or else the one that a Kafka server prefers.
 
     `chains` has the order in which Java lists the store. Raises UnusableStore if the configured alias is not in it.
     """
     buckets = _BUCKETS
     while len(chains) > buckets * _LOAD_FACTOR:
         buckets *= 2
-    aliases = ranked(chains, buckets)
-    wanted = aliases[0] if source.as_kafka else source.alias or default
+    aliases = _ranked(chains, buckets)
+    wanted = source.alias or aliases[0]
     chosen = wanted if wanted in chains else wanted.lower()
     if chosen not in chains:
         raise UnusableStore(
@@ -46,7 +46,7 @@ def choose_key(chains: Chains, source: StoreSource, default: str) -> KeyChoice:
     return KeyChoice(chosen, {alias: chains[alias] for alias in aliases})
 
 
-def ranked(chains: Chains, buckets: int = _BUCKETS) -> list[str]:
+def _ranked(chains: Chains, buckets: int) -> list[str]:
     """Sorts aliases by key type, and then as in a HashMap. Raises ValueError or IndexError for a bad certificate."""
 
     def rank(alias: str) -> tuple[int, int]:

@@ -1,6 +1,5 @@
-"""Selects the JAAS entry of a listener or a client, and warns where Kafka would select or read it differently."""
+"""Selects the JAAS entry of a listener or a client, and rejects settings from which Kafka would select another one."""
 
-import contextlib
 import re
 from typing import Final
 
@@ -11,10 +10,11 @@ from quorate.network.security.jaas import (
     PLAIN,
     SCRAM,
     LoginEntry,
+    NoSection,
     parse_login_entry,
 )
 from quorate.network.security.oauth_settings import OAUTH_MODULE
-from quorate.network.security.values import OtherIdentity, SecurityValues
+from quorate.network.security.values import SecurityValues
 
 JAAS_KEY: Final = "sasl.jaas.config"
 IMPLEMENTED: Final = {
@@ -35,20 +35,13 @@ _HARMLESS: Final = (
 
 def select_entry(config: SecurityValues, module: str) -> LoginEntry | None:
     """Returns the entry for a mechanism, or reports why there is none. `config` has the mechanism's prefix."""
-    in_kafka = _displaced_entry(config, module)
     try:
-        entry = in_kafka if in_kafka is not None and config.follows_kafka else _nearest_entry(config, module)
+        entry = _nearest_entry(config, module)
+        if config.has(JAAS_KEY) and config.key_of(JAAS_KEY) != config.kafka_jaas_key:
+            _reject_other_source(config, entry)
     except ValueError as error:
         config.problem(JAAS_KEY, f"{error}.")
         return None
-    if entry is in_kafka:
-        config.warn(JAAS_KEY, f"it is ignored, as in Kafka; {_describe(entry)} is used")
-    elif in_kafka is not None and entry != in_kafka:
-        why = (
-            f"Quorate uses {_describe(entry)}, but Kafka would ignore this key and use {_describe(in_kafka)}. "
-            f"Remove the key, or rename it to {config.kafka_jaas_key}"
-        )
-        config.warn(JAAS_KEY, OtherIdentity(why))
     for option in entry.options:
         if not re.fullmatch(f"{IMPLEMENTED[module]}|{_HARMLESS}", option, re.DOTALL):
             # A stray quotation mark can turn a part of a password into an option.
@@ -60,22 +53,29 @@ def select_entry(config: SecurityValues, module: str) -> LoginEntry | None:
     return entry
 
 
-def warn_of_other_user(config: SecurityValues, entry: LoginEntry) -> None:
+def reject_other_user(config: SecurityValues, entry: LoginEntry) -> None:
     if entry.other_user is not None:
         why = (
-            f"Quorate connects with {_describe(entry)}, but Kafka would send either user of that section. "
-            "Leave a username in only one of its entries"
+            f"Kafka would send either user of {_describe(entry)}. "
+            f"Leave a username in only one entry of that section, or set {config.kafka_jaas_key}."
         )
-        config.warn(JAAS_KEY, OtherIdentity(why))
+        config.problem(JAAS_KEY, why)
 
 
-def _displaced_entry(config: SecurityValues, module: str) -> LoginEntry | None:
-    """Returns Kafka's entry, if it has one, and Quorate finds a key that Kafka ignores."""
-    if config.has(JAAS_KEY) and config.key_of(JAAS_KEY) != config.kafka_jaas_key:
-        text = config.exact(config.kafka_jaas_key)
-        with contextlib.suppress(ValueError):
-            return config.file_entry(module) if text is None else parse_login_entry(text, (module,))
-    return None
+def _reject_other_source(config: SecurityValues, entry: LoginEntry) -> None:
+    """Raises ValueError unless a key that Kafka ignores is the only source, or agrees with Kafka's source."""
+    text, module = config.exact(config.kafka_jaas_key), entry.module
+    remedy = f"Remove this key, or rename it to {config.kafka_jaas_key}"
+    try:
+        in_kafka = config.file_entry(module) if text is None else parse_login_entry(text, (module,))
+    except NoSection:
+        return
+    except ValueError as error:
+        raise ValueError(f"Kafka would ignore this key. {error}. {remedy}") from None
+    if in_kafka is not None and in_kafka != entry:
+        raise ValueError(
+            f"It has {_describe(entry)}, but Kafka would ignore this key and use {_describe(in_kafka)}. {remedy}"
+        )
 
 
 def _nearest_entry(config: SecurityValues, module: str) -> LoginEntry:

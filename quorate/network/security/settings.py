@@ -25,10 +25,10 @@ from quorate.network.security.jaas import MODULES, LoginEntry
 from quorate.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.network.security.jaas import SCRAM as SCRAM_MODULE
 from quorate.network.security.kerberos_names import Rules, parse_kafka_rules
-from quorate.network.security.login_entries import select_entry, warn_of_other_user
+from quorate.network.security.login_entries import reject_other_user, select_entry
 from quorate.network.security.oauth_settings import OAUTH_MODULE, OAuthSettings, oauth_settings
 from quorate.network.security.principals import PrincipalRules, parse_rules
-from quorate.network.security.values import JaasFile, OnProblem, OtherIdentity, SecurityValues
+from quorate.network.security.values import JaasFile, OnProblem, SecurityValues
 
 TLS_PROTOCOLS: Final = frozenset({SecurityProtocol.SSL, SecurityProtocol.SASL_SSL})
 SASL_PROTOCOLS: Final = frozenset({SecurityProtocol.SASL_PLAINTEXT, SecurityProtocol.SASL_SSL})
@@ -71,8 +71,6 @@ class StoreSource:
     """Whether a truststore is read as in ZooKeeper, which trusts no key's certificate and knows fewer layouts."""
     alias: str | None = None
     """The key to use, of a keystore with several."""
-    as_kafka: bool = False
-    """Whether to use the key that a Kafka server presents."""
 
 
 @attrs.frozen(kw_only=True)
@@ -275,8 +273,7 @@ def _node_client_settings(
     if protocol in SASL_PROTOCOLS:
         mechanism = config.text(key) or _default_mechanism(config)
         if config.key_of(key) != key and mechanism != (in_kafka := config.exact(key) or GSSAPI):
-            why = f"Quorate connects with {mechanism}, but Kafka would ignore this key and use {in_kafka}. Set {key}"
-            config.warn(key, OtherIdentity(why))
+            config.problem(key, f"Kafka would ignore this key, and use {in_kafka}. Remove it, and set {key}.")
         if mechanism not in _NODE_MECHANISMS:
             choices = ", ".join(_NODE_MECHANISMS)
             config.problem(
@@ -317,7 +314,6 @@ def client_settings(
         elif mechanism not in choices:
             problem("sasl.mechanism", f"This mechanism is not supported. Use one of {', '.join(choices)}.")
         else:
-            config.follow_kafka_if_invalid(lambda trial: _sasl_client(trial, mechanism) is not None)
             sasl = _sasl_client(config, mechanism)
     tls = _tls(config, serves=False) if protocol in TLS_PROTOCOLS else None
     return ClientSettings(protocol=protocol, tls=tls, sasl=sasl)
@@ -539,7 +535,7 @@ def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings |
     if not entry.username or entry.password is None:
         mechanism_config.problem("sasl.jaas.config", 'It must contain username="..." and password="...".')
         return None
-    warn_of_other_user(mechanism_config, entry)
+    reject_other_user(mechanism_config, entry)
     return SaslClientSettings(mechanism=mechanism, login=entry)
 
 
@@ -590,7 +586,12 @@ def _kerberos_client(config: SecurityValues) -> SaslClientSettings | None:
     if entry.keytab is not None and entry.principal is None and not entry.is_on("useTicketCache"):
         config.problem("sasl.jaas.config", 'With a keytab, it must contain principal="...".')
         return None
-    if "ticketCache" in entry.options and not entry.is_on("useTicketCache"):
+    if not entry.is_on("useTicketCache") and not entry.uses_keytab:
+        why = "It must contain useTicketCache=true for the tickets of kinit, or useKeyTab=true, keyTab and principal."
+        config.problem("sasl.jaas.config", why)
+    elif entry.options.get("keyTab") and entry.keytab is None:
+        config.problem("sasl.jaas.config", "The option keyTab needs useKeyTab=true, as in Kafka.")
+    elif "ticketCache" in entry.options and not entry.is_on("useTicketCache"):
         report = config.problem if entry.keytab is None else config.warn
         report("sasl.jaas.config", "The option ticketCache needs useTicketCache=true, as in Kafka.")
     if (in_entry := entry.options.get("serviceName", service)) not in (service, service.partition("/")[0]):

@@ -51,17 +51,17 @@ def decode_keystore(content: bytes, source: StoreSource) -> tuple[bytes, KeyChoi
     key, leaf, choice = store.key, store.cert.certificate.public_bytes(Encoding.DER), None
     try:
         if (source.alias or content.count(_KEY_BAG) != 1) and (keys := key_entries(content, password)):
-            chains = {alias: chain(certificate) for alias, (_, certificate) in keys.items()}
             choice = choose_key(
-                chains, source, default=min(chains, key=lambda alias: chains[alias][0] != leaf)
+                {alias: chain(certificate) for alias, (_, certificate) in keys.items()}, source
             )
-            if source.alias or source.as_kafka:
-                encrypted, leaf = keys[choice.alias]
-                key = serialization.load_der_private_key(encrypted, password.encode(errors="replace"))
+            encrypted, leaf = keys[choice.alias]
+            key = serialization.load_der_private_key(encrypted, password.encode(errors="replace"))
     except (*_UNREADABLE, LookupError, RecursionError):
-        if source.alias:
+        if source.alias or content.count(_KEY_BAG) > 1:
             raise UnusableStore(
-                f"the key that {source.keys.alias} names cannot be read",
+                f"the key that {source.keys.alias} names cannot be read"
+                if source.alias
+                else "it has several keys, and not all of them can be read",
                 "write the store again with keytool -importkeystore, with one password for it and its keys",
             ) from None
     pem = b"".join(Block("CERTIFICATE", certificate).pem for certificate in chain(leaf))

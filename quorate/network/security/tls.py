@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import cached_property
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import attrs
 
@@ -28,6 +28,9 @@ from quorate.network.security.store_formats import (
     is_pkcs12,
     read_pem,
 )
+
+if TYPE_CHECKING:
+    from quorate.network.security.certificates import Certificate
 
 _MAX_STORE_BYTES: Final = 16 * 1024 * 1024
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
@@ -47,6 +50,10 @@ class TlsConfigError(ExplainedError):
     """Certificates or keys cannot be used."""
 
     kind = Kind.SETTINGS
+
+
+class AmbiguousKey(TlsConfigError):
+    """The settings do not say which key of a keystore to present."""
 
 
 @attrs.frozen(slots=False)
@@ -204,7 +211,7 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     """Builds the SSL context of a server or a client.
 
     Raises:
-        TlsConfigError: a store is malformed, or the key does not belong to the certificate.
+        TlsConfigError: a store is malformed or ambiguous, or the key does not belong to the certificate.
     """
     context = VerifyingContext(ssl.PROTOCOL_TLS_SERVER if serves else ssl.PROTOCOL_TLS_CLIENT)
     context.verify_as(settings)
@@ -213,6 +220,7 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     if serves:
         context.verify_mode = _CLIENT_AUTH[settings.client_auth]
     if stores.keystore is not None:
+        _require_one_key(stores.keystore, stores, serves=serves)
         with _as_file(stores.keystore) as chain, system.memory_file(stores.keystore.pem) as key:
             context.load_cert_chain(chain, key, password=stores.keystore.password)
     if stores.truststore is not None:
@@ -221,6 +229,48 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     elif not serves:
         context.load_default_certs()
     return context
+
+
+def _require_one_key(keystore: Keystore, stores: Stores, *, serves: bool) -> None:
+    """Raises AmbiguousKey unless the keystore has one key, or a setting picks one. Java chooses in each handshake."""
+    choice, setting = keystore.key_choice(), keystore.source.keys.alias
+    remedy = "keep only one key in it"
+    if choice is None and keystore.source.alias:
+        why = f"{setting} names a key, but this store has no aliases"
+        remedy = "remove that setting, or give it the prefix of the listener that needs it"
+    elif choice is None and keystore.pem.count(b"PRIVATE KEY-----") > 2:
+        why = "it has several keys, which Kafka rejects too"
+    elif choice is not None and len(choice.chains) > 1 and not keystore.source.alias:
+        keys = (
+            f"{alias!r} ({cert.subject})" for alias in choice.chains for cert in _chain(choice, alias)[:1]
+        )
+        why = f"it has several keys: {', '.join(keys):.2000}"
+        if setting:
+            in_kafka = kafka_key(choice, stores, serves=serves)
+            why += f". Kafka would present {in_kafka!r}, unless its peer asks for another issuer or key type"
+            remedy = f"set {setting} to one of them"
+    else:
+        return
+    raise AmbiguousKey(f"Cannot choose the key in {keystore.where}", why=why, remedy=remedy)
+
+
+def kafka_key(choice: KeyChoice, stores: Stores, *, serves: bool) -> str:
+    """Returns the alias that Kafka presents. A client's servers are assumed to trust what that client trusts."""
+    trusted = [] if serves or stores.truststore is None else _certificates(stores.truststore.pem)
+    requested = {authority.subject for authority in trusted}
+    return min(
+        choice.chains, key=lambda alias: requested.isdisjoint(cert.issuer for cert in _chain(choice, alias))
+    )
+
+
+def _chain(choice: KeyChoice, alias: str) -> "list[Certificate]":
+    return _certificates(b"".join(Block("CERTIFICATE", der).pem for der in choice.chains[alias]))
+
+
+def _certificates(pem: bytes) -> "list[Certificate]":
+    from quorate.network.security.certificates import parse_certificates  # imports an X.509 parser
+
+    return list(filter(None, parse_certificates(pem)))
 
 
 @contextmanager

@@ -26,10 +26,8 @@ from quorate.network.security.certificates import (
     usage_faults,
 )
 from quorate.network.security.host_names import host_mismatch
-from quorate.network.security.key_choice import KeyChoice
 from quorate.network.security.principals import ClientName
 from quorate.network.security.settings import StoreSource, TlsSettings, TlsUse
-from quorate.network.security.store_formats import Block
 from quorate.network.security.tls import Stores, Truststore, make_context
 from quorate.network.security.tls_stream import client_name
 
@@ -108,47 +106,7 @@ def faults_of(inspection: Inspection, settings: TlsSettings, use: TlsUse, now_s:
         if kinds.isdisjoint((FaultKind.SERVER_USAGE, FaultKind.KEY_USAGE)):
             presents = presents and FaultKind.CLIENT_USAGE not in kinds
             faults += _handshake_faults(inspection, path, settings, use, presents=presents)
-    faults += [
-        Fault(FaultKind.KEY_CHOICE, why, why) for why in key_warnings(inspection.stores, serves=use.serves)
-    ]
     return list(dict.fromkeys(faults))
-
-
-def kafka_key(choice: KeyChoice, stores: Stores, *, serves: bool) -> str:
-    """Returns the alias that Kafka presents. A client's servers are assumed to trust what that client trusts."""
-    trusted = [] if serves or stores.truststore is None else parse_certificates(stores.truststore.pem)
-    requested = {authority.subject for authority in trusted if authority}
-    return min(
-        choice.chains, key=lambda alias: requested.isdisjoint(cert.issuer for cert in _chain(choice, alias))
-    )
-
-
-def key_warnings(stores: Stores, *, serves: bool) -> Iterator[str]:
-    """Names the keys and the choice, if a keystore has several and no setting picks one. Raises TlsConfigError."""
-    if (keystore := stores.keystore) is None:
-        return
-    choice, setting = keystore.key_choice(), keystore.source.keys.alias
-    if choice is None:
-        if keystore.pem.count(b"PRIVATE KEY-----") > 2:
-            yield f"{keystore.where} has several keys. Quorate presents the first, and Kafka rejects it. Keep only one"
-        if keystore.source.alias:
-            yield f"{setting} has no effect: {keystore.where} has no aliases"
-    elif len(choice.chains) > 1 and not keystore.source.alias:
-        keys = ", ".join(
-            f"{alias!r} ({cert.subject})" for alias in choice.chains for cert in _chain(choice, alias)[:1]
-        )
-        advice = (
-            f"Kafka would present {kafka_key(choice, stores, serves=serves)!r}, unless its peer asks for another "
-            f"issuer or key type. Choose one with {setting}"
-            if setting
-            else "Java may present another. Keep only one"
-        )
-        yield f"{keystore.where} has several keys: {keys:.2000}. Quorate presents {choice.alias!r}. {advice}"
-
-
-def _chain(choice: KeyChoice, alias: str) -> list[Certificate]:
-    pem = b"".join(Block("CERTIFICATE", certificate).pem for certificate in choice.chains[alias])
-    return list(filter(None, parse_certificates(pem)))
 
 
 def fatal_faults(faults: Sequence[Fault]) -> list[Fault]:
@@ -165,7 +123,6 @@ def new_faults(
     """
     existing_faults = faults_of(in_use, settings, use, now_s)
     faults = [fault for fault in faults_of(renewal, settings, use, now_s) if fault not in existing_faults]
-    faults = [fault for fault in faults if fault.kind is not FaultKind.KEY_CHOICE]
     if fatal_faults(existing_faults):
         return fatal_faults(faults)
     last = renewal.path(now_s)[-1:]

@@ -1,25 +1,18 @@
 """Looks up the TLS and SASL keys of a configuration, under the prefixes of a listener and of a mechanism."""
 
 import copy
-import os
 import pathlib
 from collections.abc import Callable, Mapping, Sequence
 
 from quorate.metadata.configs.keys import BROKER_KEYS, InvalidConfigValue
 from quorate.metadata.configs.validators import ConfigValue
 from quorate.network.security.file_names import parse_path
-from quorate.network.security.jaas import FILE_KEY, FILE_PREFIX, LoginEntry
+from quorate.network.security.jaas import FILE_KEY, LoginEntry
 
 JaasFile = Callable[[str | None, Sequence[str], str], LoginEntry | None]
 """Gets the configured path, the sections and a login module. Returns None without a file, and raises ValueError."""
 OnProblem = Callable[[str, str], None]
 """Receives a key and what is wrong with it. The reason never includes the value, which may be a secret."""
-
-
-class OtherIdentity(str):
-    """The text of a warning that Kafka would select another identity from the same files."""
-
-    __slots__ = ()
 
 
 class SecurityValues:
@@ -34,7 +27,7 @@ class SecurityValues:
         jaas_file: JaasFile | None = None,
         entries: dict[str, LoginEntry] | None = None,
     ) -> None:
-        """Wraps `texts`. `warn` receives keys that have no effect, or another one than in Kafka."""
+        """Wraps `texts`. `warn` receives keys that have no effect."""
         self._texts = texts
         self._problem = problem
         self._warn = warn
@@ -42,24 +35,6 @@ class SecurityValues:
         self._prefixes = (*prefixes, "")
         self.entries = {} if entries is None else entries
         """Collects the selected login entries, by `kafka_jaas_key`."""
-        self.follows_kafka = False
-        """Whether a JAAS key that Kafka ignores gives way to Kafka's entry."""
-
-    def follow_kafka_if_invalid(self, read: Callable[["SecurityValues"], bool]) -> None:
-        """Sets `follows_kafka` unless the settings work without it, in which case they keep their identity.
-
-        `read` reads them, and tells whether they have all that release 0.7.0 required.
-        """
-        if any(key.endswith("sasl.jaas.config") for key in self._texts):
-            problems: dict[str, str] = {}
-            trial = SecurityValues(self._texts, problems.__setitem__, jaas_file=self._jaas_file)
-            is_complete = read(trial)
-            has_keytabs = all(
-                entry.principal and os.path.exists(FILE_PREFIX.sub("", entry.keytab))
-                for entry in trial.entries.values()
-                if entry.keytab
-            )
-            self.follows_kafka = bool(problems) or not (is_complete and has_keytabs)
 
     @property
     def kafka_jaas_key(self) -> str:

@@ -4,14 +4,13 @@ import contextlib
 import os
 import pwd
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from quorate.network.security import jaas
 from quorate.network.security.file_names import parse_path
-from quorate.network.security.values import OtherIdentity
 from quorate.server.config import files
-from quorate.server.config.settings import InvalidSettings, SettingProblem
+from quorate.server.config.settings import InvalidSettings, Reader, SettingProblem
 
 JAAS_PROPERTY: Final = "java.security.auth.login.config"
 KRB5_PROPERTY: Final = "java.security.krb5.conf"
@@ -34,44 +33,51 @@ def is_applied(flag: SettingProblem, environment: Mapping[str, str]) -> bool:
     return bool(value) and flag.key == JAAS_PROPERTY
 
 
-def flag_warnings(entries: Iterable[jaas.LoginEntry]) -> Iterator[OtherIdentity]:
-    """Warns of the JVM flags with which Kafka would have another Kerberos principal or realm."""
-    flags = jvm_properties(os.environ)
-    for entry in entries:
+def check_flags(reader: Reader, environment: Mapping[str, str]) -> None:
+    """Rejects the JVM flags with which Kafka would have another Kerberos principal or realm."""
+    flags = jvm_properties(environment)
+    for entry in reader.login_entries.values():
         in_use = {
-            "sun.security.krb5.principal": entry.principal or "the ticket cache",
-            KRB5_PROPERTY: os.environ.get("KRB5_CONFIG", "/etc/krb5.conf"),
-            "java.security.krb5.realm": "the realm in krb5.conf",
+            "sun.security.krb5.principal": (entry.principal, "principal in the JAAS entry"),
+            KRB5_PROPERTY: (environment.get("KRB5_CONFIG", "/etc/krb5.conf"), "the variable KRB5_CONFIG"),
+            "java.security.krb5.realm": (None, "default_realm in krb5.conf"),
         }
-        for name, value in in_use.items():
+        for name, (value, setting) in in_use.items():
             if entry.module == jaas.KERBEROS and flags.get(name, value) != value:
-                yield OtherIdentity(
-                    f"Quorate uses {value}, but Kafka would use {flags[name]}, because of -D{name}"
+                remedy = f"Set {setting} to that, and remove the flag from this process's environment."
+                reader.problem(
+                    f"-D{name}",
+                    f"With this JVM flag, Kafka would use {flags[name]}. Quorate does not. {remedy}",
                 )
 
 
-def jaas_path(configured: str | None) -> str | None:
+def jaas_path(configured: str | None, environment: Mapping[str, str]) -> str | None:
     """Returns the configured JAAS file, or else the one that Kafka would read in this environment."""
-    path = configured or jvm_properties(os.environ).get(JAAS_PROPERTY, "")
+    path = configured or jvm_properties(environment).get(JAAS_PROPERTY, "")
     return re.sub(r"\Afile:(//)?", "", path) or None
 
 
-def read_entry(configured: str | None, sections: Sequence[str], module: str) -> jaas.LoginEntry | None:
+def read_entry(
+    configured: str | None, sections: Sequence[str], module: str, environment: Mapping[str, str] | None = None
+) -> jaas.LoginEntry | None:
     """Returns the module's entry in the first of the sections that exists, or None if there is no JAAS file.
 
     Raises:
         ValueError: with the reason.
     """
-    path = jaas_path(configured)
+    environment = os.environ if environment is None else environment
+    path = jaas_path(configured, environment)
     if path is None:
         return None
-    properties = {"user.home": os.path.expanduser("~"), **jvm_properties(os.environ)}
+    properties = {"user.home": os.path.expanduser("~"), **jvm_properties(environment)}
     with contextlib.suppress(KeyError):
         properties.setdefault("user.name", pwd.getpwuid(os.getuid()).pw_name)
+    what = f"The JAAS file {path} cannot be used in its place"
     try:
         return jaas.kafka_entry(files.read_text(parse_path(path)), sections, module, properties.get)
     except InvalidSettings as error:
-        why = error.problems[0].why.rstrip(".")
+        kind = jaas.NoSection if isinstance(error.__cause__, FileNotFoundError) else ValueError
+        raise kind(f"{what}. {error.problems[0].why.rstrip('.')}") from None
     except ValueError as error:
-        why = str(error)
-    raise ValueError(f"The JAAS file {path} cannot be used in its place. {why}")
+        kind = jaas.NoSection if isinstance(error, jaas.NoSection) else ValueError
+        raise kind(f"{what}. {error}") from None

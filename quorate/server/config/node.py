@@ -322,6 +322,7 @@ class NodeConfig:
             InvalidSettings: with all problems.
         """
         reader, fields = cls.examine(raw, host_name, also_used)
+        config_providers.check_secrets(reader, raw.texts.keys() - reader.unused.keys())
         reader.check()
         values = {name: reader.values[declared.key] for name, declared in settings.settings_of(cls)}
         return cls(**values, **fields, source=ConfigSource(raw)), reader.warnings

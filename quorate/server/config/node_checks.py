@@ -4,6 +4,7 @@ their security, authorizer, topic defaults and per-host connection limits.
 It also derives omitted settings, such as `metadata.log.dir` and `advertised.listeners`, from the others.
 """
 
+import os
 import re
 from collections.abc import Collection, Iterable, Mapping
 from types import MappingProxyType
@@ -26,7 +27,6 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Endpoint
 from quorate.network import addresses
 from quorate.network.addresses import SecurityProtocol
-from quorate.network.security.jaas import KERBEROS, LoginEntry
 from quorate.network.security.settings import USED as SECURITY_KEYS
 from quorate.network.security.settings import (
     ClientSettings,
@@ -277,40 +277,14 @@ def security_settings(reader: Reader) -> tuple[Mapping[str, ListenerSettings], C
         listener.name for listener in reader.values.get("listeners") or () if listener.name in protocols
     ]
     names = [name for name in (reader.values.get("controller.listener.names") or ())[:1] if name in protocols]
-
-    def read(values: SecurityValues) -> tuple[Mapping[str, ListenerSettings], ClientSettings]:
-        return (
-            {name: listener_settings(values, name, protocols[name]) for name in listeners},
-            controller_client_settings(values, names[0], protocols[names[0]]) if names else ClientSettings(),
-        )
-
-    def has_keys(values: SecurityValues) -> bool:
-        servers = [listener.sasl for listener in read(values)[0].values()]
-        names_keytabs = all(sasl.kerberos.keytab for sasl in servers if sasl and sasl.kerberos)
-        leftovers = [entry for key, entry in values.entries.items() if key not in texts and not entry.section]
-        return names_keytabs and not any(map(_lacks_key, leftovers))
-
-    security_values.follow_kafka_if_invalid(has_keys)
-    reader.follows_kafka = security_values.follows_kafka
-    by_listener, client = read(security_values)
+    by_listener = {name: listener_settings(security_values, name, protocols[name]) for name in listeners}
+    client = ClientSettings()
+    if names:
+        client = controller_client_settings(security_values, names[0], protocols[names[0]])
     if protocols and "listeners" in reader.values:
         _warn_of_unused_security_keys(reader, {protocols[name] for name in (*listeners, *names)})
-    for why in jaas_file.flag_warnings(reader.login_entries.values()):
-        reader.warn("sasl.jaas.config", why)
+    jaas_file.check_flags(reader, os.environ)
     return by_listener, client
-
-
-def _lacks_key(entry: LoginEntry) -> bool:
-    """Tells whether an entry names a keytab that has no key of its principal. It does not ask the KDC."""
-    if entry.module != KERBEROS or entry.keytab is None:
-        return False
-    from quorate.network.security.kerberos import library, sasl  # Other nodes need no Kerberos.
-
-    try:
-        library.ClientKey(keytab=entry.keytab, principal=entry.principal).check()
-    except sasl.KerberosError:
-        return True
-    return False
 
 
 def _warn_of_unused_security_keys(reader: Reader, in_use: Collection[SecurityProtocol]) -> None:

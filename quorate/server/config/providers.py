@@ -6,12 +6,12 @@ config providers (shell; KIP-297, KIP-421).
     ssl.key.password = ${file:/run/secrets/node.properties:key.password}
 
 They keep passwords out of a file that everybody can read. Only Kafka's three providers are supported, and only those
-named in `config.providers` are used. Any other `${...}` remains text, and gets a warning.
+named in `config.providers` are used. Any other `${...}` is an error in a secret, and gets a warning elsewhere.
 """
 
 import pathlib
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 import attrs
@@ -19,13 +19,15 @@ import attrs
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.server.config.files import credential_warnings, read_properties, read_text
-from quorate.server.config.settings import InvalidSettings, RawSettings, SettingProblem, Text
+from quorate.server.config.settings import InvalidSettings, RawSettings, Reader, SettingProblem, Text
 
 PREFIX: Final = "config.providers."
 _PROVIDERS_KEY: Final = "config.providers"
 _CLASSES: Final = "org.apache.kafka.common.config.provider."
 _STORE_PASSWORD = re.compile(r"(zookeeper\.)?ssl\.(key|keystore|truststore)\.password")
 _PLACEHOLDER = re.compile(r"\$\{([^}:]*):(?:([^}]*):)?([^}:]*)\}")
+_SECRET_KEY = re.compile(r".*\.(password|(?<!\.old\.)secret|key|jaas\.config|digest)")
+"""An old secret only decrypts what was stored with it, so that a placeholder can be replaced."""
 _NO_PROVIDERS: Final = "config.providers is not set. Name a provider there, or write the value itself"
 _NOT_REPLACED: Final = (
     "only ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY} are replaced, with a provider of config.providers, "
@@ -95,11 +97,21 @@ def with_paths(raw: RawSettings, value: str, change: Callable[[str], str]) -> st
     return _PLACEHOLDER.sub(changed, value)
 
 
+def _why_not_replaced(raw: RawSettings) -> str:
+    return _NOT_REPLACED if _PROVIDERS_KEY in raw.texts else _NO_PROVIDERS
+
+
+def check_secrets(reader: Reader, keys: Iterable[str]) -> None:
+    """Rejects a placeholder in the secrets among these keys: whoever can read the file would know the secret."""
+    for key in keys:
+        if _SECRET_KEY.fullmatch(key) and has_placeholder(key, reader.raw.texts[key].value):
+            why = f"A secret cannot contain a placeholder: {_why_not_replaced(reader.raw)}."
+            reader.problem(key, why, hide=True)
+
+
 def value_warnings(raw: RawSettings) -> list[SettingProblem]:
     """A warning for each key of resolved settings that still has a placeholder, or that Java reads differently."""
-    why = "its ${…} is taken as plain text: " + (
-        _NOT_REPLACED if _PROVIDERS_KEY in raw.texts else _NO_PROVIDERS
-    )
+    why = f"its ${{…}} is taken as plain text: {_why_not_replaced(raw)}"
     unresolved = [
         SettingProblem(origin=text.origin, key=key, why=why, is_warning=True)
         for key, text in raw.texts.items()

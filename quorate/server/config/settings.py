@@ -370,8 +370,6 @@ class Reader:
         """The keys that have no effect, with the reason."""
         self.login_entries: dict[str, LoginEntry] = {}
         """The JAAS entries in use, by the key that would set each in Kafka."""
-        self.follows_kafka = False
-        """Whether the listeners ignore the JAAS keys that Kafka ignores. Outgoing connections must then do so too."""
         self._problems: dict[str, SettingProblem] = {}
         self._causes: set[str] = set()
         self._secret_keys: set[str] = set()

@@ -26,13 +26,13 @@ def login(mechanism, password):
     )
 
 
-def test_a_placeholder_in_a_command_config_gets_a_warning(tmp_path, capsys):
-    file = written(tmp_path, *login("PLAIN", "${env:HUSH}"), "group.id=${ignored}")
+def test_a_placeholder_in_a_command_config_gets_a_warning_unless_it_is_a_secret(tmp_path, capsys):
+    file = written(tmp_path, "client.id=${env:HUSH}", "group.id=${ignored}")
 
     credentials_from(file)
 
     (line,) = capsys.readouterr().err.splitlines()
-    assert line.startswith(f"warning: {file}:3: sasl.jaas.config: its ${{…}} is taken as plain text")
+    assert line.startswith(f"warning: {file}:1: client.id: its ${{…}} is taken as plain text")
     assert "HUSH" not in line
 
 
@@ -44,13 +44,20 @@ def test_the_error_for_a_hidden_value_mentions_its_placeholder(tmp_path):
     assert "HUSH" not in str(caught.value)
 
 
-def test_a_placeholder_in_zookeeper_settings_gets_a_warning(tmp_path, capsys):
+def test_a_placeholder_in_zookeeper_settings_gets_a_warning_unless_it_is_a_secret(tmp_path, capsys):
     load_zookeeper_settings(
-        "a:1", written(tmp_path, "quorate.zookeeper.digest=jo:${HUSH}", "other=${x}"), warn=warn
+        "a:1",
+        written(
+            tmp_path,
+            "quorate.zookeeper.sasl.username=${HUSH}",
+            "quorate.zookeeper.sasl.password=a",
+            "other=${x}",
+        ),
+        warn=warn,
     )
 
     (line,) = capsys.readouterr().err.splitlines()
-    assert "quorate.zookeeper.digest: its ${…}" in line
+    assert "quorate.zookeeper.sasl.username: its ${…}" in line
     assert "HUSH" not in line
 
 

@@ -222,3 +222,18 @@ def test_destructive_commands_name_their_cluster_first(bootstrap):
         ran = run(f"{line} --dry-run --profile live --json")
         assert ran.err.startswith(f"Cluster: profile live, {identity}\n"), ran.transcript
         assert ran.json()
+
+
+def test_profile_in_the_environment_gives_no_password_to_another_address(tmp_path, monkeypatch):
+    plain = _SECURE.replace("SCRAM-SHA-256", "PLAIN").replace("scram.Scram", "plain.Plain")
+    (tmp_path / "plain").write_text(plain)
+    monkeypatch.setenv("QUORATE_PROFILE", "plain")
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        other.setblocking(False)
+        run("profiles create plain --bootstrap 127.0.0.1:1 --command-config plain").checked()
+        line = f"topics list --timeout 0.2 --bootstrap 127.0.0.1:{other.getsockname()[1]}"
+        assert "add --profile plain" in run(line).checked(2).err
+        with pytest.raises(BlockingIOError):
+            other.accept()
+        assert run(f"{line} --profile plain").code == 3
+        assert run("topics list --timeout 0.2 --bootstrap 127.0.0.1:1").code == 3

@@ -1,21 +1,27 @@
-"""Where Kafka selects another identity, a working file keeps its own with a warning, and a saved file gets Kafka's."""
+"""Where Kafka would select another identity, a file is refused, and a saved file gets Kafka's choice."""
 
 import pathlib
+import re
 
 import pytest
+from structlog.testing import capture_logs
 
 from quorate.admin.client import profiles
 from quorate.admin.mixed_quorum.file_check import load_file
 from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.text.config_text import properties_text
 from quorate.cluster.client_settings import client_settings_from
+from quorate.cluster.zookeeper_settings import zookeeper_settings
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.clock import wall_ms
 from quorate.network.security.certificates import parse_certificates
 from quorate.network.security.jaas import KERBEROS, PLAIN, SCRAM
 from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
-from quorate.network.security.settings import KEY_ALIAS
+from quorate.network.security.settings import KEY_ALIAS, StoreSource, TlsSettings
 from quorate.network.security.tls import TlsConfigError, read_stores
+from quorate.server.config.jaas_file import FLAG_VARIABLES
 from quorate.server.config.settings import InvalidSettings, RawSettings
+from quorate.server.node_certificates import NodeCertificates
 from quorate.zookeeper_mode.node import zookeeper_node
 from tests.rigs.identities import keystore, node_keys, plain_entry
 from tests.rigs.pki import issue
@@ -39,9 +45,7 @@ SOURCE, WRITTEN = pathlib.Path("kafka.properties"), pathlib.Path("written.proper
 def shell(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setenv(
-        "KAFKA_OPTS", "-Djava.security.auth.login.config=jaas -Dwho=ann -Dsun.security.krb5.principal=flag"
-    )
+    monkeypatch.setenv("KAFKA_OPTS", "-Djava.security.auth.login.config=jaas -Dwho=ann")
     jaas_file(plain_entry("current"))
 
 
@@ -54,8 +58,8 @@ def converted(keys):
     return write_from(read_kafka_file(SOURCE), WRITTEN, ControllerLocation(directory=pathlib.Path("new")))
 
 
-def differences(path):
-    return [finding.why for finding in load_file(path).certificate_findings if finding.code == "identity"]
+def refusals(path):
+    return " ".join(f"{finding.what} {finding.why}" for finding in getattr(load_file(path), "findings", ()))
 
 
 def saved(keys, warn=list):
@@ -64,40 +68,100 @@ def saved(keys, warn=list):
 
 
 @pytest.mark.parametrize("prefix", ["", "listener.name.c."])
-def test_key_that_kafka_ignores_is_used_with_a_warning_but_not_saved(prefix, monkeypatch):
+def test_key_that_kafka_ignores_is_refused_beside_a_jaas_file_and_is_not_saved(prefix, monkeypatch):
     converted(NODE | {prefix + JAAS: plain_entry("retired")})
 
-    (why,) = differences(SOURCE)
+    why = refusals(SOURCE)
     assert ("retired" in why, "current" in why, "hush" in why) == (True, True, False)
-    assert load_file(SOURCE).config.controller_security.sasl.login.username == "retired"
+    assert f"rename it to listener.name.c.plain.{JAAS}" in why
     monkeypatch.delenv("KAFKA_OPTS")
     assert load_file(WRITTEN).config.controller_security.sasl.login.username == "current"
 
 
-def test_node_that_cannot_start_with_such_a_key_follows_kafka_on_both_sides():
-    config = ControllerConfig.of(NODE | {JAAS: f"{PLAIN} required username=tool password=hush;"})
-    assert config.controller_security.sasl.login.username == "current"
+@pytest.mark.parametrize(
+    "entry",
+    [f"{SCRAM} required username=bob;", plain_entry("ann") * 2, plain_entry("${unset}"), '"'],
+    ids=["another module", "two entries", "an unset property", "malformed"],
+)
+def test_key_that_kafka_ignores_does_not_replace_a_section_that_cannot_be_used(entry):
+    jaas_file(entry)
+    with pytest.raises(InvalidSettings, match="Kafka would ignore this key"):
+        ControllerConfig.of(NODE | {JAAS: plain_entry("retired")})
 
 
 @pytest.mark.parametrize(
-    ("keys", "entry", "warning"),
+    "text", [None, "Client { a required; };", f"KafkaServer {{ {plain_entry('only')} }};"]
+)
+def test_key_without_a_prefix_works_unless_another_source_differs(text):
+    pathlib.Path("jaas").unlink()
+    if text:
+        pathlib.Path("jaas").write_text(text)
+    config = ControllerConfig.of(NODE | {JAAS: plain_entry("only")})
+    assert config.listener_security["C"].sasl.plain_users == {"only": "hush"}
+    assert config.controller_security.sasl.login.username == "only"
+
+
+@pytest.mark.parametrize("prefix", ["", "listener.name.c."])
+def test_key_that_kafka_ignores_is_not_written_without_its_jaas_file(prefix, monkeypatch):
+    monkeypatch.delenv("KAFKA_OPTS")
+    keys = NODE | {prefix + JAAS: plain_entry("retired")}
+    with pytest.raises(InvalidSettings, match="Export that node's KAFKA_OPTS"):
+        converted(keys)
+    assert not WRITTEN.exists()
+
+    converted(keys | {f"listener.name.c.plain.{JAAS}": plain_entry("current")})
+    assert ("retired" in WRITTEN.read_text(), refusals(WRITTEN)) == (False, "")
+
+
+@pytest.mark.parametrize(
+    ("keys", "entry", "cause"),
     [
         (CLIENT, f"{plain_entry('ann')} {SCRAM} required username=bob;", "beside that of bob"),
         (CLIENT | {f"plain.{JAAS}": plain_entry("bob")}, plain_entry("ann"), "use the entry of ann"),
-        (GSSAPI, f"{KERBEROS} required useTicketCache=true ticketcache=a;", "option ticketcache"),
-        (GSSAPI, f"{KERBEROS} required useTicketCache=true serviceName=other;", "serviceName=other"),
-        (GSSAPI, f"{KERBEROS} required useTicketCache=true;", "Kafka would use flag"),
+        (GSSAPI, f"{KERBEROS} required;", "must contain useTicketCache=true"),
+        (GSSAPI, f"{KERBEROS} required principal=ann keyTab=a;", "must contain useTicketCache=true"),
+        (GSSAPI, f"{KERBEROS} required useTicketCache=true keyTab=a;", "keyTab needs useKeyTab=true"),
     ],
 )
-def test_client_is_warned_of_a_difference(keys, entry, warning):
+def test_ambiguous_client_file_is_refused(keys, entry, cause):
     jaas_file(entry)
+    with pytest.raises(InvalidSettings, match=cause):
+        client_settings_from(RawSettings.of(keys), list)
+
+
+@pytest.mark.parametrize(
+    ("flag", "setting"),
+    [("sun.security.krb5.principal", "principal in"), ("java.security.krb5.conf", "the variable KRB5_CONFIG"),
+     ("java.security.krb5.realm", "default_realm")],
+)  # fmt: skip
+def test_jvm_flag_that_selects_another_kerberos_identity_is_refused(flag, setting, monkeypatch):
+    entry = f"{KERBEROS} required useKeyTab=true keyTab='/a' principal=ann serviceName=kafka;"
+    profile = saved(GSSAPI | {JAAS: entry})
+    monkeypatch.setenv("KAFKA_OPTS", f"-D{flag}=other")
+    for load in (
+        lambda: ControllerConfig.of(node_keys("SASL_PLAINTEXT") | {JAAS: entry}),
+        lambda: client_settings_from(RawSettings.of(GSSAPI | {JAAS: entry}), list),
+        lambda: saved(GSSAPI | {JAAS: entry}),
+    ):
+        with pytest.raises(InvalidSettings, match=f"(?s)-D{flag}.*Kafka would use other.*Set {setting}"):
+            load()
+    assert profile.client_settings(list).security.sasl.login.principal == "ann"
+    assert ControllerConfig.of(NODE | {JAAS: plain_entry("ann")})
+
+
+@pytest.mark.parametrize(
+    ("option", "warning"),
+    [("ticketcache=a", "option ticketcache"), ("serviceName=other", "serviceName=other")],
+)
+def test_client_is_warned_of_an_ignored_option(option, warning):
+    jaas_file(f"{KERBEROS} required useTicketCache=true {option};")
     warnings = []
-    client_settings_from(RawSettings.of(keys), warnings.extend)
+    client_settings_from(RawSettings.of(GSSAPI), warnings.extend)
     assert warning in str(warnings)
 
 
-@pytest.mark.parametrize(("kind", "released"), [("JKS", "reader"), ("PKCS12", "admin")])
-def test_several_keys_are_named_and_a_setting_picks_one(kind, released):
+@pytest.mark.parametrize("kind", ["JKS", "PKCS12"])
+def test_several_keys_are_refused_unless_a_setting_picks_one(kind):
     pathlib.Path("keys").write_bytes(keystore(kind, {name: issue(name) for name in ("admin", "reader")}))
     store = {"ssl.keystore.location": "keys", "ssl.keystore.password": "sesame"}
     client = CLIENT | store | {"security.protocol": "SSL"}
@@ -106,13 +170,64 @@ def test_several_keys_are_named_and_a_setting_picks_one(kind, released):
     def presented(side):
         return parse_certificates(read_stores(side.tls).keystore.pem)[0].subject.removeprefix("CN=")
 
-    assert f"Quorate presents '{released}'. Kafka would present 'reader'" in differences(SOURCE)[0]
-    assert presented(load_file(SOURCE).config.controller_security) == released
-    assert (presented(load_file(WRITTEN).config.controller_security), differences(WRITTEN)) == ("reader", [])
+    assert re.search(f"'admin' .CN=admin.*Kafka would present 'reader'.*set {KEY_ALIAS}", refusals(SOURCE))
+    with pytest.raises(TlsConfigError, match=f"set {KEY_ALIAS}"):
+        client_settings_from(RawSettings.of(client), list).client_security()
+    assert presented(load_file(WRITTEN).config.controller_security) == "reader"
     assert presented(saved(client).client_settings(list).security) == "reader"
     assert presented(saved(client | {KEY_ALIAS: "Admin"}).client_settings(list).security) == "admin"
     with pytest.raises(TlsConfigError, match="no key with the alias"):
         saved(client | {KEY_ALIAS: "absent"})
+
+
+@pytest.mark.parametrize("kind", ["JKS", "PKCS12", "PEM"])
+def test_running_node_keeps_its_key_when_a_second_one_is_added(kind):
+    keys = {name: issue(name) for name in ("reader", "admin")}
+    pathlib.Path("keys").write_bytes(keystore(kind, {"reader": keys["reader"]}))
+    store = {"ssl.keystore.location": "keys", "ssl.keystore.password": "sesame"}
+    certificates = NodeCertificates(ControllerConfig.of(node_keys("SSL") | store))
+    contexts = certificates.by_listener["C"]
+    in_use = contexts.server()
+
+    pathlib.Path("keys").write_bytes(keystore(kind, keys))
+    with capture_logs() as logs:
+        certificates.check(wall_ms() / 1000)
+
+    assert (contexts.server(), contexts.has_refused_renewal) == (in_use, True)
+    assert "several keys" in str(logs)
+
+
+def test_keystore_for_zookeeper_with_several_keys_is_refused():
+    pathlib.Path("keys").write_bytes(keystore("JKS", {name: issue(name) for name in ("admin", "reader")}))
+    source = StoreSource(path=pathlib.Path("keys"), store_password="sesame", as_zookeeper=True)
+    with pytest.raises(TlsConfigError, match="keep only one key"):
+        NodeCertificates(ControllerConfig.of(node_keys("PLAINTEXT")), zookeeper=TlsSettings(identity=source))
+
+
+@pytest.mark.parametrize("placeholder", ["${file:/run/secrets:admin}", "${PASSWORD}", "a${env:B"])
+def test_unresolved_placeholder_is_never_a_secret(placeholder, monkeypatch):
+    monkeypatch.setenv("KAFKA_OPTS", "")
+    monkeypatch.setenv("ENTRY", entry := plain_entry("ann").replace("hush", placeholder))
+    provider = {"config.providers": "other", "config.providers.other.class": "EnvVarConfigProvider"}
+    secret = "sasl.oauthbearer.client.credentials.client.secret"
+    zookeeper = {"quorate.zookeeper.digest": f"ann:{placeholder}"}
+    for load in (
+        lambda: ControllerConfig.of(NODE | {f"listener.name.c.plain.{JAAS}": entry}),
+        lambda: ControllerConfig.of(node_keys("PLAINTEXT") | {"delegation.token.secret.key": placeholder}),
+        lambda: client_settings_from(RawSettings.of(CLIENT | {JAAS: entry}), list),
+        lambda: client_settings_from(RawSettings.of(CLIENT | provider | {JAAS: "${other:ENTRY}"}), list),
+        lambda: client_settings_from(RawSettings.of(OAUTH | {secret: placeholder}), list),
+        lambda: zookeeper_settings("127.0.0.1:1", RawSettings.of(zookeeper), 1, warn=list),
+    ):
+        with pytest.raises(InvalidSettings, match="A secret cannot contain a placeholder") as refused:
+            load()
+        assert placeholder not in str(refused.value)
+
+
+def test_placeholder_in_an_unused_secret_is_not_refused():
+    unused = {"ssl.key.password": "${vault:a:b}", "confluent.reporter.sasl.jaas.config": "${vault:a:b}"}
+    assert ControllerConfig.of(NODE | unused)
+    assert client_settings_from(RawSettings.of(CLIENT | unused), list)
 
 
 def test_written_file_drops_leftovers_and_keeps_protections_and_placeholders(monkeypatch):
@@ -171,30 +286,39 @@ def test_profile_rejects_a_ticket_cache_that_is_not_enabled():
         saved(GSSAPI | {JAAS: f"{KERBEROS} required ticketCache=a;"})
 
 
-@pytest.mark.parametrize("warning", ["Kafka would have no credentials", "KRB5CCNAME", "KRB5_CONFIG"])
-def test_profile_for_the_tickets_of_kinit_is_saved_with_warnings(warning, monkeypatch):
+def test_profile_names_the_kerberos_variables_that_it_cannot_save(monkeypatch):
     monkeypatch.setenv("KRB5CCNAME", "cache")
     monkeypatch.setenv("KRB5_CONFIG", "krb5.conf")
+    with pytest.raises(InvalidSettings, match="KRB5CCNAME has no ticket"):
+        saved(GSSAPI | {JAAS: f"{KERBEROS} required useTicketCache=true;"})
     warnings = []
-    saved(GSSAPI | {JAAS: f"{KERBEROS} required;"}, warnings.extend)
-    assert warning in str(warnings)
+    saved(GSSAPI | {JAAS: f"{KERBEROS} required useTicketCache=true principal=ann;"}, warnings.extend)
+    assert "KRB5_CONFIG" in str(warnings)
 
 
-@pytest.mark.parametrize(("keys", "warning"), [(CLIENT, "KAFKA_OPTS"), (OAUTH, "working directory")])
-def test_released_profile_that_depends_on_the_shell_gets_a_warning(keys, warning):
+@pytest.mark.parametrize("variable", FLAG_VARIABLES)
+@pytest.mark.parametrize("keys", [{}, {"quorate.sasl.jaas.file": "../../jaas"}])
+def test_profile_takes_no_credentials_from_the_shell(keys, variable, monkeypatch):
+    saved(CLIENT).path.write_text(properties_text(CLIENT | keys))
+    jaas_file(f'{PLAIN} required username=admin password="${{secret}}";')
+    monkeypatch.delenv("KAFKA_OPTS")
+    monkeypatch.setenv(variable, "-Djava.security.auth.login.config=jaas -Dsecret=hush")
+    assert client_settings_from(RawSettings.of(CLIENT), list).security.sasl.login.password == "hush"
+    for load in (lambda: profiles.read("saved").client_settings(list), lambda: saved(CLIENT)):
+        with pytest.raises(InvalidSettings, match="a profile never reads it"):
+            load()
+
+
+def test_profile_takes_no_credentials_from_the_working_directory(tmp_path):
     pathlib.Path("token").touch()
-    saved(CLIENT).path.write_text(properties_text(keys))
-    warnings = []
-    profiles.read("saved").client_settings(warnings.extend)
-    assert warning in str(warnings)
+    path = saved(CLIENT).path
+    path.write_text(properties_text(OAUTH))
+    assert profiles.read("saved").client_settings(list).security.sasl.oauth.url.path == f"{path.parent}/token"
 
-
-@pytest.mark.parametrize("keytab", ["", "keyTab=removed", "keyTab=jaas"])
-def test_leftover_key_without_its_keytab_gives_way_to_the_jaas_file(keytab):
-    jaas_file(f"{KERBEROS} required useKeyTab=true keyTab=a serviceName=kafka principal=current;")
-    leftover = f"{KERBEROS} required useKeyTab=true {keytab} serviceName=kafka principal=retired;"
-    config = ControllerConfig.of(node_keys("SASL_PLAINTEXT") | {JAAS: leftover})
-    assert config.controller_security.sasl.login.principal == "current"
+    jaas_file(f"{KERBEROS} required useKeyTab=true keyTab=token principal=ann;")
+    path.write_text(properties_text(GSSAPI | {"quorate.sasl.jaas.file": f"{tmp_path}/jaas"}))
+    with pytest.raises(InvalidSettings, match="keyTab is a relative path"):
+        profiles.read("saved").client_settings(list)
 
 
 def test_user_from_a_system_property_is_not_taken_for_a_second_user():
@@ -206,7 +330,7 @@ def test_user_from_a_system_property_is_not_taken_for_a_second_user():
 
 def test_written_file_reports_a_difference_that_remains():
     jaas_file(f"{plain_entry('ann')} {SCRAM} required username=bob;")
-    assert "beside that of bob" in str(converted(NODE).warnings)
+    assert "beside that of bob" in str(converted(NODE).problems)
 
 
 def test_path_becomes_absolute_although_its_placeholder_has_no_value_here(tmp_path):
@@ -215,20 +339,23 @@ def test_path_becomes_absolute_although_its_placeholder_has_no_value_here(tmp_pa
     assert f"{tmp_path}/keys/${{env:NOT_SET}}" in WRITTEN.read_text()
 
 
-def test_mechanism_with_a_listeners_prefix_gets_a_warning_and_is_not_saved():
+def test_mechanism_with_a_listeners_prefix_is_refused_and_is_not_saved():
     key = "sasl.mechanism.controller.protocol"
     written = converted(NODE | {key: "GSSAPI", f"listener.name.c.{key}": "PLAIN"})
-    assert "with PLAIN, but Kafka would ignore this key and use GSSAPI" in differences(SOURCE)[0]
+    assert "Kafka would ignore this key, and use GSSAPI" in refusals(SOURCE)
     assert f"listener.name.c.{key}" in written.dropped
 
 
-def test_pem_keystore_with_several_keys_gets_a_warning():
-    pathlib.Path("keys").write_text(issue("admin").keystore() + issue("reader").keystore())
-    converted(node_keys("SSL") | {"ssl.keystore.location": "keys", "ssl.keystore.type": "PEM"})
-    assert "several keys. Quorate presents the first" in differences(SOURCE)[0]
+@pytest.mark.parametrize(
+    ("names", "alias", "cause"), [("ab", {}, "several keys"), ("a", {KEY_ALIAS: "b"}, "has no aliases")]
+)
+def test_pem_keystore_is_refused_unless_its_key_is_the_only_choice(names, alias, cause):
+    pathlib.Path("keys").write_text("".join(issue(name).keystore() for name in names))
+    converted(node_keys("SSL") | {"ssl.keystore.location": "keys", "ssl.keystore.type": "PEM"} | alias)
+    assert cause in refusals(SOURCE)
 
 
-def test_broker_in_zookeeper_mode_connects_with_the_entry_of_its_listener():
+def test_broker_in_zookeeper_mode_is_refused_if_its_section_has_two_users():
     jaas_file(f"{plain_entry('current')} {SCRAM} required username=bob;")
     keys = {
         "broker.id": "1",
@@ -238,8 +365,6 @@ def test_broker_in_zookeeper_mode_connects_with_the_entry_of_its_listener():
         "inter.broker.listener.name": "SASL_PLAINTEXT",
         "sasl.enabled.mechanisms": "PLAIN",
         "sasl.mechanism.inter.broker.protocol": "PLAIN",
-        JAAS: f"{PLAIN} required username=tool password=hush;",
     }
-    node, warnings = zookeeper_node(RawSettings.of(keys))
-    assert node.broker.between_brokers.sasl.login.username == "current"
-    assert "Kafka would send either user" in str(warnings)
+    with pytest.raises(InvalidSettings, match="Kafka would send either user"):
+        zookeeper_node(RawSettings.of(keys))

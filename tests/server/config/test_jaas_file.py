@@ -37,7 +37,11 @@ def file(tmp_path, monkeypatch):
         ("other.KafkaServer", {}, "common"),
         ("c.KafkaServer", {}, "own"),
         ("c.KafkaServer", {"sasl.jaas.config": USERS}, "own"),
-        ("c.KafkaServer", {"listener.name.c.gssapi.sasl.jaas.config": entry("inline")}, "inline"),
+        (
+            "c.KafkaServer",
+            {"listener.name.c.gssapi.sasl.jaas.config": entry("inline").replace("${keys}", "")},
+            "inline",
+        ),
     ],
 )
 def test_most_specific_entry_applies(file, section, keys, principal):

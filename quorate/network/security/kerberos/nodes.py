@@ -1,11 +1,12 @@
 """Sets up SASL/GSSAPI for a controller or a broker: on its listeners, and for its connections to other nodes (shell).
 
-Both functions read the keytab, so a node calls them before it serves. Neither waits for the KDC.
+Both functions read the keytab, so a node calls them before it serves. Neither needs the KDC.
 """
 
-import contextlib
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Final
 
 import attrs
 import structlog
@@ -13,18 +14,20 @@ import structlog
 from quorate.network.security.client_authentication import Account
 from quorate.network.security.kerberos import library, quorum_port, selection
 from quorate.network.security.kerberos.renewal import SHORT_WAIT_S
-from quorate.network.security.kerberos.sasl import MECHANISM, KerberosError
+from quorate.network.security.kerberos.sasl import MECHANISM
 from quorate.network.security.kerberos_names import KafkaNames
 from quorate.network.security.sasl_server import Mechanisms
 from quorate.network.security.settings import KerberosServerSettings, SaslClientSettings
-from quorate.network.security.tls import TlsConfigError
+
+_START_WAIT_S: Final = 5.0
+"""How long a start waits for the KDC, if [domain_realm] maps a server."""
 
 _log = structlog.get_logger("kerberos")
 
 
 def listener_mechanisms(listener: str, settings: KerberosServerSettings) -> Mechanisms:
     """Returns GSSAPI as a listener's mechanism. Raises TlsConfigError."""
-    with _as_config_error(listener):
+    with selection.as_config_error(f"the listener {listener}"):
         key = library.ServerKey(settings.keytab or library.default_keytab(), settings.principal, _log.warning)
         names = KafkaNames(library.default_realm(), settings.rules)
     folder = library.unwritable_replay_folder()
@@ -41,16 +44,16 @@ def listener_mechanisms(listener: str, settings: KerberosServerSettings) -> Mech
 
 def node_account(listener: str, settings: SaslClientSettings, hosts: Sequence[str]) -> Account:
     """Returns a node's account. It keeps tickets for `hosts`, so an election needs no KDC. Raises TlsConfigError."""
-    key = attrs.evolve(selection.client_key(settings), warn=_log.warning)
-    for warning in selection.cache_warnings(settings.login):
-        _log.warning(warning, listener=listener)
 
     def prepare(servers: Iterable[str]) -> None:
-        key.prepare(name for host in servers for name in selection.in_realms(key.server_principal, host))
+        key.prepare(selection.server_name(key, host) for host in servers)
 
-    with _as_config_error(listener):
-        # The default keytab may be missing: such an entry also works after a later kinit.
+    with selection.as_config_error(f"the listener {listener}"):
+        key = attrs.evolve(selection.client_key(settings), warn=_log.warning)
+        # With useTicketCache, the default keytab may be missing: such an entry also works after a later kinit.
         attrs.evolve(key, keytab=settings.login.keytab).check()
+        for host in hosts:  # Only now: a principal that is created later must not cut off a running node.
+            selection.unambiguous_name(key, _START_WAIT_S, host)
         prepare(hosts)
     full_names = map(quorum_port.full_name, hosts)  # The thread does these DNS lookups.
     threading.Thread(target=prepare, args=(full_names,), name="quorate-kerberos", daemon=True).start()
@@ -60,17 +63,5 @@ def node_account(listener: str, settings: SaslClientSettings, hosts: Sequence[st
         SHORT_WAIT_S,
         tries_full_name=True,
         is_retried=True,
-        warn_of_realm=_log.warning,
+        server_name=partial(selection.server_name, key),
     )
-
-
-@contextlib.contextmanager
-def _as_config_error(listener: str) -> Iterator[None]:
-    try:
-        yield
-    except KerberosError as error:
-        raise TlsConfigError(
-            f"Cannot use Kerberos for the listener {listener}",
-            why=str(error),
-            remedy="check keyTab and principal in its JAAS entry, and /etc/krb5.conf or KRB5_CONFIG",
-        ) from None

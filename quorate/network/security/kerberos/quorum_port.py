@@ -19,7 +19,7 @@ from quorate.network.security.client_authentication import Account, Authenticati
 from quorate.network.security.kerberos import sasl, selection
 from quorate.network.security.kerberos.library import ClientKey
 from quorate.network.security.kerberos_names import KafkaNames, NameMapping
-from quorate.network.security.sasl_mechanisms import ClientMechanism, Identity, SaslAuthenticationError
+from quorate.network.security.sasl_mechanisms import Identity, SaslAuthenticationError
 from quorate.network.security.settings import SaslClientSettings
 from quorate.network.workers import run_blocking
 
@@ -80,8 +80,6 @@ class _KerberosClient:
     def __init__(self, key: ClientKey, host: str, patience_s: float) -> None:
         self._gssapi = sasl.GssapiClient(key.new_context(host, patience_s))
         self._ticket = self._gssapi.ticket()
-        self.other_name: str | None = None
-        """The server's name in its other realm, if that has not been tried."""
 
     def first(self) -> bytes:
         return self._ticket
@@ -95,41 +93,6 @@ class _KerberosClient:
             raise SaslAuthenticationError(str(error)) from None
 
 
-class _Realms:
-    """Finds the realm of each server. The default realm is tried first; with `warn`, that of [domain_realm] is next."""
-
-    def __init__(self, key: ClientKey, patience_s: float, warn: Callable[[str], object] | None) -> None:
-        self._key = key
-        self._patience_s = patience_s
-        self._warn = None if warn is None else lru_cache(warn)
-        self._preferred: dict[str, str] = {}
-        """The name to try first, by host. Asking for a missing principal would make each connection need the KDC."""
-
-    def client(self, host: str) -> _KerberosClient:
-        names = selection.in_realms(self._key.server_principal, host) if self._warn else [host]
-        if self._warn is None or len(names) == 1:
-            return _KerberosClient(self._key, host, self._patience_s)
-        name, other = reversed(names) if self._preferred.get(host) == names[1] else names
-        try:
-            client = _KerberosClient(self._key, name, self._patience_s)
-            client.other_name = other
-        except sasl.KerberosError:
-            client = _KerberosClient(self._key, other, self._patience_s)
-            name = self._preferred[host] = other
-        if name == host:
-            for warning in selection.realm_warnings(self._key.server_principal, host):
-                self._warn(warning)
-        return client
-
-    def fall_back(self, rejected: ClientMechanism) -> bool:
-        """Changes to the server's other realm. Returns whether that is Kafka's, which is worth another attempt."""
-        if not isinstance(rejected, _KerberosClient) or rejected.other_name is None:
-            return False
-        host, _, realm = rejected.other_name.partition("@")
-        self._preferred[host] = rejected.other_name
-        return bool(realm)
-
-
 def kerberos_account(
     key: ClientKey,
     advice: AuthenticationAdvice,
@@ -138,28 +101,27 @@ def kerberos_account(
     *,
     tries_full_name: bool = False,
     is_retried: bool = False,
-    warn_of_realm: Callable[[str], object] | None = None,
+    server_name: Callable[[str], str] = str,
 ) -> Account:
     """Returns the account that authenticates with this key. A ticket that arrives too late serves the next attempt.
 
     With `tries_full_name`, a host that the KDC does not know is looked up in the DNS. With `is_retried`, a KDC that
-    does not respond counts as a lost connection. With `warn_of_realm`, the realm in [domain_realm] is tried second.
+    does not respond counts as a lost connection. `server_name` may add a realm to a host.
     """
     limiter = trio.CapacityLimiter(threads)
     full_names: dict[str, str] = {}
-    realms = _Realms(key, patience_s, warn_of_realm)
 
     def get_ticket(host: str) -> _KerberosClient:
         tried = full_names.get(host, host)
         try:
-            return realms.client(tried)
+            return _KerberosClient(key, server_name(tried), patience_s)
         except sasl.KerberosError as error:
             if not tries_full_name or (isinstance(error, sasl.KdcUnreachable) and not is_retried):
                 raise
             other = full_name(host) if tried == host else host
             with contextlib.suppress(sasl.KerberosError):
                 if other != tried:
-                    client = realms.client(other)
+                    client = _KerberosClient(key, server_name(other), patience_s)
                     full_names[host] = other
                     return client
             raise
@@ -184,7 +146,6 @@ def kerberos_account(
         begin=begin,
         advice=advice,
         on_rejected=key.drop_server_tickets,
-        fall_back=realms.fall_back,
     )
 
 
@@ -195,9 +156,11 @@ def full_name(host: str) -> str:
     return name if is_address or name.startswith(f"{host.lower()}.") else host
 
 
-def client_account(settings: SaslClientSettings, warn: Callable[[str], object]) -> Account:
-    """Returns the account of a command whose `--command-config` has `sasl.mechanism=GSSAPI`."""
-    for warning in selection.cache_warnings(settings.login):
-        warn(warning)
-    key = selection.client_key(settings)
-    return kerberos_account(key, CLIENT_ADVICE, _COMMAND_WAIT_S, tries_full_name=True, warn_of_realm=warn)
+def client_account(settings: SaslClientSettings) -> Account:
+    """Returns the account of a command with `sasl.mechanism=GSSAPI`. Raises TlsConfigError."""
+    with selection.as_config_error("this client"):
+        key = selection.client_key(settings)
+    server_name = lru_cache(partial(selection.unambiguous_name, key, _COMMAND_WAIT_S))
+    return kerberos_account(
+        key, CLIENT_ADVICE, _COMMAND_WAIT_S, tries_full_name=True, server_name=server_name
+    )

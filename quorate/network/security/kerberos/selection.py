@@ -1,40 +1,42 @@
-"""Selects a client's credentials and a server's realm from Kafka's settings, and says where Kafka differs (shell)."""
+"""Selects a client's credentials and a server's realm as Kafka does, and rejects ambiguous settings (shell)."""
 
+import contextlib
 import os
 from collections.abc import Iterator
 
-from quorate.network.security.jaas import LoginEntry
+import attrs
+
 from quorate.network.security.kerberos import library
+from quorate.network.security.kerberos.sasl import KerberosError
 from quorate.network.security.settings import KERBEROS_SERVICE, SaslClientSettings
+from quorate.network.security.tls import TlsConfigError
 
 
 def client_key(settings: SaslClientSettings) -> library.ClientKey:
-    """Returns the sources of tickets in Java's order. An entry that names no keytab always tries the cache."""
+    """Returns the sources of tickets in Java's order. Raises KerberosError if a default one is not Java's."""
     entry = settings.login
-    return library.ClientKey(
+    key = library.ClientKey(
         keytab=(entry.keytab or library.default_keytab()) if entry.uses_keytab else None,
         principal=entry.principal,
         cache=entry.options.get("ticketCache"),
-        prefers_cache=entry.is_on("useTicketCache") or entry.keytab is None,
+        prefers_cache=entry.is_on("useTicketCache"),
         server_principal=settings.server_principal,
     )
-
-
-def cache_warnings(entry: LoginEntry) -> Iterator[str]:
-    """Warns if the default ticket cache is used, and Kafka would use another one or none."""
-    if "ticketCache" in entry.options or (entry.keytab and entry.principal):
-        return
-    user = library.cached_principal(None, entry.principal)
-    if not entry.is_on("useTicketCache") and (user or not entry.uses_keytab):
-        yield (
-            f"Quorate uses the tickets of kinit ({user or 'none now'}), but Kafka would "
-            f"{'use only the default keytab' if entry.uses_keytab else 'have no credentials'}. "
-            "Add useTicketCache=true to the JAAS entry, or useKeyTab=true and keyTab"
-        )
-    elif user and "KRB5CCNAME" not in os.environ:  # Java ignores default_ccache_name.
-        in_kafka = library.cached_principal(f"/tmp/krb5cc_{os.getuid()}", entry.principal)
-        if in_kafka not in (None, user):
-            yield f"Quorate uses the tickets of {user}, but Kafka would use those of {in_kafka}. Set ticketCache"
+    if entry.keytab is None and not key.prefers_cache:
+        try:
+            key.check()
+        except KerberosError as error:
+            raise KerberosError(
+                f"{error}. Set keyTab, or useTicketCache=true for the tickets of kinit"
+            ) from None
+    elif key.cache is None and not (entry.keytab and key.principal) and "KRB5CCNAME" not in os.environ:
+        user = library.cached_principal(None, key.principal)  # Java ignores default_ccache_name.
+        in_kafka = library.cached_principal(f"/tmp/krb5cc_{os.getuid()}", key.principal)
+        if user and in_kafka not in (None, user):
+            raise KerberosError(
+                f"the default cache has the tickets of {user}, but Kafka would use those of {in_kafka}. Set ticketCache"
+            )
+    return key
 
 
 def kafka_realm(server_principal: str | None, host: str) -> str | None:
@@ -42,15 +44,36 @@ def kafka_realm(server_principal: str | None, host: str) -> str | None:
     return library.mapped_realm(host) if (server_principal or "").endswith("/_HOST") else None
 
 
-def in_realms(server_principal: str | None, host: str) -> list[str]:
-    """Returns the names under which to try a server. The default realm is first, so that an upgrade changes nothing."""
-    realm = kafka_realm(server_principal, host)
-    return [host] if realm is None else [host, f"{host}@{realm}"]
+def server_name(key: library.ClientKey, host: str) -> str:
+    """Returns HOST, or HOST@REALM for a host that [domain_realm] maps."""
+    realm = kafka_realm(key.server_principal, host)
+    return host if realm is None else f"{host}@{realm}"
 
 
-def realm_warnings(server_principal: str | None, host: str) -> Iterator[str]:
-    if (realm := kafka_realm(server_principal, host)) is not None:
-        yield (
-            f"Quorate prefers the default realm {library.default_realm()} for {host}, but Kafka would use {realm}, "
-            f"by [domain_realm]. Choose one with {KERBEROS_SERVICE}={server_principal}@REALM"
-        )
+def unambiguous_name(key: library.ClientKey, patience_s: float, host: str) -> str:
+    """Returns `server_name`. Raises KerberosError if the KDC knows a mapped host in the default realm."""
+    name, trial = server_name(key, host), attrs.evolve(key)
+    if name == host:
+        return name
+    try:
+        trial.new_context(host, patience_s).step(b"")
+    except KerberosError:
+        return name
+    finally:
+        trial.stop_renewing()
+    raise KerberosError(
+        f"the default realm {library.default_realm()} has a principal for {host}, but Kafka would use {name}, "
+        f"by [domain_realm]. Choose one with {KERBEROS_SERVICE}={key.server_principal}@REALM"
+    )
+
+
+@contextlib.contextmanager
+def as_config_error(purpose: str) -> Iterator[None]:
+    try:
+        yield
+    except KerberosError as error:
+        raise TlsConfigError(
+            f"Cannot use Kerberos for {purpose}",
+            why=str(error),
+            remedy="check keyTab and principal in its JAAS entry, and /etc/krb5.conf or KRB5_CONFIG",
+        ) from None

@@ -1,4 +1,4 @@
-"""Random security files select the same entry, principal, realm, key and trust as in Kafka, or Quorate says so.
+"""Random security files select the same entry, principal, realm, key and trust as in Kafka, or are refused.
 
 Kafka's classes run in one JVM, and both sides get real tickets. `-s` prints the counts.
 """
@@ -20,11 +20,12 @@ from quorate.cluster.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
 from quorate.network.security.certificates import parse_certificates
 from quorate.network.security.jaas import KERBEROS, PLAIN, SCRAM
-from quorate.network.security.kerberos import library, quorum_port, selection
+from quorate.network.security.kerberos import library, selection
 from quorate.network.security.kerberos.sasl import KerberosError
 from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
-from quorate.network.security.tls import read_stores
-from quorate.network.security.tls_checks import key_warnings
+from quorate.network.security.settings import KEY_ALIAS
+from quorate.network.security.tls import TlsConfigError, make_context, read_stores
+from quorate.server.config.files import read
 from quorate.server.config.settings import InvalidSettings
 from tests.e2e.conftest import needs
 from tests.e2e.java.artifacts import VERSIONS
@@ -48,6 +49,32 @@ KEYS = {
     for alias in ALIASES
     for name in ("ca", "web")
 }
+
+CAUSES = {
+    "a key that Kafka ignores": r"Kafka would ignore this key.* rename it to \S*sasl\.jaas\.config",
+    "two users in a section": r"Kafka would send either user.* set \S*sasl\.jaas\.config",
+    "several keys": f"several keys: .* set {KEY_ALIAS}",
+    "a server in two realms": r"\[domain_realm\]. Choose one with sasl.kerberos.service.name",
+    "a listener that would admit nobody": "no user is defined|A listener's Kerberos entry|The keytab .* listener$",
+}
+"""The only reasons to refuse a file that Kafka accepts. Each message names the setting that decides."""
+NO_IDENTITY = ("storeKey", "doNotPrompt", "renewTGT", "isInitiator", "clearPass", "storePass", "tryFirstPass",
+               "useFirstPass", "refreshKrb5Config")  # fmt: skip
+
+
+def ordinary_entry(rng, module, realm):
+    """An entry as Kafka's documentation shows it."""
+    user = rng.choice(USERS)
+    kerberos = (
+        f'useKeyTab=true storeKey=true keyTab="{realm.directory}/{user}.keytab" principal="{user}@{REALM}"'
+    )
+    options = {
+        PLAIN: f'username="{user}" password="hush" user_{user}="hush"',
+        SCRAM: f'username="{user}" password="hush"',
+        OAUTH_MODULE: f'clientId="{user}" clientSecret="hush"',
+        KERBEROS: kerberos,
+    }
+    return f"{module} required {options[module]};"
 
 
 def random_entry(rng, module, realm):
@@ -78,18 +105,7 @@ def random_entry(rng, module, realm):
                     options[name] = (
                         f"{prefix}{realm.directory}/{rng.choice((user,) * 8 + ('bob', 'absent'))}.{suffix}"
                     )
-        extras = (
-            "storeKey",
-            "doNotPrompt",
-            "renewTGT",
-            "isInitiator",
-            "clearPass",
-            "storePass",
-            "tryFirstPass",
-            "useFirstPass",
-            "refreshKrb5Config",
-        )
-        options |= {name: rng.choice(("true", "false")) for name in extras if rng.random() < 0.1}
+        options |= {name: rng.choice(("true", "false")) for name in NO_IDENTITY if rng.random() < 0.1}
     quote = rng.choice("\"'")
     pairs = [
         name
@@ -100,7 +116,7 @@ def random_entry(rng, module, realm):
     return f"{module} {rng.choice(('required', 'REQUIRED', 'sufficient'))} {' '.join(pairs)};"
 
 
-def random_sasl(rng, realm, is_node):
+def random_sasl(rng, realm, is_node, is_ordinary):
     modules = [
         ("PLAIN", PLAIN),
         ("GSSAPI", KERBEROS),
@@ -114,6 +130,13 @@ def random_sasl(rng, realm, is_node):
     )
     keys = dict.fromkeys(names, mechanism) | {"sasl.kerberos.service.name": "kafka"}
     own = f"{mechanism.lower()}."
+    if is_ordinary:
+        section = rng.choice(("KafkaServer", "c.KafkaServer")) if is_node else "KafkaClient"
+        is_kinit = module == KERBEROS and not is_node and rng.random() < 0.5
+        entry = f"{module} required useTicketCache=true;" if is_kinit else ordinary_entry(rng, module, realm)
+        (realm.directory / "jaas").write_text(f"{section} {{ {entry} }};")
+        key = f"listener.name.c.{own}sasl.jaas.config" if is_node else "sasl.jaas.config"
+        return keys | ({key: ordinary_entry(rng, module, realm)} if rng.random() < 0.5 else {})
     shares = {
         "": 0.4,
         own: 0.1,
@@ -144,16 +167,25 @@ def random_sasl(rng, realm, is_node):
     return keys
 
 
-def random_tls(rng, directory):
+def random_tls(rng, directory, is_ordinary):
     keys = {}
     for prefix in (
         "",
-        *rng.sample(("listener.name.c.", "listener.name.C.", "listener.name.d."), rng.randrange(2)),
+        *rng.sample(
+            ("listener.name.c.", "listener.name.C.", "listener.name.d."),
+            0 if is_ordinary else rng.randrange(2),
+        ),
     ):
         kind, path = rng.choice(("JKS", "JKS", "PKCS12", "PKCS12", "PEM")), directory / f"{prefix}keys"
-        aliases = rng.sample(ALIASES, rng.choice((1, 1, 2, 2, 3, 4, 14)))
+        aliases = rng.sample(ALIASES, 1 if is_ordinary else rng.choice((1, 1, 2, 2, 3, 4, 14)))
         path.write_bytes(
-            keystore(kind, {alias: KEYS[alias, rng.choice(("ca", "ca", "web"))] for alias in aliases})
+            keystore(
+                kind,
+                {
+                    alias: KEYS[alias, rng.choice(("ca", "ca", "ca" if is_ordinary else "web"))]
+                    for alias in aliases
+                },
+            )
         )
         keys |= {
             f"{prefix}ssl.keystore.{name}": value
@@ -179,7 +211,7 @@ def selected(role, path, host, realm, warnings):
         side = config.listener_security["C"] if role == "listener" else config.controller_security
     if side.tls:
         stores = read_stores(side.tls)
-        warnings += key_warnings(stores, serves=role != "client")
+        make_context(side.tls, stores, serves=role != "client")
         trusted = sorted(certificate.subject for certificate in parse_certificates(stores.truststore.pem))
         return " ".join([parse_certificates(stores.keystore.pem)[0].subject, *trusted])
     if role == "listener":
@@ -192,10 +224,9 @@ def selected(role, path, host, realm, warnings):
         return f"{side.sasl.login.username}@token"
     if side.sasl.mechanism != "GSSAPI":
         return side.sasl.oauth.client_id if side.sasl.oauth else side.sasl.login.username
-    warnings += selection.cache_warnings(side.sasl.login)
     key = selection.client_key(side.sasl)
     try:
-        ticket = quorum_port._Realms(key, 60, warnings.append).client(host).first()
+        ticket = key.new_context(selection.unambiguous_name(key, 60, host), 60).step(b"")
     finally:
         key.stop_renewing()
     server = library.ServerKey(str(realm.keytab(f"kafka/{host}")), f"kafka/{host}")
@@ -204,37 +235,68 @@ def selected(role, path, host, realm, warnings):
     return f"{context.client_principal} {server.realm}"
 
 
-def verdict(role, path, host, realm, expected):
-    warnings = []
+def verdict(role, path, host, realm, ask_kafka):
+    """Returns "equal", "refused: CAUSE", or a text that begins with WRONG."""
+    warnings, expected = [], ask_kafka(role, path)
     try:
         actual = selected(role, path, host, realm, warnings)
-    except (InvalidSettings, KerberosError) as error:
+    except (InvalidSettings, KerberosError, TlsConfigError) as error:
         if "hush" in str(error):
             return "WRONG: the error has a password"
         if expected.startswith("!"):
-            return "both refuse"
-        # Kafka starts a listener without a user or a key, which then admits nobody.
-        is_useless = re.search("no user is defined|A listener's Kerberos entry", str(error))
-        is_useless = is_useless or (role == "listener" and "The keytab" in str(error))
-        is_displaced = any("Kafka would ignore" in warning for warning in warnings)
-        return "refused with the cause" if is_useless or is_displaced else f"WRONG: refused: {error}"
+            return "refused: Kafka refuses it too"
+        text = " ".join([*str(error).split(), role])
+        cause = next((cause for cause, pattern in CAUSES.items() if re.search(pattern, text)), None)
+        return f"refused: {cause}" if cause else f"WRONG: refused: {error}; Kafka: {expected}"
     assert "hush" not in str(warnings)
     if expected.startswith("!"):
-        is_silent_kinit = "for a password" in expected and actual.startswith("cyd@") and role != "listener"
-        return "WRONG: kinit is used" if is_silent_kinit and not warnings else "only Kafka refuses"
-    if actual == expected:
-        return "equal"
-    said = " ".join(warning for warning in warnings if "Kafka would" in warning)
-    if role != "voter" and expected.startswith("CN=") and f"present '{expected.split()[0][3:]}'" not in said:
-        return f"WRONG: {actual}: {said}"
-    names = [  # A warning does not show the id of a token.
-        "delegation token" if name.endswith("@token") else name.partition("@")[0]
-        for name in set(actual.split()) ^ set(expected.split())
-    ]
-    if "beside that of" in said and "delegation token" in said:
-        return "warned"  # Kafka may send the token's id as a name.
-    said = said.replace("cache of kinit", "cyd")
-    return "warned" if all(name in said for name in names) else f"WRONG: {actual}: {warnings}"
+        # Java withholds even its only key from a peer that asks for other issuers. A listener's peer trusts all.
+        expected += " / " + ask_kafka(role, respelled(role, path), "listener")
+        return (
+            "equal, once respelled"
+            if expected.endswith(f" / {actual}")
+            else f"WRONG: {actual}; Kafka: {expected}"
+        )
+    return "equal" if actual == expected else f"WRONG: {actual}; Kafka: {expected}"
+
+
+def respelled(role, path):
+    """Returns a copy for Kafka of a file that only Quorate accepts, without the liberties that select no identity.
+
+    These are a JAAS key without its prefix as the only source, ignored options, and a PEM store's password.
+    """
+    keys = {key: text.value for key, text in read(path).texts.items()}
+    if "ssl.keystore.location" in keys:
+        own = {key.removeprefix("listener.name.c."): value for key, value in keys.items() if "name.c." in key}
+        keys = {key: value for key, value in keys.items() if "name.c." not in key} | (
+            {} if role == "client" else own
+        )
+        if keys["ssl.keystore.type"] == "PEM":
+            keys.pop("ssl.keystore.password", None)
+        return copy(path, keys)
+    mechanism = keys.get("sasl.mechanism", keys.get("sasl.enabled.mechanisms", "")).lower()
+    prefixes = (
+        (f"{mechanism}.", "")
+        if role == "client"
+        else (f"listener.name.c.{mechanism}.", "listener.name.c.", "")
+    )
+    sections = ["KafkaClient"] if role == "client" else ["c.KafkaServer", "KafkaServer"]
+    in_file = re.findall(r"^(\S+) \{ // users\n(.*)", path.with_name("jaas").read_text(), re.MULTILINE)
+    sources = [keys.get(f"{prefix}sasl.jaas.config") for prefix in prefixes] + list(
+        map(dict(in_file).get, sections)
+    )
+    entry = next(filter(None, sources), "")
+    ignored = (
+        NO_IDENTITY if re.search(r"useTicketCache ?= ?.?(?i:true)", entry) else (*NO_IDENTITY, "ticketCache")
+    )
+    entry = re.sub(rf" ({'|'.join(ignored)}) ?= ?[^ ;]+", "", entry)
+    keys["sasl.jaas.config" if role == "client" else f"{prefixes[0]}sasl.jaas.config"] = entry
+    return copy(path, keys)
+
+
+def copy(path, keys):
+    path.with_name("respelled").write_text(properties_text(keys))
+    return path.with_name("respelled")
 
 
 @contextlib.contextmanager
@@ -291,27 +353,37 @@ def verdicts(java, issuer, realm, seed):
         rng.choice(("SSL", *["SASL_PLAINTEXT"] * 4)),
         rng.choice(HOSTS),
     )
-    keys = random_tls(rng, realm.directory) if protocol == "SSL" else random_sasl(rng, realm, is_node)
+    is_ordinary = seed % 4 == 0
+    keys = (
+        random_tls(rng, realm.directory, is_ordinary)
+        if protocol == "SSL"
+        else random_sasl(rng, realm, is_node, is_ordinary)
+    )
+    host = "a.test" if is_ordinary else host
     keys |= {TOKEN_URL: issuer.url} if "OAUTHBEARER" in keys.values() else {}
     path.write_text(
         properties_text(keys | (node_keys(protocol) if is_node else {"security.protocol": protocol}))
     )
-    for role in ("listener", "voter") if is_node else ("client",):
-        print(role, path, realm.directory / role, host, sep="\t", file=java.stdin, flush=True)
+
+    def ask_kafka(role, file, peer=None):
+        print(role, file, realm.directory / (peer or role), host, sep="\t", file=java.stdin, flush=True)
         expected = java.stdout.readline()
         assert expected, "the JVM has exited"
-        if expected == "see the issuer\n":
-            expected = issuer.requests.pop()[1].partition(":")[0]
-        result = verdict(role, path, host, realm, expected.strip())
-        if result == "warned" and role == "listener":
+        return (
+            issuer.requests.pop()[1].partition(":")[0] if expected == "see the issuer\n" else expected.strip()
+        )
+
+    for role in ("listener", "voter") if is_node else ("client",):
+        result = verdict(role, path, host, realm, ask_kafka)
+        if is_ordinary:
+            result = "equal, an ordinary file" if result == "equal" else f"WRONG: an ordinary file: {result}"
+        if role == "listener" and result in ("refused: a key that Kafka ignores", "refused: several keys"):
             written.unlink(missing_ok=True)
             write_from(read_kafka_file(path), written, ControllerLocation(directory=realm.directory / "new"))
-            if verdict(role, written, host, realm, expected.strip()) not in (
-                "equal",
-                "refused with the cause",
-            ):
-                result = "WRONG: the written file differs from Kafka's"
-        yield f"{result}; seed {seed}, {role}, Kafka: {expected}" if result.startswith("WRONG") else result
+            converted = verdict(role, written, host, realm, lambda role, *_: ask_kafka(role, path))
+            if converted.startswith("WRONG") or converted == result:
+                result = f"WRONG: the written file: {converted}"
+        yield f"{result}; seed {seed}, {role}" if result.startswith("WRONG") else result
 
 
 @pytest.mark.parametrize(
@@ -323,8 +395,9 @@ def test_random_files_select_what_kafka_selects(tmp_path, monkeypatch, version, 
         counts = collections.Counter(result for seed in range(count) for result in compare(seed))
         print(version, count, *counts.items(), sep="\n")  # noqa: T201
         assert not [result for result in counts if result.startswith("WRONG")]
-        assert counts["equal"] > count / 2
-        assert counts["warned"] > count / 20
+        assert counts["equal"] > count / 4
+        assert counts["equal, an ordinary file"] >= count // 4
+        assert counts["refused: a key that Kafka ignores"] > count / 20
 
         # The comparison must notice a client that ignores ticketCache.
         client_key = selection.client_key

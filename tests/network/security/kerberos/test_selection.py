@@ -7,21 +7,16 @@ import pytest
 
 from quorate.admin.client import profiles
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.sasl import (
-    SaslAuthenticateResponse,
-    SaslHandshakeRequest,
-    SaslHandshakeResponse,
-)
 from quorate.network.addresses import Address
-from quorate.network.connection import AuthenticationFailed, FallsBack
-from quorate.network.security.client_authentication import ClientAuthenticator
+from quorate.network.connection import AuthenticationFailed
 from quorate.network.security.jaas import KERBEROS, LoginEntry
 from quorate.network.security.kerberos import library, quorum_port, renewal, selection
 from quorate.network.security.kerberos.library import ClientKey, ServerKey
 from quorate.network.security.kerberos.sasl import KerberosError, KeyRejected
-from quorate.network.security.settings import KERBEROS_SERVICE, ClientSettings
+from quorate.network.security.settings import KERBEROS_SERVICE, SaslClientSettings
+from quorate.network.security.tls import TlsConfigError
 from quorate.server.config.settings import RawSettings
+from quorate.server.node_certificates import NodeCertificates
 from tests.ensemble.kdc import REALM, run, running_realm
 from tests.rigs.identities import node_keys
 
@@ -87,63 +82,67 @@ def test_server_is_found_by_domain_realm_and_a_profile_records_that(realm, tmp_p
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     keys = {"bootstrap.servers": "a.test:1", "security.protocol": "SASL_PLAINTEXT", KERBEROS_SERVICE: "kafka"}
 
-    assert quorum_port._Realms(key, 60, pytest.fail).client("a.test").first()
+    assert key.new_context(selection.unambiguous_name(key, 60, "a.test")).step(b"")
     key.stop_renewing()
     profile = profiles.create("a", RawSettings.of(keys | {"sasl.jaas.config": entry}), list, replace=False)
     assert profile.shown()[KERBEROS_SERVICE] == f"kafka/_HOST@{REALM}"
 
 
-def test_kinit_without_use_ticket_cache_gets_a_warning_with_the_user(realm):
+def account_of(**options):
+    return quorum_port.client_account(
+        SaslClientSettings(mechanism="GSSAPI", login=LoginEntry(KERBEROS, options))
+    )
+
+
+def test_tickets_of_kinit_do_not_replace_the_default_keytab(realm):
     run("kinit", "-k", "-t", realm.keytab("ann"), "ann")
-    assert f"ann@{REALM}" in next(selection.cache_warnings(LoginEntry(KERBEROS, {})))
-    assert not list(selection.cache_warnings(LoginEntry(KERBEROS, {"useTicketCache": "true"})))
+    with pytest.raises(TlsConfigError, match="Set keyTab, or useTicketCache=true"):
+        account_of(useKeyTab="true", principal="ann")
+    assert account_of(useKeyTab="true", principal="ann", useTicketCache="true")
 
 
-def test_default_ccache_name_gets_a_warning_with_both_users(monkeypatch):
+def test_default_ccache_name_with_another_user_than_javas_cache_is_refused(monkeypatch):
     monkeypatch.delenv("KRB5CCNAME", raising=False)
     monkeypatch.setattr(library, "cached_principal", lambda cache, _principal: "bob" if cache else "ann")
-    (warning,) = selection.cache_warnings(LoginEntry(KERBEROS, {"useTicketCache": "true"}))
-    assert "of ann, but Kafka would use those of bob" in warning
+    with pytest.raises(TlsConfigError, match=r"of ann, but Kafka would use those of bob\. Set ticketCache"):
+        account_of(useTicketCache="true")
+    assert account_of(useTicketCache="true", ticketCache="a")
 
 
-@pytest.mark.parametrize(
-    ("known", "expected"),
-    [
-        (["a", "a@B"], ["a", FallsBack, "a@B", AuthenticationFailed]),
-        (["a"], ["a", FallsBack, "a@B", "a", AuthenticationFailed]),
-        (["a@B"], ["a", "a@B", AuthenticationFailed, "a@B", AuthenticationFailed]),
-    ],
-)
-async def test_rejected_ticket_of_the_default_realm_is_retried_in_kafkas_realm(known, expected, monkeypatch):
-    events = []
+def test_profile_keeps_the_user_of_the_shell_that_created_it(realm, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    run("kinit", "-k", "-t", realm.keytab("ann"), "ann")
+    keys = {"bootstrap.servers": "a:1", "security.protocol": "SASL_PLAINTEXT", KERBEROS_SERVICE: "kafka"}
+    keys["sasl.jaas.config"] = f"{KERBEROS} required useTicketCache=true;"
+    profiles.create("a", RawSettings.of(keys), list, replace=False)
+    key = selection.client_key(profiles.read("a").client_settings(list).security.sasl)
+    realm.keytab("kafka/a")
 
-    def new_context(_key, name, _patience_s):
-        events.append(name)
-        if name not in known:
-            raise KerberosError("no such server")
-        return SimpleNamespace(step=lambda _token: b"ticket")
-
-    async def reject(request):
-        if isinstance(request, SaslHandshakeRequest):
-            return SaslHandshakeResponse(mechanisms=("GSSAPI",))
-        return SaslAuthenticateResponse(error_code=ErrorCode.sasl_authentication_failed)
-
-    monkeypatch.setattr(ClientKey, "new_context", new_context)
-    monkeypatch.setattr(library, "mapped_realm", lambda _host: "B")
-    key = ClientKey(server_principal="kafka/_HOST")
-    account = quorum_port.kerberos_account(key, quorum_port.CLIENT_ADVICE, 1, warn_of_realm=str)
-    for _ in range(2):
-        with pytest.raises(AuthenticationFailed) as failed:
-            await ClientAuthenticator(ClientSettings(), account=account).renew(reject, Address("a", 1))
-        events.append(failed.type)
-    assert events == expected
+    assert key.new_context("a").step(b"")
+    run("kinit", "-k", "-t", realm.keytab("bob"), "bob")
+    with pytest.raises(KerberosError):
+        key.new_context("a").step(b"")
 
 
-@pytest.mark.parametrize("owner", ["retired", "current"])
-def test_leftover_key_keeps_its_identity_only_if_its_keytab_has_the_principal(realm, owner):
-    leftover = f'{KERBEROS} required useKeyTab=true keyTab="{realm.keytab(owner)}" principal=retired;'
-    path = realm.directory / "jaas"
-    path.write_text(f"KafkaServer {{ {KERBEROS} required useKeyTab=true principal=current; }};")
-    keys = {KERBEROS_SERVICE: "kafka", "sasl.jaas.config": leftover, "quorate.sasl.jaas.file": str(path)}
-    config = ControllerConfig.of(node_keys("SASL_PLAINTEXT") | keys)
-    assert config.controller_security.sasl.login.principal == owner
+async def test_server_in_the_default_realm_that_kafka_seeks_in_another_is_refused(
+    realm, tmp_path, monkeypatch
+):
+    entry = realm.jaas_entry("kafka/a.test")
+    (tmp_path / "mapped").write_text(f"{realm.krb5_conf.read_text()}[domain_realm]\n.test = OTHER.TEST\n")
+    monkeypatch.setenv("KRB5_CONFIG", str(tmp_path / "mapped"))
+    keys = node_keys("SASL_PLAINTEXT") | {
+        "controller.quorum.bootstrap.servers": "a.test:1",
+        "sasl.jaas.config": entry,
+    }
+    ambiguous, explicit = (
+        ControllerConfig.of(keys | {KERBEROS_SERVICE: service})
+        for service in ("kafka", f"kafka/_HOST@{REALM}")
+    )
+    cause = f"Kafka would use a.test@OTHER.TEST.*{KERBEROS_SERVICE}=kafka/_HOST@REALM"
+
+    with pytest.raises(TlsConfigError, match=cause):
+        NodeCertificates(ambiguous)
+    with pytest.raises(AuthenticationFailed, match=cause):
+        await quorum_port.client_account(ambiguous.controller_security.sasl).begin(Address("a.test", 1))
+    assert NodeCertificates(explicit)
+    assert await quorum_port.client_account(explicit.controller_security.sasl).begin(Address("a.test", 1))
