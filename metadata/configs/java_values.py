@@ -26,7 +26,7 @@ _DURATION: Final = re.compile(
 
 
 def trimmed_for_controller(key: str, value: str) -> str:
-    """Returns the value to store for a topic or broker config. Of `READ_BY_CONTROLLER`, it removes the blanks."""
+    """Returns a config's value, without the blanks around it if it is one of `READ_BY_CONTROLLER`."""
     return value.strip(BLANKS) if key in READ_BY_CONTROLLER else value
 
 

@@ -18,6 +18,7 @@ import attrs
 
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigType
+from quorate.metadata.configs.java_values import trimmed_for_controller
 from quorate.metadata.configs.keys import (
     BROKER_KEYS,
     GROUP_KEYS,
@@ -449,4 +450,6 @@ _SYNONYMS_OF_FIELDS: Final = frozenset(
 
 
 def _static(raw: settings.RawSettings, used: Iterable[str]) -> Mapping[str, str]:
-    return MappingProxyType({key: raw.texts[key].value for key in sorted(used) if key in raw.texts})
+    return MappingProxyType(
+        {key: trimmed_for_controller(key, raw.texts[key].value) for key in sorted(used) if key in raw.texts}
+    )

@@ -3,6 +3,7 @@
 import attrs
 import pytest
 
+from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.configs import config_record
 from quorate.controller.handlers.topics import create_topics
 from quorate.metadata.configs.effective import effective_topic_configs
@@ -88,3 +89,14 @@ def test_a_stored_blank_disables_unclean_elections_as_in_kafka(text, is_allowed)
     cluster = ClusterState()
     cluster.replay([config_record(BROKER, "", UNCLEAN, text)])
     assert cluster.context().unclean_election_allowed("orders") is is_allowed
+
+
+def test_a_blank_at_the_end_of_a_line_in_the_controllers_file_changes_nothing(tmp_path):
+    file = tmp_path / "controller.properties"
+    file.write_text(
+        "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://localhost:9093\n"
+        "controller.listener.names=CONTROLLER\n"
+        f"controller.quorum.bootstrap.servers=localhost:9093\nmetadata.log.dir={tmp_path}\n{UNCLEAN}=true \n"
+    )
+    cluster = ClusterState(config=ControllerConfig.load(file, {})[0])
+    assert cluster.context().unclean_election_allowed("orders")

@@ -29,6 +29,15 @@ def test_configs_of_a_missing_topic_are_reported_unless_empty(settings: str, sev
     assert [one[0] for one in found(reading)] == ([] if severity is None else [severity])
 
 
+@pytest.mark.parametrize("path", ["/config/topics/orders", "/config/brokers/<default>"])
+def test_the_configs_that_a_kafka_controller_parses_are_copied_without_blanks(path: str) -> None:
+    config = '{"version":1,"config":{"min.insync.replicas":"2 ","unclean.leader.election.enable":" true"}}'
+
+    records = of(read_with({path: config}), ConfigRecord)
+
+    assert [r.value for r in records if isinstance(r, ConfigRecord)][-2:] == ["2", "true"]
+
+
 def test_config_values_with_any_characters_are_copied() -> None:
     odd = '{"version":1,"config":{"no.such.key":"","a=b":"x=y\\n\\u0000\\"ü"}}'
 
