@@ -41,13 +41,16 @@ def activate(
     aborted = [AbortTransactionRecord(reason="The leader that began it is gone.")] if transaction_open else []
     records: list[AnyDataRecord] = []
     if is_new(context.image):
+        may_migrate = context.config.migration_enabled and not context.kafka_voter_ids()
         bootstrap_records = bootstrap or features.format_records()
+        if may_migrate:  # brokers in ZooKeeper mode have one level, and the flag may be newer than the format
+            others = (record for record in bootstrap if not isinstance(record, FeatureLevelRecord))
+            bootstrap_records = (*features.format_records(), *others)
         records += bootstrap_records
         if eligible_leaders.is_enabled_by(bootstrap_records) and MIN_ISR in context.config.static:
             records += eligible_leaders.enablement_records(context.image, context.config)
         level = _metadata_version(bootstrap_records)
         if level >= features.MIGRATION_SINCE:
-            may_migrate = context.config.migration_enabled and not context.kafka_voter_ids()
             state = MigrationState.PRE_MIGRATION if may_migrate else MigrationState.NONE
             records.append(ZkMigrationStateRecord(zk_migration_state=state.value))
     if are_one_batch([*aborted, *records]):

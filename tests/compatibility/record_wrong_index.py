@@ -39,7 +39,8 @@ def controller(folder: pathlib.Path) -> Iterator[str]:
     )
     if not (folder / "data").exists():
         subprocess.run(
-            [*_QUORATE, "storage", "format", file, "--cluster-id", CLUSTER_ID, "--standalone"], check=True
+            [*_QUORATE, "storage", "format", file, "--cluster-id", CLUSTER_ID, "--standalone", "-r", "3.9"],
+            check=True,
         )
     with subprocess.Popen([*_QUORATE, "controller", "start", file]) as process:
         try:

@@ -31,7 +31,7 @@ def _start_broker(ready, broker_id):
 def test_quorum_status_warns_of_a_shared_address_and_stays_healthy(tmp_path, run):
     # The brokers do not own the port that they register, so it must not be probed.
     settings = {"broker.session.timeout.ms": "600000", "quorate.early.fencing.enable": "false"}
-    spec = ClusterSpec(controllers=1, brokers=0, controller_settings=settings)
+    spec = ClusterSpec(controllers=1, brokers=0, controller_settings=settings, metadata_version=21)
     with dev_cluster(tmp_path / "cluster", spec) as ready:
         status = ("quorum", "status", "--bootstrap", ready["bootstrap_controllers"])
         empty = run(*status)
@@ -51,7 +51,12 @@ def test_quorum_status_warns_of_a_shared_address_and_stays_healthy(tmp_path, run
 @pytest.mark.e2e
 @pytest.mark.slow
 def test_quorum_status_fails_when_the_sessions_of_all_brokers_have_expired(tmp_path, run):
-    spec = ClusterSpec(controllers=1, brokers=0, controller_settings={"broker.session.timeout.ms": "500"})
+    spec = ClusterSpec(
+        controllers=1,
+        brokers=0,
+        controller_settings={"broker.session.timeout.ms": "500"},
+        metadata_version=21,
+    )
     with dev_cluster(tmp_path / "cluster", spec) as ready:
         _start_broker(ready, 7)
         deadline = time.monotonic() + 60

@@ -483,6 +483,14 @@ def test_a_new_cluster_with_elr_stores_only_a_configured_min_isr(features, in_fi
     ]
 
 
+def test_a_migration_starts_without_elr_even_if_the_directory_was_formatted_with_it() -> None:
+    empty = ClusterState(config=config(migration_enabled=True)).context(image=MetadataImage.EMPTY)
+
+    records = activate(empty, format_records(33, {ELR_VERSION: 1}), transaction_open=False).records
+
+    assert [record for record in records if isinstance(record, FeatureLevelRecord)] == [*format_records(21)]
+
+
 @pytest.mark.parametrize(("stored", "eligible"), [(None, ()), ("2", (2,))])
 def test_only_a_stored_min_isr_makes_a_replica_eligible(stored, eligible) -> None:
     cluster = cluster_with(2, (1, 2), static={MIN_ISR: "2"})
