@@ -6,7 +6,7 @@ them, and the active controller applies its own configuration.
 
 Two settings are not simply copied. If the brokers use SCRAM, this module creates PLAIN credentials with which the
 controllers authenticate to each other. With an authorizer and several controllers, it adds their principal, if known,
-to super.users, unless the operator sets that key.
+to super.users, unless the operator sets that key. It never adds the anonymous user.
 """
 
 import hashlib
@@ -137,6 +137,7 @@ def controller_settings(
     issues: FindingCollector,
     *,
     has_tokens: bool,
+    has_acls: bool,
 ) -> dict[str, str | None]:
     """Returns the settings that all `count` controllers share. A missing value is None."""
     if not any(broker.is_complete for broker in brokers) and brokers:
@@ -144,6 +145,8 @@ def controller_settings(
             "The inventories are of an earlier release, and lack the settings that move to the controllers"
         )
         issues.warn(Category.CLUSTER, _WHERE, "controller-settings", message, _GIVE_FILE)
+    if has_acls and AUTHORIZER not in choices.settings:
+        _check_authorizers(brokers, issues)
     brokers = [broker for broker in brokers if broker.is_complete] or brokers
     new = [
         server_properties.migrated_values(broker.config, target, choices.for_brokers) for broker in brokers
@@ -160,9 +163,8 @@ def controller_settings(
     settings |= choices.settings
     if controllers_of is ControllersOf.QUORATE:
         _check_login_entries(settings, issues)
-    if settings.get(AUTHORIZER):
-        needs_principal = count > 1 and SUPER_USERS not in choices.settings
-        _extend_super_users(settings, _node_principal(settings, issues) if needs_principal else None, issues)
+    if settings.get(AUTHORIZER) and count > 1 and SUPER_USERS not in choices.settings:
+        _extend_super_users(settings, issues)
     if any("${" in value for value in known(settings).values()) and new:
         providers = {key: value for key, value in new[0].items() if key.startswith("config.providers")}
         settings = providers | settings
@@ -253,6 +255,19 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
         *(server_properties.comment(f"MISSING: {key!a}") for key, value in common.items() if value is None),
     ]
     return server_properties.with_checksum("".join(lines).encode(), "convert")
+
+
+def _check_authorizers(brokers: Sequence[OldBroker], issues: FindingCollector) -> None:
+    """Adds a blocker for each broker that would not enforce the ACLs. It may have run with `--override`."""
+    lacking = [broker for broker in brokers if not broker.config.values.get(AUTHORIZER)]
+    kept = STANDARD_AUTHORIZER if len(lacking) < len(brokers) else ""
+    for broker in lacking:
+        message = f"ZooKeeper has ACLs, and this file has no {AUTHORIZER}: every client would be allowed"
+        remedy = (
+            f"If the broker gets its authorizer from --override, write that, {SUPER_USERS} and {ALLOW_EVERYONE} into "
+            f"its file, and inspect again. If it runs without one, add --controller-set {AUTHORIZER}={kept}"
+        )
+        issues.block(Category.ACLS, broker.where, "authorizer", message, remedy)
 
 
 def _check_choices(
@@ -495,17 +510,21 @@ def _username(jaas_config: str) -> str | None:
     return user and user.replace(_MASKED_SLASH, "/")
 
 
-def _extend_super_users(settings: dict[str, str | None], nodes: str | None, issues: FindingCollector) -> None:
+def _extend_super_users(settings: dict[str, str | None], issues: FindingCollector) -> None:
     """Adds the nodes' principal to super.users, because controllers elect a leader before they know any ACL."""
-    users = principals(settings.get(SUPER_USERS))
-    is_new = nodes is not None and nodes not in users
-    if nodes is not None and is_new:
+    nodes, users = _node_principal(settings, issues), principals(settings.get(SUPER_USERS))
+    if nodes is None or nodes in users:
+        return
+    if nodes != _ANONYMOUS:
         settings[SUPER_USERS] = ";".join([*users, nodes])
-    if _ANONYMOUS in principals(settings.get(SUPER_USERS)):
-        message = (
-            f"{_ANONYMOUS} {'becomes' if is_new and nodes == _ANONYMOUS else 'is'} a super user "
-            "on the controllers: a client without credentials may change all metadata, "
-            "also through a broker's listener without authentication"
-        )
-        remedy = "Keep clients away from such listeners, or give the nodes credentials: --controller-security"
-        issues.warn(Category.ACLS, _WHERE, "anonymous-super-user", message, remedy)
+        return
+    message = (
+        f"The controllers do not authenticate to each other, so {_ANONYMOUS} would have to be a super user: "
+        "a client without credentials could then change all metadata, also through a broker"
+    )
+    remedy = (
+        "Give the nodes credentials with --controller-security and --controller-set (docs/offline-migration.md"
+        f"#tls-and-sasl). If no client can connect without credentials, list {_ANONYMOUS} with the other super "
+        f"users in --controller-set {SUPER_USERS}=PRINCIPALS"
+    )
+    issues.block(Category.ACLS, _WHERE, "anonymous-super-user", message, remedy)

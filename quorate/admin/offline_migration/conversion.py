@@ -142,6 +142,7 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
         len(request.controllers),
         issues,
         has_tokens=surveyed.has_tokens,
+        has_acls=surveyed.has_acls,
     )
     if request.controllers_of is ControllersOf.QUORATE:
         check_stores(of_controllers, request.choices, request.is_jceks, issues)

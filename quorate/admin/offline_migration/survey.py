@@ -76,6 +76,10 @@ class Survey:
     def has_tokens(self) -> bool:
         return any(isinstance(record, DelegationTokenRecord) for record in self.reading.records())
 
+    @property
+    def has_acls(self) -> bool:
+        return any(batch.records for batch in self.reading.batches if batch.category is Category.ACLS)
+
     def old_config(self, broker_id: int | None, file: Configs) -> OldConfig:
         stored = {
             name: {**self.configs.get((BROKER, name), {}), **self.file_configs.get(name, {})}

@@ -13,6 +13,7 @@ from tests.admin.offline_migration.stopped import blockers, broker, config, conv
 
 THREE = tuple(Controller(id=100 + n, host="127.0.0.1", port=9093 + n) for n in range(3))
 ACLS = {"authorizer.class.name": "kafka.security.auth.SimpleAclAuthorizer", "super.users": "User:admin"}
+ANONYMOUS = {"super.users": "User:ANONYMOUS"}
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
@@ -55,7 +56,8 @@ def test_the_controllers_get_what_the_brokers_decided_by(load):
         "log.retention.hours": "5",
         "num.io.threads": "3",
     }
-    done = converted(file, znodes=tree({"/config/brokers/<default>": config({"min.insync.replicas": "2"})}))
+    znodes = tree({"/config/brokers/<default>": config({"min.insync.replicas": "2"})})
+    done = converted(file | ANONYMOUS, znodes=znodes)
 
     loaded = load(done)
 
@@ -100,14 +102,39 @@ def test_brokers_that_differ_give_the_stricter_value_and_a_warning(load):
     assert warned(done) == {"brokers-differ"}
 
 
-def test_an_anonymous_super_user_is_added_only_for_a_quorum_and_with_a_warning(load):
-    quorum, alone = converted(ACLS), converted(ACLS, controllers=THREE[:1])
+@pytest.mark.parametrize("controllers_of", ControllersOf)
+@pytest.mark.parametrize(
+    "listener", [{}, {"security.inter.broker.protocol": "SSL"}], ids=["plaintext", "tls"]
+)
+def test_controllers_that_would_need_an_anonymous_super_user_block(listener, controllers_of):
+    done = converted(ACLS | listener, controllers_of=controllers_of)
 
-    assert (load(quorum).super_users, warned(quorum)) == (
-        {"User:admin", "User:ANONYMOUS"},
-        {"anonymous-super-user"},
-    )
+    assert blockers(done) == [("anonymous-super-user", "the controllers' files")]
+
+
+def test_the_anonymous_user_is_a_super_user_only_if_it_was_one_or_is_named(load):
+    named = converted(ACLS, choices=ControllerChoices(settings=ANONYMOUS))
+    as_before, alone = converted(ACLS | ANONYMOUS), converted(ACLS, controllers=THREE[:1])
+
+    assert (load(named).super_users, warned(named)) == ({"User:ANONYMOUS"}, {"accepted-difference"})
+    assert (load(as_before).super_users, warned(as_before)) == ({"User:ANONYMOUS"}, set())
     assert (load(alone).super_users, warned(alone)) == ({"User:admin"}, set())
+
+
+@pytest.mark.parametrize("znode", ["/kafka-acl/Topic/orders", "/kafka-acl-extended/prefixed/Topic/ord"])
+@pytest.mark.parametrize(("first", "lacking"), [({}, [1, 2]), (ACLS | ANONYMOUS, [2])], ids=["all", "one"])
+def test_acls_block_if_a_broker_has_no_authorizer_until_its_remedy_is_followed(load, znode, first, lacking):
+    acl = '{"principal":"User:a","permissionType":"Allow","operation":"Read","host":"*"}'
+    files = first, {"num.partitions": "1"}, tree({znode: f'{{"version":1,"acls":[{acl}]}}'})
+
+    done = converted(*files)
+
+    assert blockers(done) == [("authorizer", f"broker {id}, server.properties") for id in lacking]
+    key, value = done.issues[0].remedy.partition("--controller-set ")[2].split("=")
+    accepted = converted(*files, choices=ControllerChoices(settings={key: value}))
+    assert accepted.manifest is not None
+    assert load(accepted).has_authorizer == bool(first)
+    assert converted(ACLS | ANONYMOUS, znodes=files[2]).manifest is not None
 
 
 @pytest.mark.parametrize(
@@ -162,7 +189,7 @@ def test_kafkas_controllers_start_with_the_clusters_number_of_threads():
     ],
 )
 def test_a_java_plugin_blocks_quorates_controllers_and_moves_to_kafkas(key):
-    file, base = {key: "com.example.Plugin"}, key.removeprefix("listener.name.client.")
+    file, base = {key: "com.example.Plugin"} | ANONYMOUS, key.removeprefix("listener.name.client.")
 
     assert {code for code, _ in blockers(converted(file))} == {"java-plugin"}
     assert converted(file, controllers_of=ControllersOf.KAFKA).of_controllers[base] == "com.example.Plugin"
@@ -172,7 +199,7 @@ def test_a_java_plugin_blocks_quorates_controllers_and_moves_to_kafkas(key):
 
 
 def test_a_python_authorizer_takes_the_place_of_a_java_one(load):
-    file = {"authorizer.class.name": "com.example.Ranger", "super.users": "User:admin"}
+    file = {"authorizer.class.name": "com.example.Ranger"} | ANONYMOUS
     chosen = {"authorizer.class.name": "rules:Ranger", "authorizer.url": "u"}
 
     assert "--controller-set authorizer.class.name=MODULE:CLASS" in repr(converted(file).issues)

@@ -581,7 +581,10 @@ def rich() -> tuple[dict, list]:
             *(Replica(names[one.topic_id], one.partition_id) for one in states if id in one.replicas),
             cluster_id=None,
             taken_at_ms=2**50,
-            config={"password.encoder.secret": None},
+            config={
+                "password.encoder.secret": None,
+                "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
+            },
             token_secret="abcdef",
         )
         for id in reading.assigned

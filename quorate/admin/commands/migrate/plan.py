@@ -300,7 +300,14 @@ def _predict_issues(
         issues.findings += server_properties.forecast(path, old, target)
     brokers = [OldBroker(where=path, config=old) for path, old in old_configs.items()]
     settings = controller_settings(
-        brokers, target, controllers_of, choices, controllers or 3, issues, has_tokens=surveyed.has_tokens
+        brokers,
+        target,
+        controllers_of,
+        choices,
+        controllers or 3,
+        issues,
+        has_tokens=surveyed.has_tokens,
+        has_acls=surveyed.has_acls,
     )
     if controllers_of is ControllersOf.QUORATE:
         check_stores(settings, choices, is_jceks, issues)

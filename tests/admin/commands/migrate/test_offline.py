@@ -143,7 +143,7 @@ def test_plan_names_what_prepare_will_refuse_in_a_brokers_file(run, tmp_path):
     files = {
         "plain": plain,
         "settled": f"{plain}log.segment.bytes=1000\nunclean.leader.election.enable=true\n",
-        "java": f"{plain}authorizer.class.name=com.example.Own\n",
+        "java": f"{plain}authorizer.class.name=com.example.Own\nsuper.users=User:ANONYMOUS\n",
         "blocked": f"{plain}authorizer.zookeeper.url=other\n",
         "relative": "log.dirs=data\n",
         "kraft": f"{plain}process.roles=broker\n",
