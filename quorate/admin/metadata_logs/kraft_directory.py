@@ -36,6 +36,7 @@ from quorate.metadata.ids import (
     uuid_to_text,
 )
 from quorate.metadata.records.kafka_format import KafkaBatch, decoded
+from quorate.raft.core.voters import VoterSet
 from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.identity import refuse_retired
 from quorate.raft.log.layout import (
@@ -60,7 +61,9 @@ class KraftDirectory:
     path: Path
     """The directory of its segments and snapshots."""
     cluster_id: str
-    node_id: NodeId
+    replica: ReplicaKey
+    voters: VoterSet
+    """The last voters of its log, or those of a static quorum. Empty if they are unknown."""
     snapshot_id: OffsetAndEpoch | None
     """The id of the newest snapshot."""
     end: OffsetAndEpoch
@@ -125,7 +128,8 @@ def read_kraft_directory(directory: Path) -> KraftDirectory:
     return KraftDirectory(
         path=path,
         cluster_id=info.meta.cluster_id,
-        node_id=info.meta.node_id,
+        replica=ReplicaKey(info.meta.node_id, info.meta.directory_id),
+        voters=info.voters,
         snapshot_id=next((id for id in reversed(log.snapshots) if id.offset > 0), None),
         end=log.end,
         known_epoch=Epoch(max(log.end.epoch, 0 if info.election is None else info.election.epoch)),

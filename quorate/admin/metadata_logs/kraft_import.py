@@ -65,12 +65,28 @@ class Source:
     def digest(self) -> str:
         return digest(self.image).hex()
 
+    def check_majority(self) -> None:
+        """Raises `Refused` unless a majority of the voters is among the candidates. Only then has one of them every
+        committed record. A copy, a broker's log and an emptied disk do not count.
+        """
+        voters = self.chosen.voters
+        given = {
+            candidate.replica.id
+            for candidate in self.candidates
+            if candidate.end.offset > 0 and voters.contains(candidate.replica)
+        }
+        if len(given) < voters.majority:
+            missing = ", ".join(str(id) for id in voters.ids if id not in given)
+            raise Refused(
+                "These directories are not from a majority of the voters; nothing was imported.",
+                why=f"committed records may be only in the logs of voters {missing}"
+                if voters
+                else "neither the log nor its quorum-state file lists the voters",
+                remedy="name the directories of all Kafka controllers. If they are lost, use `quorate storage recover`",
+            )
+
     def warnings(self) -> list[str]:
         warnings = []
-        if len(self.candidates) == 1:
-            warnings.append(
-                "only one directory was given: if another controller's log is longer, its additional records are lost"
-            )
         if self.chosen.torn is not None:
             warnings.append(f"the log ends with a torn write, which was omitted: {self.chosen.torn}")
         if self.transaction_open:

@@ -8,9 +8,9 @@ from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.compared_settings import file_texts, with_dynamic
+from quorate.controller.mixed.compared_settings import AUTHORIZER, file_texts, with_dynamic
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity, worst_first
-from quorate.controller.mixed.settings_check import Handover, settings_findings
+from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 
@@ -20,6 +20,13 @@ _WITHOUT_FILES: Final = Incompatibility(
     "The settings of the Kafka controllers were not checked.",
     why="their authorizer, credentials and topic defaults are in their configuration files, and not in the log",
     remedy="give those files with --kafka-config",
+)
+_UNENFORCED_ACLS: Final = Incompatibility(
+    "authorizer",
+    VoterSeverity.NO_VOTE,
+    f"The log has ACLs, and {AUTHORIZER} is not set.",
+    why="every client could change all metadata",
+    remedy="set it, and super.users, as on the Kafka controllers",
 )
 
 
@@ -32,15 +39,17 @@ def check_import(
     Raises:
         Refused: a difference blocks.
     """
-    if not files:
-        return [_WITHOUT_FILES, *spelling_findings(image)]
     kafka_settings = []
     for file in files:
         of_cluster, of_node = (dict(image.configs.of(BROKER, name)) for name in ("", str(file.node_id)))
         texts = with_dynamic(file.texts, of_cluster=of_cluster, of_node=of_node)
         kafka_settings.append(settings_with_stores(file.node_id, texts, is_kafka=True))
-    own = settings_with_stores(config.node_id, file_texts(config), is_kafka=False)
-    findings = worst_first(settings_findings(own, kafka_settings, Handover.IMPORT, accepted))
+    findings = [_WITHOUT_FILES]
+    if files:
+        own = settings_with_stores(config.node_id, file_texts(config), is_kafka=False)
+        findings = worst_first(settings_findings(own, kafka_settings, Handover.IMPORT, accepted))
+    if image.acls.by_id and not config.has_authorizer:
+        findings.append(unless_accepted(_UNENFORCED_ACLS, AUTHORIZER, accepted, Handover.IMPORT))
     blocking = [finding for finding in findings if finding.severity.forbids(voting=True)]
     if blocking:
         raise Refused(

@@ -6,6 +6,7 @@ The end-to-end tests in tests/e2e/kafka run Kafka's brokers and controllers on t
 import json
 import pathlib
 import random
+import re
 import shutil
 
 import attrs
@@ -29,9 +30,15 @@ from quorate.metadata.records.kafka_format import decode_batches, encode_batch
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.errors import AlreadyFormatted
 from quorate.raft.log.segments import LogConfig
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.metadata_logs.kraft_imports import IDS, VOTERS, finalized, imported
 from tests.metadata.records.kafka_logs import ARTEFACTS, CASES, load
+
+CONTROLLER = (
+    "process.roles=controller\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:9093\n"
+    "controller.quorum.bootstrap.servers=127.0.0.1:9093\n"
+)
 
 
 @pytest.fixture
@@ -131,8 +138,68 @@ def test_import_chooses_the_longest_log(kraft):
     short, long = cut(kraft("3.9.2", "a"), 3), kraft("3.9.2", "b")
     assert kraft_import.read_source([short, long]).chosen.path.parent == long
     assert kraft_import.read_source([long, short]).chosen.path.parent == long
-    assert not kraft_import.read_source([long, short]).warnings()
-    assert "only one directory" in kraft_import.read_source([short]).warnings()[0]
+
+
+def of_node(kraft, node_id, name=None):
+    directory = kraft("3.9.2", name or f"kafka-{node_id}")
+    meta = directory / "meta.properties"
+    meta.write_text(meta.read_text().replace("node.id=3001", f"node.id={node_id}"))
+    return str(directory)
+
+
+@pytest.fixture
+def import_from(run, tmp_path):
+    def run_import(*args, settings=f"authorizer.class.name={STANDARD_AUTHORIZER}"):
+        config = tmp_path / "ours.properties"
+        config.write_text(f"{CONTROLLER}node.id=11\nmetadata.log.dir={tmp_path / 'ours'}\n{settings}")
+        ran = run("storage", "import-kraft", *args, f"--config={config}")
+        assert (tmp_path / "ours").exists() == (ran.code == 0)
+        return ran
+
+    return run_import
+
+
+def test_import_refuses_a_minority_of_the_voters(import_from, kraft, tmp_path):
+    first, copy, broker, emptied = (
+        of_node(kraft, node_id, name) for name, node_id in zip("abcd", (3001, 3001, 1, 3002), strict=True)
+    )
+    for file in (tmp_path / "d" / "__cluster_metadata-0").glob("0*"):
+        file.unlink()
+
+    for others in ([], [first], [copy], [broker], [emptied]):
+        refused = import_from(first, *others)
+        assert refused.code == 1
+        assert "only in the logs of voters 3002, 3003" in refused.err
+    assert import_from(first, of_node(kraft, 3003)).code == 0
+
+
+def test_import_refuses_a_log_whose_voters_are_unknown(import_from, kraft):
+    directory = kraft("3.9.2")
+    (directory / "__cluster_metadata-0" / "quorum-state").unlink()
+
+    assert "lists the voters" in import_from(str(directory)).err
+
+
+def test_import_counts_the_voters_of_a_dynamic_quorum_by_their_directory_ids(kraft, tmp_path):
+    imported(kraft_import.read_source([kraft("3.9.2")]), tmp_path / "ours")
+    voters = [tmp_path / f"back-{id}" for id in IDS[:2]]
+    for id, into in zip(IDS, voters, strict=False):
+        kraft_export.export_dynamic(
+            tmp_path / "ours", into, node_id=id, listener="CONTROLLER", initial=VOTERS, rng=random.Random(1)
+        )
+    kraft_import.read_source(voters).check_majority()
+
+    meta = voters[1] / "meta.properties"
+    meta.write_text(re.sub("directory.id=.*", "directory.id=5_pgAxktZ0XnrBjB8qW5KA", meta.read_text()))
+    with pytest.raises(Refused, match="majority"):
+        kraft_import.read_source(voters).check_majority()
+
+
+def test_import_refuses_acls_without_an_authorizer_unless_that_is_accepted(import_from, kraft):
+    majority = of_node(kraft, 3001), of_node(kraft, 3002)
+
+    assert "--accept authorizer.class.name" in import_from(*majority, settings="").err
+    assert import_from(*majority, "--accept=authorizer.class.name", settings="").code == 0
 
 
 def test_import_prefers_a_later_epoch_to_a_longer_log(kraft):
@@ -335,7 +402,8 @@ def test_import_kraft_and_export_kraft_commands_report_the_same_digest(run, kraf
         "metadata.log.dir" = "{tmp_path / "ours"}"
         """
     )
-    ran = run("storage", "import-kraft", str(kraft("3.9.2")), "--config", str(config), "--output", "json")
+    words = (of_node(kraft, 3001), of_node(kraft, 3002), "--accept=authorizer.class.name")
+    ran = run("storage", "import-kraft", *words, "--config", str(config), "--output", "json")
     assert ran.code == 0, ran.err
     result = json.loads(ran.out)
     assert result["source_end"] == "305@4"
@@ -354,20 +422,20 @@ def test_import_kraft_and_export_kraft_commands_report_the_same_digest(run, kraf
     assert pathlib.Path(tmp_path / "b").exists() is False
 
 
-def test_an_import_that_loses_a_protection_writes_nothing_unless_that_is_accepted(run, kraft, tmp_path):
-    common = (
-        "process.roles=controller\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:9093\n"
-        "controller.quorum.bootstrap.servers=127.0.0.1:9093\n"
+def test_an_import_that_loses_a_protection_writes_nothing_unless_that_is_accepted(
+    import_from, kraft, tmp_path
+):
+    kafkas = tmp_path / "kafka.properties"
+    kafkas.write_text(
+        f"{CONTROLLER}node.id=1\ndelete.topic.enable=false\nnum.partitions=3\n"
+        f"authorizer.class.name={STANDARD_AUTHORIZER}"
     )
-    ours, kafkas = tmp_path / "ours.properties", tmp_path / "kafka.properties"
-    ours.write_text(f"{common}node.id=11\nmetadata.log.dir={tmp_path / 'ours'}")
-    kafkas.write_text(f"{common}node.id=1\ndelete.topic.enable=false\nnum.partitions=3")
-    words = ("storage", "import-kraft", str(kraft("3.9.2")), f"--config={ours}", f"--kafka-config={kafkas}")
+    words = (of_node(kraft, 3001), of_node(kraft, 3002), f"--kafka-config={kafkas}")
 
-    refused = run(*words)
-    assert (refused.code, (tmp_path / "ours").exists()) == (1, False)
+    refused = import_from(*words)
+    assert refused.code == 1
     assert "--accept delete.topic.enable" in refused.err
 
-    accepted = run(*words, "--accept", "delete.topic.enable")
+    accepted = import_from(*words, "--accept", "delete.topic.enable")
     assert accepted.code == 0
     assert "warning: num.partitions is 1" in accepted.err
