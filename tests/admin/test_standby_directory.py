@@ -137,7 +137,8 @@ def test_recover_continues_from_a_standby_and_does_not_claim_to_have_every_write
     config = controller_file(tmp_path, tmp_path / "new")
 
     # The recorded log has the addresses of the controllers that wrote it, which are not this test's to probe.
-    ran = run("storage", "recover", str(standby), "--config", config, "--yes", "--ignore-live-voters")
+    options = ("--yes", "--ignore-live-voters", "--accept-message-loss")
+    ran = run("storage", "recover", str(standby), "--config", config, *options)
 
     assert ran.code == 0, ran.err
     assert "may have other" in ran.out

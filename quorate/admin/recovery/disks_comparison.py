@@ -15,7 +15,6 @@ from quorate.admin.kafka_disks.log_dirs import replica_of
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.disks_configs import (
     TIERED,
-    Removals,
     configured_partitions,
     guessed_configs,
     needs_tiering,
@@ -51,9 +50,9 @@ _Holders = Mapping[int, StoredReplica]
 
 
 def reconcile_with_disks(
-    image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool
+    image: MetadataImage, disks: Disks, *, is_current: bool
 ) -> tuple[MetadataImage, list[RecoveryRisk]]:
-    """Returns the corrected image, and what the operator must confirm. Only the remarks depend on the time.
+    """Returns the corrected image, and what the operator must confirm.
 
     Only an image that `is_current` tells which partitions an absent broker may lead.
 
@@ -62,7 +61,7 @@ def reconcile_with_disks(
     """
     disks.check_complete(image)
     disks.check_not_outdated(image)
-    comparison = _Comparison(image, disks, now_ms, is_current=is_current)
+    comparison = _Comparison(image, disks, is_current=is_current)
     delta = MetadataDelta(attrs.evolve(image, topics=TopicsImage.EMPTY))
     delta.replay_all(comparison.records())
     return delta.apply(image.provenance), comparison.remarks
@@ -95,12 +94,11 @@ def _move_text(before: PartitionRegistration, replicas: Sequence[int]) -> str:
 class _Comparison:
     """Rebuilds an image's topics and broker registrations from the disks, and collects remarks for the report."""
 
-    def __init__(self, image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool) -> None:
+    def __init__(self, image: MetadataImage, disks: Disks, *, is_current: bool) -> None:
         self._is_current = is_current
         self.remarks: list[RecoveryRisk] = []
         self._image = image
         self._disks = disks
-        self._removals = Removals(image, disks, now_ms)
         self._version = record_version(PartitionRecord, image.features.metadata_version)
 
     def records(self) -> Iterator[AnyDataRecord]:
@@ -185,7 +183,6 @@ class _Comparison:
             self._note(
                 Kind.ON_NO_DISK, name, partitions_text(empty) if len(empty) < count else "the whole topic"
             )
-        self.remarks += self._removals.of_topic(name, configs, stored)
 
     def _holders(self, name: str, topic_id: str) -> dict[int, _Holders]:
         """Returns the replicas of a topic by partition. One without an id is new, and has no messages."""

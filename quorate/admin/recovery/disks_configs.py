@@ -1,6 +1,6 @@
 """Compares recovered configs with the brokers' disks in a quorum recovery (pure). It guesses the configs of topics
-that exist only on disk, predicts where retention or compaction would remove messages, and finds dynamic configs
-that a broker would reject.
+that exist only on disk, suspends retention and compaction where outdated values would remove messages, and finds
+dynamic configs that a broker would reject.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -15,8 +15,13 @@ from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.remarks import Kind, RecoveryRisk, partitions_text
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs, effective_topic_value
+from quorate.metadata.configs.java_values import MAX_LONG
 from quorate.metadata.configs.keys import base_name, key_for
+from quorate.metadata.configs.losses import POLICY, known_value
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import ConfigRecord
 
 _LOOK_AHEAD_MS: Final = 86_400_000
 _ORIGINS: Final = {
@@ -30,6 +35,9 @@ _ORIGINS: Final = {
 TIERED: Final = "remote.storage.enable"
 KEEP_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
 """Topic configs that remove no messages. They set the policy too, because the default may be compaction."""
+_NO_COMPACTION: Final = dict.fromkeys(("min.compaction.lag.ms", "max.compaction.lag.ms"), str(MAX_LONG))
+"""Suspends compaction without changing cleanup.policy, which Kafka Connect and others check when they start."""
+_SUSPENDED: Final = KEEP_EVERYTHING | _NO_COMPACTION
 
 
 @attrs.frozen(kw_only=True)
@@ -134,56 +142,60 @@ def _applied_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
     return stored
 
 
-class Removals:
-    """Predicts which partitions lose messages to compaction or to a day of retention, under each broker's defaults."""
+def suspend_removals(
+    image: MetadataImage, disks: Disks, at_ms: int
+) -> tuple[MetadataImage, list[RecoveryRisk]]:
+    """Overrides each config that would remove messages from the disks, by compaction or within a day of `at_ms`.
 
-    def __init__(self, image: MetadataImage, disks: Disks, now_ms: int) -> None:
-        self._until_ms = now_ms + _LOOK_AHEAD_MS
-        self._defaults = {broker.broker_id: _applied_configs(image, broker) for broker in disks.inventories}
-
-    def of_topic(
-        self, name: str, configs: Mapping[str, str], stored: Sequence[StoredReplica]
-    ) -> Iterator[RecoveryRisk]:
-        affected: dict[tuple[Kind, str], set[int]] = {}
+    The remarks have the former values, from the topic or from each broker's defaults.
+    """
+    defaults = {broker.broker_id: _applied_configs(image, broker) for broker in disks.inventories}
+    delta, remarks = MetadataDelta(image), list[RecoveryRisk]()
+    for name, stored in sorted(disks.by_topic.items()):
+        if (topic := image.topics.by_name(name)) is None:
+            continue
+        configs, ids = image.configs.of(ResourceType.TOPIC, name), (uuid_to_text(topic.id), None)
         in_force = {
-            broker_id: self._effective_values(configs, broker_id)
+            broker_id: {key: effective_topic_value(key, configs, defaults[broker_id]) for key in _SUSPENDED}
             for broker_id in {holder.broker_id for holder in stored}
         }
-        for holder in stored:
+        affected: dict[tuple[str, str], set[int]] = {}
+        for holder in (holder for holder in stored if holder.replica.topic_id in ids):
             values = in_force[holder.broker_id]
-            for kind, key in self._causes(holder, values):
-                cause = f"{key}={values[key]} from {self._origin(key, configs, holder.broker_id)}"
-                affected.setdefault((kind, cause), set()).add(holder.replica.partition)
-        for (kind, cause), indexes in affected.items():
-            yield RecoveryRisk(kind, name, f"{cause}, in {partitions_text(sorted(indexes))}")
+            for key in _removing_keys(holder, values, at_ms + _LOOK_AHEAD_MS):
+                (config,) = effective_topic_configs(configs, defaults[holder.broker_id], [key])
+                origin = _ORIGINS[config.source].format(broker_id=holder.broker_id)
+                cause = f"{key}={values[key] or '?'} from {origin}"
+                affected.setdefault((key, cause), set()).add(holder.replica.partition)
+        for (key, cause), indexes in affected.items():
+            kind = Kind.COMPACTION if key in _NO_COMPACTION else Kind.RETENTION
+            remarks.append(RecoveryRisk(kind, name, f"{cause}, in {partitions_text(sorted(indexes))}"))
+            delta.replay(
+                ConfigRecord(
+                    resource_type=int(ResourceType.TOPIC), resource_name=name, name=key, value=_SUSPENDED[key]
+                )
+            )
+    return delta.apply(image.provenance), remarks
 
-    def _origin(self, key: str, configs: Mapping[str, str], broker_id: int) -> str:
-        (config,) = effective_topic_configs(configs, self._defaults[broker_id], [key])
-        return _ORIGINS[config.source].format(broker_id=broker_id)
 
-    def _effective_values(self, configs: Mapping[str, str], broker_id: int) -> dict[str, str]:
-        return {
-            key: effective_topic_value(key, configs, self._defaults[broker_id]) or ""
-            for key in KEEP_EVERYTHING
-        }
-
-    def _causes(self, stored: StoredReplica, values: Mapping[str, str]) -> Iterator[tuple[Kind, str]]:
-        """Yields the keys that would remove messages of this replica."""
-        extent = stored.extent
-        if extent is None:
-            return
-        policy = values["cleanup.policy"].lower()
-        if "compact" in policy and stored.replica.topic not in _INTERNAL:
-            yield Kind.COMPACTION, "cleanup.policy"
-        if "delete" not in policy:
-            return
-        # Retention removes whole segments, the oldest first. A negative limit is none.
-        max_age_ms = _number(values["retention.ms"])
-        if max_age_ms is not None and 0 <= max_age_ms < self._until_ms - extent.first_segment_time_ms:
-            yield Kind.RETENTION, "retention.ms"
-        max_bytes = _number(values["retention.bytes"])
-        if max_bytes is not None and 0 <= max_bytes <= extent.size_bytes - extent.first_segment_bytes:
-            yield Kind.RETENTION, "retention.bytes"
+def _removing_keys(stored: StoredReplica, values: Mapping[str, str | None], until_ms: int) -> Iterator[str]:
+    """Yields the keys that would remove messages of this replica. A config provider's value may be any."""
+    extent = stored.extent
+    if extent is None:
+        return
+    policy = known_value(POLICY, values[POLICY])
+    if (policy is None or "compact" in policy) and stored.replica.topic not in _INTERNAL:
+        yield from (key for key, never in _NO_COMPACTION.items() if values[key] != never)
+    if policy is not None and "delete" not in policy:
+        return
+    # Retention removes whole segments, the oldest first. Those in tiered storage have an unknown age and size.
+    for key, highest_harmful in (
+        ("retention.ms", until_ms - extent.first_segment_time_ms - 1),
+        ("retention.bytes", extent.size_bytes - extent.first_segment_bytes),
+    ):
+        limit = _number(values[key])
+        if limit is None or 0 <= limit <= (MAX_LONG if extent.starts_before_its_files else highest_harmful):
+            yield key
 
 
 def needs_tiering(configs: Mapping[str, str], stored: Sequence[StoredReplica]) -> bool:

@@ -99,17 +99,7 @@ class InitialMetadata:
             )
 
     def warnings(self) -> list[str]:
-        if recovery.holds_kafka_brokers(self.image):
-            return [recovery.KAFKA_BROKERS_BLOCKED]
-        if self.disks or self.running or self.is_for_new_brokers or not self.has_kafka_brokers:
-            return []
-        warning = (
-            "the disks of the Kafka brokers were not compared. If this copy lacks later changes of ISRs, replicas or "
-            "topics, the brokers will truncate or set aside messages. If a broker is lost, its partitions can stay "
-            "without a leader. --inventory prevents both. If they still run, add --brokers-running "
-            "(docs/recovery.md)"
-        )
-        return [warning]
+        return [recovery.KAFKA_BROKERS_BLOCKED] if recovery.holds_kafka_brokers(self.image) else []
 
 
 def begin(
@@ -192,7 +182,7 @@ def _from_inventories(
     missing_brokers.check_named_once(copy, absent, lost)
     was_held = recovery.holds_kafka_brokers(copy) or absence.holds_absent_brokers(copy)
     is_current = disks.confirm_is_current(copy, end) and not was_held
-    image, remarks = disks_comparison.reconcile_with_disks(copy, disks, now_ms, is_current=is_current)
+    image, remarks = disks_comparison.reconcile_with_disks(copy, disks, is_current=is_current)
     state = attrs.evolve(
         _with_counters_from_disks(state, disks), holds_absent_brokers=bool(absent) and not is_current
     )

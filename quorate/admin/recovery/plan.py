@@ -13,6 +13,7 @@ from quorate.admin.recovery import outdated
 from quorate.admin.recovery.attempts import HighestCounters, is_later
 from quorate.admin.recovery.broker_files import config_file_remarks, unknown_addresses
 from quorate.admin.recovery.disks import Disks, kafka_brokers
+from quorate.admin.recovery.disks_configs import suspend_removals
 from quorate.admin.recovery.incomplete_partitions import incomplete_partitions
 from quorate.admin.recovery.initial_metadata import InitialMetadata, NoInventoryPolicy, begin
 from quorate.admin.recovery.live_plan import Running
@@ -20,7 +21,6 @@ from quorate.admin.recovery.old_voters import voter_addresses
 from quorate.admin.recovery.recover import Choice
 from quorate.admin.recovery.remarks import (
     ACCEPTED_MESSAGE_LOSS,
-    UNCOMPARED_DISKS,
     Kind,
     RecoveryRisk,
     accepted_risks,
@@ -28,6 +28,7 @@ from quorate.admin.recovery.remarks import (
 )
 from quorate.admin.recovery.sources import Source
 from quorate.admin.recovery.throttles import throttle_remarks
+from quorate.controller.handlers.absence import holds_absent_brokers
 from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import is_sensitive
@@ -99,6 +100,7 @@ def plan_initial_metadata(
         reached=counters,
         now_ms=now_ms,
     )
+    initial_metadata = _keeping_messages(choice, initial_metadata, None if is_one_of_several else now_ms)
     state = initial_metadata.image.recovery_state
     if state is None or state.first_offset != initial_metadata.snapshot_id.offset:
         return initial_metadata  # this recovery raises no counter, and awaits no broker
@@ -121,6 +123,23 @@ def plan_initial_metadata(
         image=attrs.evolve(initial_metadata.image, recovery_state=state),
         remarks=tuple(remarks),
     )
+
+
+def _keeping_messages(choice: Choice, planned: InitialMetadata, now_ms: int | None) -> InitialMetadata:
+    """Suspends retention and compaction, unless the brokers certainly get the configs that they had.
+
+    Voters that are restored separately need the same result, so they count from the inventories instead of `now_ms`.
+    """
+    keeps_configs = (
+        _is_current(choice, planned)
+        and not (holds_kafka_brokers(choice.image) or holds_absent_brokers(choice.image))
+        and all(remark.kind is not Kind.REJECTED_CONFIGS for remark in planned.remarks)
+    )
+    if planned.disks is None or keeps_configs:
+        return planned
+    at_ms = max(now_ms or 0, *(inventory.taken_at_ms for inventory in planned.disks.inventories))
+    image, remarks = suspend_removals(planned.image, planned.disks, at_ms)
+    return attrs.evolve(planned, image=image, remarks=(*planned.remarks, *remarks))
 
 
 def _is_well_formed(address: Address) -> bool:
@@ -155,21 +174,13 @@ def _earlier_attempts(
 def _remarks(
     choice: Choice, initial_metadata: InitialMetadata, servers: Sequence[str]
 ) -> Iterator[RecoveryRisk]:
-    is_current = _is_current(choice, initial_metadata)
-    keeps_configs = is_current and all(
-        remark.kind is not Kind.REJECTED_CONFIGS for remark in initial_metadata.remarks
-    )
-    # With the configs that the brokers had, compaction only goes on as before.
-    yield from (
-        remark
-        for remark in initial_metadata.remarks
-        if remark.kind is not Kind.COMPACTION or not keeps_configs
-    )
+    yield from initial_metadata.remarks
     if initial_metadata.disks is None:
         yield from _inferred_config_changes(choice, servers)
         if initial_metadata.running is not None:
             yield from _changed_addresses(choice, servers)
     else:
+        is_current = _is_current(choice, initial_metadata)
         yield from incomplete_partitions(choice.image, initial_metadata.disks, is_current=is_current)
         yield from config_file_remarks(initial_metadata.disks.inventories, servers)
     for comparison in choice.comparisons:
@@ -281,11 +292,6 @@ def _risks(
     risks = [*accepted_risks(remarks), *_earlier_risks(choice)]
     if choice.is_from_backup or any(comparison.lost_after is not None for comparison in choice.comparisons):
         risks.append(f"Changes of configs, credentials and ACLs after {choice.chosen.history_end} are lost.")
-    is_uncompared = initial_metadata.disks is None and initial_metadata.running is None
-    if (
-        is_uncompared
-        and initial_metadata.has_kafka_brokers
-        and not holds_kafka_brokers(initial_metadata.image)
-    ):
-        risks.append(ACCEPTED_MESSAGE_LOSS if accepts_loss else UNCOMPARED_DISKS)
+    if accepts_loss and initial_metadata.has_kafka_brokers:
+        risks.append(ACCEPTED_MESSAGE_LOSS)
     return tuple(dict.fromkeys(risks))[:_MAX_RISKS]

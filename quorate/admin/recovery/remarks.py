@@ -42,12 +42,12 @@ class Kind(enum.Enum):
         "start them, make the dynamic and static values agree:"
     )
     RETENTION = (
-        "Retention will DELETE messages within a day. If it was raised after this copy was made, "
-        "raise it again with `quorate configs alter` before you start them:"
+        "These topics get UNLIMITED retention, because the limit may be outdated, and would delete messages within a "
+        "day. Set it again before the disks fill up:"
     )
     COMPACTION = (
-        "Compaction will REMOVE older values of keys. If cleanup.policy was changed after this copy was made, "
-        "change it again before you start the brokers:"
+        "Compaction of these topics is SUSPENDED by an unlimited lag, because their cleanup.policy may be outdated. "
+        "Check the policy, and then set the lag again:"
     )
     ON_NO_DISK = "These are on no disk, and start EMPTY. Delete the topics that had been deleted:"
     SET_ASIDE = "These directories are not served. Kafka keeps a stray's files:"
@@ -88,25 +88,28 @@ _RISKS: Final = {
     Kind.LOST_BROKER: "Messages that only a lost broker had are lost: {}.",
     Kind.FORMER_ISR: "The former ISR of {} was trusted.",
     Kind.TAKEN_BACK: "The disks alone knew of {}, so configs may be guessed.",
+    Kind.RETENTION: "The retention of {} was made unlimited.",
+    Kind.COMPACTION: "The compaction of {} was suspended.",
 }
 """The risks that the log stores for `quorum check-recovery`.
 
-None depends on the time, because all voters must restore the same bytes.
+None depends on the time if there are several voters, because all must restore the same bytes.
 """
 
 ACCEPTED_MESSAGE_LOSS: Final = (
     "The brokers' disks were not compared, so any partition may have lost messages."
 )
-UNCOMPARED_DISKS: Final = (
+_UNCOMPARED_DISKS: Final = (
     "The recovery had neither inventories nor --brokers-running, so it cannot rule out lost messages."
 )
+"""A warning that releases up to 0.8.0 stored. Such a recovery is now refused."""
 _UNCLEAN_RETURN: Final = "leads again without proof of a clean shutdown"
 """A warning that release 0.5.0 stored among the accepted risks, although the operator was never asked."""
 
 
 def is_accepted(risk: str) -> bool:
     """Tells whether the operator has chosen a stored risk. The others are only warnings."""
-    return risk != UNCOMPARED_DISKS and _UNCLEAN_RETURN not in risk
+    return risk != _UNCOMPARED_DISKS and _UNCLEAN_RETURN not in risk
 
 
 @attrs.frozen

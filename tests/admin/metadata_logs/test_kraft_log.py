@@ -195,7 +195,7 @@ def test_recovery_continues_from_kafkas_directory_and_leaves_it_unchanged(
 ):
     site, before = Site(tmp_path_factory.mktemp("site"), capsys), tree(data)
     options = ["--config", site.controller_config(4000), "--yes", "--ignore-live-voters"]
-    site.run("storage", "recover", data / inside, *options)
+    site.run("storage", "recover", data / inside, *options, "--accept-message-loss")
 
     assert site.image().topics == LogFiles.at(data).image().topics
     assert site.image().topics.topic_count > 0

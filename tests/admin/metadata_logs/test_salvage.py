@@ -329,7 +329,7 @@ def test_a_damaged_copy_of_the_metadata_becomes_a_sound_controller(node, tmp_pat
     )
     options = [f"--config={config}", f"--cluster-id={CLUSTER}", "--ignore-live-voters", "--yes"]
 
-    assert main(["storage", "recover", str(node), *options]) == 0
+    assert main(["storage", "recover", str(node), *options, "--accept-message-loss"]) == 0
 
     assert verify_directory(tmp_path / "new").info.meta.cluster_id == CLUSTER
     assert sorted(LogFiles.at(tmp_path / "new").image().topics.names()) == topics

@@ -9,6 +9,8 @@ from tests.admin.disks import Disk
 from tests.admin.offline_migration.hosts import CLUSTER
 from tests.admin.recovery.site import DAY_MS, NOW_MS
 
+UNCOMPARED = "--accept-message-loss"
+
 
 @pytest.fixture
 def site(site):
@@ -50,7 +52,7 @@ def test_an_abandoned_restore_ranks_as_its_backup(site, capsys):
     report = capsys.readouterr().out
     assert "are LOST" in report
     assert "t: retention.ms is unset, and was -1" in report
-    assert site.recover(restored, log)["chosen"] == str(log)
+    assert site.recover(restored, log, UNCOMPARED)["chosen"] == str(log)
 
 
 @pytest.mark.parametrize("has_served", [False, True])
@@ -63,7 +65,7 @@ def test_an_attempt_that_has_run_wins_only_if_a_broker_has_served(site, has_serv
     site.cluster.image = controller.image
     attempt = site.backup()
 
-    assert site.recover(attempt, log)["chosen"] == str(attempt if has_served else log)
+    assert site.recover(attempt, log, UNCOMPARED)["chosen"] == str(attempt if has_served else log)
     again = site.start(wall_ms=0).image
     assert again.recovery_state.first_epoch >= controller.image.recovery_state.first_epoch + EPOCHS.margin
     assert again.recovery_state.broker_epoch_base > controller.image.recovery_state.broker_epoch_base
@@ -84,7 +86,7 @@ def test_an_attempt_without_its_source_keeps_its_voters_its_rank_and_its_risks(s
     site.cluster.add_topic("gone", [1])
     site.compare()
     before = site.image()
-    site.recover(site.directory)
+    site.recover(site.directory, UNCOMPARED)
     after = site.image()
 
     assert after.recovery_state.former_voters == 3
@@ -116,8 +118,8 @@ def test_a_controller_that_a_start_script_has_formatted_must_be_named_and_is_rep
     log, config = site.copied_log(1), site.controller_config()
     site.run("storage", "format", config, "--cluster-id", CLUSTER, "--no-initial-controllers")
 
-    assert "not compared" in site.recover(log, config=config, code=1)["why"]
-    assert site.recover(site.directory, log, config=config)["chosen"] == str(log)
+    assert "not compared" in site.recover(log, UNCOMPARED, config=config, code=1)["why"]
+    assert site.recover(site.directory, log, UNCOMPARED, config=config)["chosen"] == str(log)
 
 
 @pytest.mark.parametrize("had_log", [True, False])

@@ -230,17 +230,25 @@ def test_replicas_without_a_leader_are_not_said_to_lag(site):
     assert steps(controller.image)[1:] == ["There is no leader for 1 partition"]
 
 
-@pytest.mark.parametrize("options", [(), ("--accept-message-loss",)])
-def test_uncompared_disks_are_accepted_only_with_the_option(site, options):
-    site.recover(site.copied_log(1), *options)
+def test_a_recovery_that_does_not_compare_kafka_brokers_needs_the_option(site):
+    log = site.copied_log(1)
 
-    assert len(list(accepted_losses(site.image(), None))) == len(options)
-    assert len(list(remaining_risks(site.image()))) == 1 - len(options)
+    assert "not compared" in site.recover(log, code=1)["why"]
+    assert not site.directory.exists()
+    site.recover(log, "--accept-message-loss")
+    assert len(list(accepted_losses(site.image(), None))) == 1
+    assert not list(remaining_risks(site.image()))
 
 
-def test_a_risk_that_an_earlier_controller_has_stored_is_only_a_warning(site):
+@pytest.mark.parametrize(
+    "risk",
+    [
+        "Broker 1 was absent, and leads again without proof of a clean shutdown.",
+        "The recovery had neither inventories nor --brokers-running, so it cannot rule out lost messages.",
+    ],
+)
+def test_a_risk_that_an_earlier_controller_has_stored_is_only_a_warning(site, risk):
     site.recover_running()
-    risk = "Broker 1 was absent, and leads again without proof of a clean shutdown."
     state = attrs.evolve(site.image().recovery_state, accepted_risks=(risk,))
     image = attrs.evolve(site.image(), recovery_state=state)
 

@@ -9,8 +9,10 @@ from quorate.metadata.records import ConfigRecord
 from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.offline_migration.hosts import FIRST, HEX, batch, id_of, tree
+from tests.admin.recovery.site import FAR_FUTURE_MS
 from tests.controller.cluster_state import directory
 
+NEVER = str(2**63 - 1)
 UNLIMITED = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
 
 
@@ -60,7 +62,7 @@ def test_replicas_are_assigned_where_they_are(site, state, holders, replicas):
 def test_later_topics_partitions_and_brokers_are_taken_back_except_deleted_directories(site):
     site.cluster.add_topic("old", [1])
     site.cluster.add_topic("deleted", [1, 2])
-    site.configure("old", "retention.ms", "5")
+    site.configure("old", "segment.ms", "5")
     site.format_broker(4)
     for broker, name in [(1, "old-0"), (2, "old-1"), (4, "new-0"), (4, "new-3"), (1, f"gone-0.{HEX}-delete")]:
         site.store(broker, name)
@@ -71,7 +73,7 @@ def test_later_topics_partitions_and_brokers_are_taken_back_except_deleted_direc
     assert uuid_to_text(image.topics.by_name("new").id) == id_of("new")
     assert site.partition("new", 3).replicas == (4,)
     assert dict(image.configs.of(2, "new")) == UNLIMITED
-    assert dict(image.configs.of(2, "old")) == {"retention.ms": "5"}
+    assert dict(image.configs.of(2, "old")) == {"segment.ms": "5"}
     assert remarks["taken_back", "old"] == "partition 1"
     assert remarks["on_no_disk", "new"] == "partitions 1-2"
     assert remarks["on_no_disk", "deleted"] == "the whole topic"
@@ -132,7 +134,7 @@ def test_a_broker_without_an_inventory_must_be_named_as_lost(site):
     assert site.image().awaited_brokers == (1, 2)
 
 
-def test_the_report_lists_each_config_that_would_remove_messages(site):
+def test_each_config_that_would_remove_messages_is_suspended_and_reported(site):
     site.format_broker(2, "log.retention.hours=-1")
     site.cluster.replay(
         [ConfigRecord(resource_type=4, resource_name="3", name="log.cleanup.policy", value="compact")]
@@ -154,8 +156,38 @@ def test_the_report_lists_each_config_that_would_remove_messages(site):
         (
             "compaction",
             "compacted",
-        ): "cleanup.policy=compact from the dynamic configs of broker 3, in partition 0",
+        ): "min.compaction.lag.ms=0 from Kafka's defaults, in partition 0",
     }
+    assert {name: dict(site.image().configs.of(2, name)) for name in site.image().topics.names()} == {
+        "aged": {"retention.ms": "-1"},
+        "kept": {},
+        "compacted": {"min.compaction.lag.ms": NEVER},
+        "guessed": UNLIMITED,
+        "large": {"retention.bytes": "-1"},
+        "small": {"retention.bytes": str(len(batch(1)) + 1)},
+    }
+
+
+@pytest.mark.parametrize(
+    ("in_file", "suspended"),
+    [
+        ("log.retention.hours=${env:HOURS}", {"retention.ms": "-1"}),
+        ("log.cleanup.policy=${env:POLICY}", {"min.compaction.lag.ms": NEVER}),
+        (
+            "log.cleanup.policy=compact,delete\nlog.retention.ms=5\nlog.cleaner.max.compaction.lag.ms=9",
+            {"retention.ms": "-1", "min.compaction.lag.ms": NEVER, "max.compaction.lag.ms": NEVER},
+        ),
+    ],
+    ids=["unknown retention", "unknown policy", "both policies"],
+)
+def test_the_defaults_of_any_broker_with_a_replica_are_suspended(site, in_file, suspended):
+    site.format_broker(2, in_file)
+    site.cluster.add_topic("t", [1, 2])
+    for broker in (1, 2):
+        site.store(broker, "t-0", time_ms=FAR_FUTURE_MS if broker == 1 or "$" in in_file else 1)
+    site.compare()
+
+    assert dict(site.image().configs.of(2, "t")) == suspended
 
 
 @pytest.mark.parametrize(

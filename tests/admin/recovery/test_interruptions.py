@@ -28,7 +28,14 @@ def command_for(site, case):
     config = site.controller_config()
     if case == "restore":
         return ["storage", "restore", site.backup(), config]
-    recover = ["storage", "recover", site.copied_log(1), "--yes", "--ignore-live-voters"]
+    recover = [
+        "storage",
+        "recover",
+        site.copied_log(1),
+        "--yes",
+        "--ignore-live-voters",
+        "--accept-message-loss",
+    ]
     if case == "old directory":
         site.run(*recover, "--config", config)
         return [*recover[:2], site.directory, *recover[3:]]

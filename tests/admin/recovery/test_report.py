@@ -71,7 +71,7 @@ def test_the_lines_that_do_not_lead_to_the_new_quorum_are_printed(site):
     }
 
 
-def test_retention_is_foreseen_for_a_day_and_unchanged_compaction_is_left_out(site, monkeypatch):
+def test_a_day_of_retention_is_suspended_unless_the_brokers_logs_confirm_the_configs(site, monkeypatch):
     for module in ("inspect", "recovery"):
         monkeypatch.setattr(f"quorate.admin.commands.storage.{module}.wall_ms", lambda: NOW_MS)
     for name, key, value in [
@@ -84,9 +84,10 @@ def test_retention_is_foreseen_for_a_day_and_unchanged_compaction_is_left_out(si
         site.store(1, f"{name}-0", time_ms=NOW_MS)
 
     assert site.compare().keys() == {("retention", "today"), ("compaction", "compacted")}
-    assert named(site.recover(*map(site.keep_log, (1, 2, 3)), *site.inventories())) == {
-        ("retention", "today")
-    }
+    assert site.image().configs.of(2, "today")["retention.ms"] == "-1"
+    assert site.image().configs.of(2, "tomorrow")["retention.ms"] == str(DAY_MS + 1)
+    assert named(site.recover(*map(site.keep_log, (1, 2, 3)), *site.inventories())) == set()
+    assert site.image().configs.of(2, "today")["retention.ms"] == str(DAY_MS - 1)
 
 
 def test_a_dropped_reassignment_is_named_with_its_target(site):

@@ -16,7 +16,7 @@ import attrs
 
 RISKS: Final = frozenset({"no_complete_replica", "missing_disk", "on_no_disk", "lost_broker", "former_isr"})
 """The kinds of remarks which say that messages may be gone with a disk."""
-OTHER_DECISIONS: Final = frozenset({"set_aside", "truncated", "taken_back"})
+OTHER_DECISIONS: Final = frozenset({"set_aside", "truncated", "taken_back", "retention", "compaction"})
 """The kinds of remarks that `check-recovery` may also list as accepted. They excuse no loss."""
 _OUTDATED_METADATA: Final = "Changes of configs, credentials and ACLs after"
 """The operator accepts this by confirming an outdated source. It concerns no messages."""

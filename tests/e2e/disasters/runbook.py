@@ -35,7 +35,7 @@ _RAISED_EPOCHS: Final = 10_000
 _NODE_RUNS: Final = re.compile(r"is running|in use|still runs")
 _DISK_IS_MISSING: Final = re.compile(r"log\.dirs")
 _VOTERS_RUN: Final = re.compile(r"voter of this cluster")
-_NEEDS_FILES: Final = re.compile(r"is outdated|--absent-broker")
+_NEEDS_FILES: Final = re.compile(r"is outdated|--absent-broker|were not compared")
 _RECOVER_AGAIN: Final = re.compile(r"is ahead: |is blocked, ")
 _NO_LEADER: Final = re.compile(r"There is no leader for")
 _HAS_OLD_LOG: Final = re.compile(r"Broker (\d+) gets no metadata")
@@ -220,7 +220,10 @@ class Operator:
         match self.drawn.runbook:
             case Runbook.WITHOUT_STOP:
                 return ["recover", *logs, "--config", first.config, "--brokers-running"]
-            case Runbook.BROKERS_LOGS | Runbook.BROKERS_LOGS_COMPARED:
+            case Runbook.BROKERS_LOGS:
+                self.clients.promises.decided.add("not compared")
+                return ["recover", *logs, "--config", first.config, "--accept-message-loss"]
+            case Runbook.BROKERS_LOGS_COMPARED:
                 return ["recover", *logs, "--config", first.config]
             case Runbook.CONTROLLER_BEHIND:
                 return ["recover", self.surviving_controller, "--config", first.config]
@@ -365,9 +368,7 @@ class Operator:
             if not (problems := await self._check_and_obey()):
                 return
             if has_lost_broker and not self._advised_commands and any(map(_NO_LEADER.search, problems)):
-                election = (
-                    "partitions elect-leaders --election-type unclean --longest-log --all-topic-partitions"
-                )
+                election = "partitions elect-leaders --election-type unclean --longest-log --all-topic-partitions --yes"
                 with contextlib.suppress(Refusal):  # a broker may still be starting
                     await self._administer(*election.split())
             await trio.sleep(pause_s)

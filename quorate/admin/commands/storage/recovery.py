@@ -6,7 +6,7 @@ import os
 import pathlib
 import random
 from collections.abc import Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import attrs
 import typer
@@ -35,7 +35,7 @@ from quorate.admin.commands.storage.disk_options import (
     read_running,
     refuse_for_ensemble,
 )
-from quorate.admin.errors import WrongUsage
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.kafka_disks.checked_files import has_file_header
 from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.metadata_logs.backup_file import BackupFile, read_backup_file
@@ -70,6 +70,8 @@ from quorate.network.addresses import Address
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.raft.log.layout import SETTING_ASIDE
 from quorate.zookeeper.state import ServerState
+
+_UNCOMPARED: Final = "the disks of the Kafka brokers were not compared, and --brokers-running is not given"
 
 EpochAboveOption = Annotated[
     int,
@@ -247,12 +249,23 @@ def _read_sources(
 
 
 def _approve(
-    choice: recover.Choice, order: _RecoveryOptions, report: Sequence[str | Table]
+    choice: recover.Choice,
+    order: _RecoveryOptions,
+    report: Sequence[str | Table],
+    *,
+    is_uncompared: bool = False,
 ) -> Sequence[str | Table]:
     """Checks that the old nodes are stopped, and asks for confirmation. Returns the report unless it was shown."""
     sources.check_all_stopped(choice.sources)
     if order.asks_voters:
         old_voters.check_no_voter_responds(choice, credentials_from(order.command_config))
+    if is_uncompared:
+        raise Refused(
+            "The Kafka brokers could delete messages that this copy does not know of.",
+            why=_UNCOMPARED,
+            remedy="if they still run, name a copy of each one's metadata log, and add --brokers-running.\n"
+            "Otherwise add an --inventory of each (docs/recovery.md). --accept-message-loss needs neither",
+        )
     if order.yes:
         return report
     confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
@@ -272,14 +285,16 @@ def _recover_controller(
     beginning = plan.plan_initial_metadata(
         choice, disks, wall_ms(), servers=servers, set_aside=sources.logs_set_aside(directories)
     )
+    is_uncompared = disks is NoInventoryPolicy.SERVED and beginning.has_kafka_brokers
     report = controller_report(choice, beginning, wall_ms())
     printer.warn(beginning.warnings())
     if order.dry_run:
+        printer.warn([f"the recovery will be refused: {_UNCOMPARED}"] * is_uncompared)
         printer.show({**controller_document(choice, beginning, voter, None), "next_steps": []}, *report)
         return
     voter = recovered_controller.checked_voter(voter, beginning, order.into)
     printer.warn(peer_warnings(order.into or voter.directory))
-    unprinted = _approve(choice, order, report)
+    unprinted = _approve(choice, order, report, is_uncompared=is_uncompared)
     result = recovered_controller.recover(choice, beginning, voter, order.into, random.SystemRandom())
     printer.warn(recovered_controller.owner_warnings(voter, result))
     first = FirstController(
