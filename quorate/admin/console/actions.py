@@ -21,6 +21,7 @@ from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import assignments_document
 from quorate.admin.text.wording import plural
 from quorate.metadata.configs.keys import is_sensitive
+from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 
@@ -70,8 +71,16 @@ class _Form:
 
 
 def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) -> Plan:
-    """Builds the command for a submitted form. `image` is the current metadata, which is used for warnings."""
+    """Builds the command for a submitted form. `image` is the current metadata."""
     form = _Form(values)
+    if shown_id := form.text("topic_id"):
+        topic = image.topics.by_name(form.topic)
+        if topic is None or uuid_to_text(topic.id) != shown_id:
+            raise Refused(
+                "Nothing was changed.",
+                why=f"topic {form.topic} was deleted{' and created again' if topic else ''} after the page showed it",
+                remedy="close this dialog, and look at the topic again",
+            )
     match action := form.text("action"):
         case "create" | "alter":
             sizes = form.options("partitions", "replication-factor")
@@ -198,8 +207,8 @@ class Actions:
             "confirmation": planned.confirmation,
         }
 
-    async def apply(self, values: dict[str, Any]) -> object:
-        planned = plan(values)
+    async def apply(self, values: dict[str, Any], image: MetadataImage) -> object:
+        planned = plan(values, image)
         if _Form(values).text("confirmation") != planned.confirmation:
             raise Refused("Nothing was changed.", remedy=f"type {planned.confirmation} to confirm")
         return {"output": await self._run(planned)}

@@ -14,9 +14,17 @@ from typing import Final
 import attrs
 
 from quorate.admin.console.query import Document, Query
-from quorate.admin.console.state import Health, State, members, min_isr, pattern_health
-from quorate.admin.console.subjects import partition_fields
+from quorate.admin.console.state import (
+    Health,
+    State,
+    depends_on_min_isr,
+    members,
+    pattern_health,
+    without_min_isr,
+)
+from quorate.admin.console.subjects import FIELDS, partition_fields
 from quorate.admin.replicas.waits import logged_wait
+from quorate.metadata.configs.java_values import MAX_INT
 from quorate.metadata.image.patterns import Pattern, Trait
 from quorate.metadata.image.table import NO_ROW, PAGE_ROWS, Page, Table
 from quorate.metadata.image.topics import Topic
@@ -66,7 +74,7 @@ def partitions_of(query: Query, topics: Sequence[Topic]) -> Document:
     state = query.state
     table = state.image.topics.table
     if condition := query.choice("health", Health._fields):
-        topics = [topic for topic in topics if getattr(state.health_of(topic.name), condition)]
+        topics = [topic for topic in topics if topic.name in state.unhealthy]
     rows = array("i", filter(_selector(query), itertools.chain.from_iterable(topic.rows for topic in topics)))
     column, descending = query.order(("topic", "health", *_COLUMNS)) or ("health", True)
     ranks = _health_ranks(state, rows if condition or column == "health" else ())
@@ -105,14 +113,14 @@ def _selector(query: Query) -> Callable[[int], object]:
 
 
 def _health_ranks(state: State, rows: Sequence[int]) -> bytearray:
-    """Returns the rank of each of these rows, by row number."""
+    """Returns the rank of each of these rows, by row number. An unknown min ISR counts as the worst case."""
     topics = state.image.topics
     ranks, pages = _byte_per_row(topics.table), topics.table.pages
 
     @functools.lru_cache(maxsize=1)  # a topic's rows follow each other
     def required(topic_id: bytes) -> int | None:
         name = topics.by_key[topic_id].name
-        return min_isr(state.image, name) if name in state.unhealthy else None
+        return state.known_min_isr(name) or MAX_INT if name in state.unhealthy else None
 
     @functools.lru_cache(maxsize=1_024)
     def rank(pattern: Pattern, required: int | None) -> int:
@@ -156,11 +164,13 @@ def _document(state: State, row: int) -> Document:
     topics = state.image.topics
     page, slot = topics.table.pages[row // PAGE_ROWS], row % PAGE_ROWS
     name = topics.by_key[page.topic_ids[slot]].name
-    partition = page.partition(slot)
+    partition, pattern, required = page.partition(slot), page.patterns[slot], state.known_min_isr(name)
+    health = pattern_health(pattern, required or 1)
     return {
         "topic": name,
         "partition": page.indexes[slot],
-        "health": pattern_health(page.patterns[slot], min_isr(state.image, name)),
+        "topic_id": FIELDS["topic"](state, name)["id"],
+        "health": without_min_isr(health) if required is None and depends_on_min_isr(pattern) else health,
         **partition_fields(partition),
         **({"wait": attrs.asdict(logged_wait(state.image, partition))} if partition.is_reassigning else {}),
     }

@@ -84,6 +84,9 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
 
 def _changes(actions: Actions, source: Source) -> dict[str, Handler]:
     async def preview(values: dict[str, Any]) -> object:
-        return await actions.preview(values, source.history.ends().steps[-1].state.image)
+        return await actions.preview(values, await source.current_image())
 
-    return {"preview": preview, "apply": actions.apply}
+    async def apply(values: dict[str, Any]) -> object:
+        return await actions.apply(values, await source.current_image())
+
+    return {"preview": preview, "apply": apply}

@@ -41,6 +41,7 @@ from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import CannotReplay
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import LOG_START
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -94,6 +95,9 @@ class Source(abc.ABC):
 
     @abc.abstractmethod
     def _details(self) -> Document: ...
+
+    async def current_image(self) -> MetadataImage:
+        return self.history.ends().steps[-1].state.image
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -279,6 +283,17 @@ class LiveSource(Source):
             nursery.start_soon(self._sample_quorum)
             nursery.start_soon(self._sample_brokers)
             await super().run()
+
+    async def current_image(self) -> MetadataImage:
+        """Waits for all that is committed by now, so that no change acts on what the page showed earlier."""
+        last_committed = (await find_leader(self._session)).high_watermark - 1
+        with trio.move_on_after(self._session.timeout_ms / 1000):
+            while self.history.end_offset < last_committed:  # noqa: ASYNC110 - a no-op sets no event
+                await trio.sleep(_FETCH_INTERVAL_S)
+            return await super().current_image()
+        raise Refused(
+            "Nothing was changed.", why="the console is behind the cluster", remedy="try again later"
+        )
 
     def _details(self) -> Document:
         start, end = self._whole.ends().steps[0].last, self._log.high_watermark

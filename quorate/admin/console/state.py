@@ -77,6 +77,31 @@ class State:
     def health_of(self, topic: str) -> Health:
         return self.unhealthy.get(topic, HEALTHY)
 
+    @functools.cached_property
+    def has_shared_min_isr(self) -> bool:
+        """Whether the log sets one default min.insync.replicas for all brokers, so that their files do not count."""
+        configs = self.image.configs
+        return MIN_ISR in configs.of(BROKER, "") and not any(
+            MIN_ISR in configs.of(BROKER, str(id)) for id in self.image.cluster.brokers
+        )
+
+    def known_min_isr(self, topic: str) -> int | None:
+        """Returns a topic's min.insync.replicas, or None if it depends on the leader's own configuration."""
+        is_known = self.has_shared_min_isr or MIN_ISR in self.image.configs.of(TOPIC, topic)
+        return min_isr(self.image, topic) if is_known else None
+
+    def shown(self, health: Health, topics: Iterable[str]) -> tuple[int | None, ...]:
+        """Returns the health of these topics, with None for a count that the log does not determine."""
+        for name in topics:
+            topic = self.image.topics.by_name(name) if name in self.unhealthy else None
+            if (
+                topic
+                and self.known_min_isr(name) is None
+                and any(map(depends_on_min_isr, set(topic.patterns())))
+            ):
+                return without_min_isr(health)
+        return health
+
 
 def min_isr(image: MetadataImage, topic: str) -> int:
     """Returns a topic's min.insync.replicas according to the log. A broker's static default may be higher."""
@@ -100,6 +125,14 @@ def pattern_health(pattern: Pattern, required: int) -> Health:
         leaderless=(Trait.LEADERLESS, WHOLE_PARTITION) in pattern.traits,
         reassigning=(Trait.REASSIGNING, WHOLE_PARTITION) in pattern.traits,
     )
+
+
+def depends_on_min_isr(pattern: Pattern) -> bool:
+    return pattern_health(pattern, 1) != pattern_health(pattern, pattern.size)
+
+
+def without_min_isr(health: Health) -> tuple[int | None, ...]:
+    return health.leaderless, None, health.under_replicated, health.reassigning
 
 
 @functools.lru_cache(maxsize=1_024)

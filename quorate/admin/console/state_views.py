@@ -13,7 +13,7 @@ from quorate.admin.console.guardrail_view import LEADER_STATES, guardrails
 from quorate.admin.console.history_views import Filter, newest_steps, step_document
 from quorate.admin.console.partition_list import partitions_of
 from quorate.admin.console.query import Document, Query
-from quorate.admin.console.state import State, min_isr
+from quorate.admin.console.state import State
 from quorate.admin.console.subjects import (
     FIELDS,
     Fields,
@@ -42,7 +42,7 @@ _TOPIC_COLUMNS: Final[Mapping[str, Callable[[State, str], Any]]] = {
     "replicas": lambda state, name: (
         _replica_counts(topic) if (topic := state.image.topics.by_name(name)) else (0, 0)
     ),
-    "min ISR": lambda state, name: min_isr(state.image, name),
+    "min ISR": lambda state, name: state.known_min_isr(name) or 0,
 }
 """The sort key of each column of a topic list."""
 
@@ -101,7 +101,7 @@ def overview(query: Query) -> Document:
     return {
         "topic_count": state.image.topics.topic_count,
         "partition_count": state.image.topics.partition_count,
-        "health": state.health,
+        "health": state.shown(state.health, state.unhealthy),
         "leader": state.quorum.leader,
         "brokers": list(_brokers(state)),
         "unhealthy_count": len(state.unhealthy),
@@ -124,8 +124,8 @@ def _topic_row(state: State, name: str) -> Document:
         "partitions": topic_image.partition_count if topic_image else 0,
         "replicas": most,
         "fewest_replicas": fewest,
-        "min_isr": min_isr(state.image, name),
-        "health": state.health_of(name),
+        "min_isr": state.known_min_isr(name),
+        "health": state.shown(state.health_of(name), [name]),
     }
 
 

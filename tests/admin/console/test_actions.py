@@ -1,9 +1,12 @@
 import pytest
 
+from quorate.admin.console import partition_list
 from quorate.admin.console.actions import Actions, plan
 from quorate.admin.console.query import Query
 from quorate.admin.errors import Refused
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import TopicRecord
 from tests.admin.console.logs import Log, config
 
 
@@ -41,7 +44,26 @@ def test_the_config_form_brackets_a_list_and_deletes_an_empty_value():
 async def test_deletion_and_unclean_election_need_the_topic_name_as_confirmation(action):
     form = {"action": action, "topic": "orders", "partition": 0, "election-type": "unclean"}
     with pytest.raises(Refused, match="type orders to confirm"):
-        await Actions(["--help"]).apply(form | {"confirmation": "yes"})
+        await Actions(["--help"]).apply(form | {"confirmation": "yes"}, MetadataImage.EMPTY)
+
+
+@pytest.mark.parametrize("action", ["delete", "alter", "config", "elect", "reassign", "cancel"])
+def test_no_form_acts_on_another_topic_than_the_page_showed(action):
+    def image():
+        return log.history().window().steps[-1].state.image
+
+    log = Log()
+    log.create("orders")
+    (row, *_) = partition_list.partitions(Query(log.history().window(), {}))["rows"]
+    form = {"action": action, "election-type": "unclean", "key": "retention.ms", "value": "1"} | row
+    assert plan(form, image()).args
+
+    log.delete("orders")
+    with pytest.raises(Refused, match="was deleted after"):
+        plan(form, image())
+    log.write(TopicRecord(name="orders", topic_id=log.topic_id("another")))
+    with pytest.raises(Refused, match="created again"):
+        plan(form, image())
 
 
 @pytest.mark.parametrize(

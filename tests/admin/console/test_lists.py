@@ -15,7 +15,7 @@ from quorate.admin.errors import WrongUsage
 from quorate.metadata import records as r
 from quorate.metadata.configs.codes import Scope
 from quorate.metadata.configs.releases import KAFKA_3_9, KAFKA_4
-from quorate.metadata.image.configs import BROKER
+from quorate.metadata.image.configs import BROKER, TOPIC
 from tests.admin.console.logs import MIN_ISR, Log, config
 
 
@@ -73,6 +73,37 @@ def test_a_tile_and_its_list_have_the_partitions_that_cluster_health_counts(wind
 
     assert listed(window, health=health, sort="topic") == expected
     assert getattr(state_views.overview(Query(window, {}))["health"], health) == len(expected) > 0
+
+
+@pytest.mark.parametrize(
+    ("configs", "minimum", "count"),
+    [
+        ([], None, None),
+        ([("t", "2", TOPIC)], 2, 1),
+        ([("", "1", BROKER)], 1, 0),
+        ([("", "1", BROKER), ("101", "2", BROKER)], None, None),
+        ([("t", "1", TOPIC), ("101", "2", BROKER)], 1, 0),
+    ],
+)
+def test_a_count_that_depends_on_a_brokers_own_min_isr_is_unknown(configs, minimum, count):
+    def below_min_isr():
+        window = log.history().window()
+        topic = state_views.topic(Query(window, {"topic": "t"}))
+        assert topic["min_isr"] == minimum
+        documents = state_views.overview(Query(window, {})), topic, topic["rows"][0]
+        return {document["health"][1] for document in documents}, len(listed(window, health="below_min_isr"))
+
+    log = Log()
+    log.create("t", 2)
+    for name, value, kind in configs:
+        log.write(config(name, MIN_ISR, value, kind))
+    assert below_min_isr() == ({0}, 0)
+
+    log.write(log.change("t", 1, replicas=(101, 102), isr=(101,), leader=101))
+    assert below_min_isr() == ({count}, int(count != 0))
+
+    log.write(log.change("t", 1, leader=-1))
+    assert below_min_isr() == ({1}, 1)
 
 
 def test_a_brokers_counts_are_the_lengths_of_its_lists(window):

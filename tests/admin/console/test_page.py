@@ -120,10 +120,8 @@ def column(page: Page, number: int, table: str = "main"):
 
 def test_tiles_open_their_lists_and_a_brokers_page_travels_in_time(page, stopped):
     page.goto(stopped.entry_url())
-    expect(page.locator("#content")).to_contain_text("More partitions may be below min ISR")
     follow(page, "3 below min ISR")
     expect(column(page, 1)).to_have_text(["orders"] * 3)
-    expect(page.locator("#content")).to_contain_text("More partitions may be below min ISR")
     page.go_back()
     follow(page, "1 of 5 brokers fenced")
     expect(column(page, 1)).to_have_text(["104"])
@@ -311,6 +309,47 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     page.get_by_label("to confirm").fill("orders")
     apply(page, "Deleted topic orders")
     expect(content).to_contain_text("This topic does not exist")
+
+
+@pytest.mark.parametrize(
+    ("action", "fields"),
+    [
+        ("Delete topic", {}),
+        ("Set config", {"Key": "retention.ms", "Value": "1"}),
+        ("Edit", {"Value": "1"}),
+        ("Reassign", {"Brokers": "101"}),
+    ],
+)
+def test_a_dialog_does_not_act_on_a_topic_that_was_created_again(page, live, action, fields):
+    def change(**form):
+        headers, data = {"X-Quorate-Token": live.token}, {"topic": "again", **form}
+        assert page.request.post(f"{live.url}api/apply", headers=headers, data=data).ok
+
+    create = {"action": "create", "replication-factor": 1, "configs": [{"key": "retention.ms", "value": "9"}]}
+    change(**create)
+    page.goto(live.entry_url("view=topic&topic=again"))
+    preview(page, action, **fields)
+    expect(page.get_by_role("button", name="Apply")).to_be_enabled()
+    change(action="delete", confirmation="again")
+    change(**create)
+
+    for confirmation in page.get_by_label("to confirm").all():
+        confirmation.fill("again")
+    apply(page, "deleted and created again")
+    change(action="delete", confirmation="again")
+
+
+def test_a_count_that_needs_the_brokers_files_is_shown_as_unknown(page, tmp_path):
+    log = Log()
+    log.create("orders")
+    log.write(log.change("orders", 0, replicas=(101, 102), isr=(101,), leader=101))
+    with served_command("console", "-d", log.save(tmp_path / "log")) as served:
+        page.goto(served.entry_url())
+        follow(page, "unknown below min ISR")
+        expect(page.locator("[data-table=main] .pill")).to_have_text(
+            ["may be below min ISR", "under-replicated"]
+        )
+        expect(page.locator("#content")).to_contain_text("quorate cluster health asks the brokers")
 
 
 def test_a_broker_config_is_edited_where_it_is_set(page, live):

@@ -65,10 +65,9 @@ function tile(place, label, value, tone) {
     el("b", {}, value), el("span", {}, label));
 }
 
-/** Without an under-replicated partition, a higher min ISR would change no count. */
-const isUnderReplicated = ({ health }) => health[2] > 0;
-const minIsrHint = () => hint("More partitions may be below min ISR: the console ignores a ", code("min.insync.replicas"),
-  " that is set in a broker's file or on a single broker. ", code("quorate cluster health"), " includes it.");
+const hasUnknownCount = ({ health }) => health.includes(null);
+const minIsrHint = () => hint("The metadata log does not have the ", code("min.insync.replicas"), " of the brokers' files. ",
+  code("quorate cluster health"), " asks the brokers.");
 
 export async function overviewView(query, status) {
   const data = await get("overview", query);
@@ -78,7 +77,8 @@ export async function overviewView(query, status) {
   return [
     el("div", { class: "tiles" },
       CONDITIONS.slice(0, 3).map(([name, tone, health], index) =>
-        tile({ view: "partitions", health }, name, number(data.health[index]), data.health[index] && tone)),
+        tile({ view: "partitions", health }, name, number(data.health[index]) ?? "unknown",
+          data.health[index] === null ? "warn" : data.health[index] && tone)),
       tile({ view: "partitions" }, `partitions in ${plural(data.topic_count, "topic")}`, number(data.partition_count)),
       tile({ view: "brokers", state: "fenced" }, `of ${plural(data.brokers.length, "broker")} fenced`, number(fenced),
         fenced && "warn"),
@@ -93,7 +93,7 @@ export async function overviewView(query, status) {
           ? table(data.unhealthy.map(({ name, health }) => ({ topic: topicLink(name), health: healthPills(health) })),
             WORST_FIRST)
           : empty("Every partition has a leader and all its replicas in sync."),
-        isUnderReplicated(data) && minIsrHint()),
+        hasUnknownCount(data) && minIsrHint()),
       card("Brokers", link({ view: "brokers" }, "All brokers"),
         textTable(data.brokers.map(({ broker, state, leaders, replicas, "out of sync": behind }) =>
           withProbe({ broker, state, leaders, replicas, "out of sync": behind }, status)),
@@ -113,10 +113,10 @@ export async function topicsView(query, status) {
     [chips("unhealthy", [["", "all"], ["1", "need attention"]]), status.canChange && actionButton("create")],
     table(topics.map(({ name, health, partitions, min_isr, ...counts }) => ({
       topic: topicLink(name), health: healthPills(health), partitions: number(partitions),
-      replicas: replicaCount(counts), "min ISR": min_isr,
+      replicas: replicaCount(counts), "min ISR": min_isr ?? "unknown",
     })), WORST_FIRST),
     pager(page),
-    topics.some(isUnderReplicated) && minIsrHint(),
+    topics.some(hasUnknownCount) && minIsrHint(),
     query.q && hint("Is a topic missing? ", link({ view: "history", topic: query.q }, "Search the history"), "."));
 }
 
@@ -153,23 +153,24 @@ export async function guardrailsView(query, status) {
 export async function topicView(query, status) {
   const { canChange, probed } = status;
   const data = await get("topic", query);
-  const topic = data.name;
+  const { name: topic, id: topic_id } = data;
   const changes = card("Latest changes",
     [link({ view: "compare", topic }, "Compare two moments"), link({ view: "history", topic }, "Whole history")],
     stepList(data.steps, status));
   if (!data.id) return [el("div", { class: "card notice warn" }, "This topic does not exist at this offset."), changes];
   const replicas = `${replicaCount(data)} ${data.replicas === 1 ? "replica" : "replicas"}`;
-  const facts = [plural(data.partitions, "partition"), replicas, `min ISR ${data.min_isr}`];
+  const facts = [plural(data.partitions, "partition"), replicas, `min ISR ${data.min_isr ?? "unknown"}`];
   return [
     el("div", { class: "row", id: "facts" }, healthPills(data.health),
       data.protection && link({ view: "guardrails" }, pill("protected", "good")),
       el("span", { class: "hint spread" }, facts.join(" · "), " · id ", code(data.id)),
-      canChange && ["alter", "config", "delete"].map((name) => actionButton(name, { topic }))),
+      canChange && ["alter", "config", "delete"].map((name) => actionButton(name, { topic, topic_id }))),
     data.onsets.map((onset) => onsetCard(onset, status)),
     card("Partitions", null,
       table(data.rows.map((row) => ({ ...partitionRow(row, canChange, probed), topic: null })), WORST_FIRST), pager(data.page),
-      isUnderReplicated(data) && minIsrHint()),
-    configsCard(data.configs, query.defaults, canChange && ((config) => actionButton("config", { topic, ...config }, "Edit")),
+      hasUnknownCount(data) && minIsrHint()),
+    configsCard(data.configs, query.defaults,
+      canChange && ((config) => actionButton("config", { topic, topic_id, ...config }, "Edit")),
       ["A ", link({ view: "configs", q: "broker" }, "single broker"), " may have other defaults. "]),
     data.acl_count > 0 && card(`${plural(data.acl_count, "ACL")} on this topic`,
       link({ view: "acls" }, "All ACLs"), textTable(data.acls, { name: "acls" })),
@@ -185,7 +186,7 @@ export async function partitionsView(query, { canChange, probed }) {
       chips("health", [["", "any health"], ...CONDITIONS.map(([label, , health]) => [health, label])])],
     rows.length ? table(rows.map((row) => partitionRow(row, canChange, probed)), WORST_FIRST) : empty("No partition matches."),
     pager(page),
-    (query.health === "below_min_isr" || rows.some(isUnderReplicated)) && minIsrHint());
+    rows.some(hasUnknownCount) && minIsrHint());
 }
 
 export async function brokerView(query, status) {
@@ -230,7 +231,7 @@ function onsetCard({ tone, step }, { loading_history }) {
     step && stepItem(step));
 }
 
-function partitionRow({ wait: logged, ...row }, canChange, probed) {
+function partitionRow({ wait: logged, topic_id, ...row }, canChange, probed) {
   const { topic, partition, leader, replicas } = row;
   const inSync = row.ISR.split(", ");
   const replica = (broker) => el("a", {
@@ -247,7 +248,7 @@ function partitionRow({ wait: logged, ...row }, canChange, probed) {
     health: [healthPills(row.health, false),
       wait && el("div", { class: "hint about" }, wait.is_stuck && [pill("stuck", "bad"), " "], `waits for ${wait.text}`)],
     replicas: replicas.split(", ").map(replica),
-    actions: canChange && actions.map((name) => actionButton(name, { topic, partition, replicas })),
+    actions: canChange && actions.map((name) => actionButton(name, { topic, topic_id, partition, replicas })),
   };
 }
 

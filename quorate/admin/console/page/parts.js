@@ -29,8 +29,10 @@ export function card(title, extras, ...children) {
 }
 
 export function healthPills(health, counted = true) {
-  const pills = CONDITIONS.flatMap(([name, tone], index) =>
-    health[index] ? pill(counted ? `${number(health[index])} ${name}` : name, tone) : []);
+  const pills = CONDITIONS.flatMap(([name, tone], index) => {
+    if (health[index] === null) return pill(`may be ${name}`, "warn");
+    return health[index] ? pill(counted ? `${number(health[index])} ${name}` : name, tone) : [];
+  });
   return el("span", { class: "pills" }, pills.length ? pills : pill("healthy", "good"));
 }
 
