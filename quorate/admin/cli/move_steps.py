@@ -18,6 +18,7 @@ from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.cli.output import announce
+from quorate.admin.client.partitions import same_topics
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas.checks import partition_names
 from quorate.admin.replicas.goals import Goal
@@ -113,7 +114,8 @@ class MoveCommand:
                 is_approved = yes or (is_resumed and not may_refill and not sys.stdin.isatty())
                 if plan.moves and not is_approved:
                     sizes = await read_sizes(self.session, plan.moves)
-                    confirm(_plan_text(state, plan, sizes), "Move these replicas?")
+                    async with same_topics(self.session, {move.topic for move in plan.moves}):
+                        confirm(_plan_text(state, plan, sizes), "Move these replicas?")
                 if once_confirmed is not None and not is_resumed:
                     await once_confirmed()
 

@@ -1,11 +1,13 @@
 """Reads a cluster's topics and partitions with Metadata requests to the node that it names as the controller."""
 
+import contextlib
 import uuid
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
     MetadataRequest,
@@ -74,6 +76,20 @@ async def require_topics(session: Session, topics: Iterable[str]) -> None:
     response = await session.write(topics_request(sorted(topics)))
     for topic in response.topics:
         check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
+
+
+@contextlib.asynccontextmanager
+async def same_topics(session: Session, names: Collection[str]) -> AsyncIterator[None]:
+    """Raises `Refused` after the block, which waits for the user, if one of these topics was created again in it."""
+    before = await read_topics(session, names)
+    yield
+    for name, topic in (await read_topics(session, names)).items():
+        if topic.partitions and topic.topic_id != before[name].topic_id:
+            raise Refused(
+                "Nothing was changed.",
+                why=f"topic {name} was deleted and created again since it was shown",
+                remedy="repeat the command",
+            )
 
 
 def by_topic(topic_partitions: Iterable["TopicPartition"]) -> dict[str, list[int]]:

@@ -41,6 +41,7 @@ class LaggingCluster:
     state: ClusterState
     state_file: pathlib.Path
     timeout_ms: int = 5_000
+    probe_ms: int = 5_000
     polls_per_copy: int = 3
     before_request: Callable[[Any], None] = lambda _: None
     after_request: Callable[[Any], None] = lambda _: None
@@ -195,6 +196,8 @@ class LaggingCluster:
     async def read(self, request: Any) -> Any:
         if isinstance(request, topics.DescribeTopicPartitionsRequest):
             return _described_partitions(self.state.image, request)
+        if isinstance(request, configs.DescribeConfigsRequest):
+            return await self.write(request)
         if request.include_cluster_authorized_operations:
             return cluster.DescribeClusterResponse(
                 cluster_id="cluster", cluster_authorized_operations=self.cluster_operations

@@ -25,20 +25,20 @@ async def test_a_shorter_log_is_not_elected_beside_an_unlisted_running_broker(cl
         cluster.state.permits = permit_only()
     image = cluster.state.image
     with pytest.raises(Refused, match=r"broker 3 .* did not report"):
-        await elect_longest_logs(cluster, None, allows_uncertain=False, dry_run=False)
+        await elect_longest_logs(cluster, None, allows_uncertain=False, dry_run=False, yes=True)
     assert cluster.state.image.topics == image.topics
 
 
 async def test_an_unlisted_fenced_broker_does_not_block_the_election(cluster):
     cluster.unlisted = {1}
     cluster.state.add_topic("a", [1, 2, 3], isr=(1,), leader=-1)
-    await elect_longest_logs(cluster, None, allows_uncertain=False, dry_run=False)
+    await elect_longest_logs(cluster, None, allows_uncertain=False, dry_run=False, yes=True)
     assert cluster.state.partition("a").leader == 3
 
 
 async def test_a_partition_with_an_unlisted_leader_needs_no_election(cluster):
     cluster.state.add_topic("a", [3, 2])
-    await elect_longest_logs(cluster, [("a", 0)], allows_uncertain=False, dry_run=False)
+    await elect_longest_logs(cluster, [("a", 0)], allows_uncertain=False, dry_run=False, yes=True)
     assert not cluster.shown[0]["partitions"][0]["needed"]
 
 

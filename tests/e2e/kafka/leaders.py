@@ -5,7 +5,7 @@ from typing import Any
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 from tests.rigs.cluster import Cluster
 
-LONGEST_LOG = "partitions elect-leaders --election-type unclean --longest-log"
+LONGEST_LOG = "partitions elect-leaders --election-type unclean --longest-log --yes"
 
 
 async def expect(cluster: Cluster, topic: str, field: str, values: list[Any]) -> None:

@@ -20,7 +20,7 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.command_line import related
 from quorate.admin.cli.impact import DryRunOption, show_dry_run, show_impact
-from quorate.admin.cli.options import command_group
+from quorate.admin.cli.options import YesOption, command_group
 from quorate.admin.client import elections, impact
 from quorate.admin.client.guardrails import require_replication_floor
 from quorate.admin.client.partitions import require_topics
@@ -525,8 +525,8 @@ async def elect_leaders(
         bool,
         typer.Option(
             "--longest-log",
-            help="In an unclean election, compare the replicas and elect the longest log. Where a deposed leader's "
-            "log may be the longest, the latest leader epoch wins.",
+            help="In an unclean election, compare the replicas, ask for confirmation, and elect the longest log. Where "
+            "a deposed leader's log may be the longest, the latest leader epoch wins.",
         ),
     ] = False,
     allow_uncertain: Annotated[
@@ -538,6 +538,7 @@ async def elect_leaders(
         ),
     ] = False,
     dry_run: DryRunOption = False,
+    yes: YesOption = False,
 ) -> None:
     """Elects preferred or unclean leaders."""
     if longest_log and election_type is not ElectionType.UNCLEAN:
@@ -555,7 +556,9 @@ async def elect_leaders(
     if topic is not None and partition is not None:
         topic_partitions = [(topic, partition)]
     if longest_log:
-        await elect_longest_logs(session, topic_partitions, allows_uncertain=allow_uncertain, dry_run=dry_run)
+        await elect_longest_logs(
+            session, topic_partitions, allows_uncertain=allow_uncertain, dry_run=dry_run, yes=yes
+        )
     else:
         await _elect(session, election_type, topic_partitions, dry_run=dry_run)
 

@@ -11,11 +11,10 @@ import typer
 
 from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, credentials_from
 from quorate.admin.cli.impact import DryRunOption
-from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.options import YesOption
 from quorate.admin.client.session import Session
-from quorate.admin.commands.partitions.longest_log import comparison_table, election_warnings, show_result
-from quorate.admin.errors import Refused
+from quorate.admin.commands.partitions.longest_log import confirm_and_elect
+from quorate.admin.replicas.longest_log import ElectionResult, LongestLogElection
 
 _UncertainOption = Annotated[
     bool,
@@ -55,23 +54,15 @@ async def recover_partitions(
     # The image is slow to import, and no other command of this group needs it.
     from quorate.admin.recovery.former_isr_election import plan_election
 
-    election, skipped = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
-    comparisons = election.comparisons
-    warnings = [*election_warnings(comparisons, allows_uncertain=allows_uncertain)]
-    session.printer.warn(warnings)
-    result = await election.preview()
-    if result.leaders and not dry_run:
-        if not yes:
-            confirm([comparison_table(comparisons, result.leaders, "would lead")], "Elect these leaders?")
-            election, skipped = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
-            if election.comparisons != comparisons or await election.preview() != result:
-                raise Refused(
-                    "No leader was elected.",
-                    why="the partitions or their logs have changed since they were shown",
-                    remedy="repeat the command",
-                )
-        result = await election.run()
-    result = attrs.evolve(result, outcomes=skipped | result.outcomes)
-    is_unanswered = any(log.problem for comparison in comparisons.values() for log in comparison.logs)
-    remedy = _REMEDY_IF_UNANSWERED if is_unanswered else _REMEDY
-    show_result(session.printer, result, comparisons, warnings, remedy=remedy, dry_run=dry_run)
+    async def plan() -> tuple[LongestLogElection, ElectionResult]:
+        election, skipped = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
+        return election, ElectionResult(outcomes=skipped, leaders={})
+
+    await confirm_and_elect(
+        session,
+        at_brokers,
+        plan,
+        remedy=lambda silent: _REMEDY_IF_UNANSWERED if silent else _REMEDY,
+        dry_run=dry_run,
+        yes=yes,
+    )
