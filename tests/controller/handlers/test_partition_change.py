@@ -39,12 +39,14 @@ def change(
     *,
     active: tuple[int, ...] = (1, 2, 3, 4, 5, 6),
     election: Election = Election.ONLINE,
+    min_isr: int | None = None,
 ) -> PartitionChangeRecord | None:
     return change_partition(
         before,
         topic_id=TOPIC,
         partition_id=0,
-        version=1,
+        version=1 if min_isr is None else 2,
+        min_isr=min_isr,
         may_lead=lambda replica: replica in active,
         election=election,
         target=target or Target(),
@@ -92,6 +94,28 @@ def test_a_reassignment_of_an_offline_partition_ends_when_its_last_isr_member_re
 
     assert change(before, active=(1,)) is None
     assert said(change(before, active=(1, 2)))["replicas"] == (2,)
+
+
+@pytest.mark.parametrize(("last_known", "left"), [((1, 3), (1,)), ((3, 1), (1,)), ((3,), ())])
+def test_a_removed_replica_is_no_last_known_replica(
+    last_known: tuple[int, ...], left: tuple[int, ...]
+) -> None:
+    before = partition(isr=(), leader=NO_LEADER, adding_replicas=(3,), last_known_elr=last_known)
+
+    record = change(before, Target(replicas=(1, 2), adding=()), active=(), min_isr=2)
+
+    assert record is not None
+    assert merge(before, record).last_known_elr == left
+
+
+def test_a_removed_replica_that_kafka_left_eligible_is_not_eligible_when_it_is_added_again() -> None:
+    before = partition((1, 2), isr=(), leader=NO_LEADER, eligible_leader_replicas=(1, 3), last_known_elr=(1,))
+
+    record = change(before, Target(replicas=(1, 2, 3), adding=(3,)), active=(3,), min_isr=2)
+
+    assert record is not None
+    after = merge(before, record)
+    assert (after.leader, after.eligible_leader_replicas) == (NO_LEADER, (1,))
 
 
 def test_an_isr_that_shrinks_keeps_leader_and_leader_epoch() -> None:
