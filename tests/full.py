@@ -1,7 +1,7 @@
 """`python -m tests.full`: every test at full size, thousands of simulator seeds, and the fuzzer.
 
     pytest       with TESTS_FULL=1 (slow tests, full sizes); tests/README.md names the programs that it needs.
-                 It includes fifty histories beside Kafka's controller, and their coverage of its code,
+                 It includes forty histories beside Kafka's controller, and their coverage of its code,
                  every state of the exhaustive search,
                  and each credential of an ensemble in each phase of its life, beside Apache's server
     simulator    thousands of fresh seeds; --first-seed repeats a run
@@ -12,6 +12,7 @@
     mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and two Quorate voters, and static
     brokers      Kafka brokers under overlapping faults, on each release and in a mixed quorum
     sweep        each line of one voter's file is wrong in turn, beside Kafka's voters and beside our own
+    differential fresh histories beside the controller of each Kafka release, and a million steps in lock-step
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers, and are recovered in spite of mishaps
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
@@ -43,6 +44,11 @@ KAFKA_PARTS: Final = ("whole", "kills")
 _SIMULATOR_KINDS: Final = ("ensemble", "minority", "failover", "mixed", "drift", "static", "bootstrap")
 _ZOOKEEPERS: Final = ("quorate", "apache")
 _BROKER_SETUPS: Final = ((), ("--kafka", VERSIONS[0]), ("--controllers", "mixed", "--extra-moves", "2"))
+_COMPARISONS: Final = (
+    ("tests.e2e.differential", "--count", "40"),
+    ("tests.e2e.differential", "--count", "10", "--kafka", VERSIONS[0]),
+    ("tests.e2e.differential.lockstep", "--steps", "1000000"),
+)
 _LAST_SEED: Final = 2**31
 
 
@@ -106,6 +112,11 @@ def matrix(
         *[Run((sys.executable, "-m", *mixed, *quorum)) for quorum in mixed_quorums if fault_minutes],
         *[Run((sys.executable, "-m", *brokers, *setup)) for setup in _BROKER_SETUPS if fault_minutes],
         *[Run((*sweep, "--others", kind)) for kind in ("kafka", "quorate") if fault_minutes],
+        *[
+            Run((sys.executable, "-m", *words, "--seed", str(first_seed)))
+            for words in _COMPARISONS
+            if fault_minutes
+        ],
         *[Run((sys.executable, "-m", *words)) for words in (offline, disasters) if clusters],
         *[
             Run((*suites, part, "--replay", "--tries", "1" if part == "kills" else "3"))

@@ -30,6 +30,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     ) = full.matrix(first_seed=3, seeds=2_000)
     contest, on_apache, one_of_ours, two_of_ours, swaps, *later = with_kafka
     brokers, old_brokers, moves, sweep, own_sweep, *later = later
+    differential, old_differential, lockstep, *later = later
     offline, disasters, *suites, zookeeper, kubernetes = later
 
     assert tests.words == (sys.executable, "-m", "pytest")
@@ -54,6 +55,9 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert moves.words == (*brokers.words, "--controllers", "mixed", "--extra-moves", "2")
     assert sweep.words[2:] == ("tests.e2e.sweep", "--others", "kafka")
     assert own_sweep.words == (*sweep.words[:-1], "quorate")
+    assert differential.words[2:] == ("tests.e2e.differential", "--count", "40", "--seed", "3")
+    assert old_differential.words[3:] == ("--count", "10", "--kafka", "3.9.2", "--seed", "3")
+    assert lockstep.words[2:] == ("tests.e2e.differential.lockstep", "--steps", "1000000", "--seed", "3")
     assert offline.words[2:] == ("tests.e2e.offline", "--seed", "0", "--count", "12")
     assert disasters.words[2:] == ("tests.e2e.disasters", "--seed", "0", "--count", "30")
     assert [run.words[2:4] for run in suites] == [

@@ -11,6 +11,7 @@ from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 
 from tests.e2e.differential import coverage
+from tests.e2e.differential.plan import fresh_seed
 from tests.e2e.differential.planted import BUGS
 from tests.e2e.differential.running import STEPS, run_share
 from tests.e2e.java.artifacts import VERSIONS
@@ -18,7 +19,9 @@ from tests.e2e.java.artifacts import VERSIONS
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.e2e.differential", description=__doc__)
-    parser.add_argument("--seed", type=int, default=0, help="of the first history")
+    parser.add_argument(
+        "--seed", type=int, default=fresh_seed(), help="of the first history; default: random"
+    )
     parser.add_argument("--count", type=int, default=1, help="of histories")
     parser.add_argument("--steps", type=int, default=STEPS, help="of each history")
     parser.add_argument("--kafka", default=VERSIONS[-1], metavar="RELEASE", help="default: %(default)s")
@@ -38,6 +41,7 @@ def _parser() -> argparse.ArgumentParser:
 
 def main() -> int:
     options = _parser().parse_args()
+    print(f"first seed: {options.seed}", flush=True)
     flags = [coverage.begin(options.coverage)] if options.coverage else []
     with ProcessPoolExecutor(options.jobs) as pool:
         shares = pool.map(functools.partial(run_share, options, flags), range(options.jobs))

@@ -2,12 +2,13 @@
 
 import contextlib
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, TypeVar
 
 import attrs
 import trio
 
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
@@ -22,6 +23,13 @@ from tests.e2e.differential.wire import Route
 
 T = TypeVar("T")
 _SHOWN_FIELDS: Final = 8
+KAFKA_FAILED: Final = "Kafka's controller had an internal error"
+
+EXPIRY: Final = "the end of the session"
+FAILOVER: Final = "a failover"
+UNCLEAN_CHECK: Final = "the check for unclean elections"
+BALANCE_CHECK: Final = "the check for preferred leaders"
+"""These four events happen only in lock-step. In the other histories they are parts of a tick."""
 
 
 class CannotGoOn(Exception):
@@ -39,6 +47,20 @@ class Event:
     """As our controller got it."""
     route: Route | None = None
 
+    def targets_of(self, key: Key | str) -> list[tuple[int, ...] | None]:
+        """Returns the replicas that each entry of a reassignment asks for this partition. None is a cancellation."""
+        topics = self.request.topics if self.name == "AlterPartitionReassignments" else ()
+        return [
+            entry.replicas
+            for topic in topics
+            for entry in topic.partitions
+            if (topic.name, entry.partition_index) == key
+        ]
+
+    def target_of(self, key: Key | str) -> tuple[int, ...] | None:
+        """Returns the first of those targets. Other events ask for no replicas."""
+        return next(iter(self.targets_of(key)), ())
+
     def __str__(self) -> str:
         if self.request is not None:
             return f"{self.request!r:.700} by {self.route}"
@@ -47,7 +69,10 @@ class Event:
 
 @attrs.frozen(kw_only=True)
 class Difference:
-    plan: Plan
+    plan: Plan | None = None
+    """None in lock-step."""
+    settings: Mapping[str, str] = attrs.Factory(dict)
+    """The static configs that topics inherit."""
     event: Event
     subject: Key | str
     before: PartitionRegistration | None
@@ -64,21 +89,48 @@ class Difference:
         return {name for name in self.ours | self.theirs if self.ours.get(name) != self.theirs.get(name)}
 
     @property
+    def is_kafka_3(self) -> bool:
+        return self.plan is not None and self.plan.is_kafka_3
+
+    @property
+    def has_elr(self) -> bool:
+        return self.image.features.level(ELR_VERSION) > 0
+
+    def topic_config(self, key: str) -> str | None:
+        """Returns the value that applies to the partition."""
+        configs = self.image.configs
+        inherited = configs.of(ResourceType.BROKER, "").get(key, self.settings.get(key))
+        return configs.of(ResourceType.TOPIC, self.subject.topic).get(key, inherited)
+
+    def was_offline(self, replica: int) -> bool:
+        """Tells whether the replica's directory was missing from its broker's registration."""
+        broker, directory = self.image_before.cluster.broker(replica), self.before.directory(replica)
+        return broker is not None and directory is not None and not broker.has_online_directory(directory)
+
+    @property
     def has_outdated_eligible_replicas(self) -> bool:
         """Whether the partition had eligible replicas from the time before the feature was disabled."""
-        is_disabled = self.image.features.level(ELR_VERSION) == 0
-        return is_disabled and self.before is not None and bool(self.before.eligible_leader_replicas)
+        return not self.has_elr and self.before is not None and bool(self.before.eligible_leader_replicas)
 
     def __str__(self) -> str:
         lines = [f"{self.subject} after {self.event}"]
         if self.before is not None:
             active = [*filter(self.image.cluster.is_active, self.before.replicas)]
-            lines.append(f"before: {self.before}; active now: {active}")
+            offline = [id for id in self.before.replicas if self.was_offline(id)]
+            lines.append(f"before: {_brief(self.before)}")
+            lines.append(f"active now: {active}; had no directory: {offline}; ELR enabled: {self.has_elr}")
         lines += [
             f"{name}: ours {self.ours.get(name)!r:.300}, Kafka's {self.theirs.get(name)!r:.300}"
             for name in sorted(self.fields, key=len)[:_SHOWN_FIELDS]
         ]
         return "\n    ".join(lines)
+
+
+def _brief(partition: PartitionRegistration) -> str:
+    fields = attrs.asdict(partition, recurse=False)
+    return ", ".join(
+        f"{name}={value}" for name, value in fields.items() if name != "directories" and value != ()
+    )
 
 
 class Comparison:
@@ -138,7 +190,7 @@ class Comparison:
     def read_responses(self, event: Event, ours: Any, theirs: Any) -> tuple[Subjects, Subjects]:
         kafkas = outcomes.of_response(self.theirs, theirs)
         if any(value is ErrorCode.unknown_server_error for one in kafkas.values() for value in one.values()):
-            raise CannotGoOn(f"Kafka's controller had an internal error at {event}")
+            raise CannotGoOn(f"{KAFKA_FAILED} at {event}")
         return outcomes.of_response(self.ours, ours), kafkas
 
     async def compare(
@@ -186,7 +238,4 @@ class Comparison:
 
 
 def _with_state(side: Side, response: Subjects, keys: list[Key]) -> Subjects:
-    partitions = {
-        key: outcomes.of_partition(side.partitions.get(key)) | response.get(key, {}) for key in keys
-    }
-    return outcomes.of_cluster(side) | response | partitions
+    return outcomes.of_cluster(side) | outcomes.with_partitions(response, side.partitions, keys)

@@ -13,7 +13,7 @@ import trio.testing
 from quorate.testing.isolation import collectable_afterwards, logging_to
 from tests.e2e.differential.comparison import CannotGoOn, Comparison, Difference, Event
 from tests.e2e.differential.controllers import KafkaJvm, kafka_controller, our_controller
-from tests.e2e.differential.documented import row_of
+from tests.e2e.differential.documented import rows_of
 from tests.e2e.differential.plan import Plan
 from tests.e2e.differential.side import side_of
 from tests.e2e.differential.steps import (
@@ -101,8 +101,8 @@ def _report(world: World, early_end: str | None) -> Report:
     return Report(
         plan=world.plan,
         events=world.comparison.events,
-        rows=Counter(filter(None, map(row_of, differences))),
-        undocumented=[one for one in differences if row_of(one) is None],
+        rows=Counter(row for one in differences for row in rows_of(one)),
+        undocumented=[one for one in differences if not rows_of(one)],
         violations=world.messages.violations,
         verdicts=world.messages.verdicts,
         early_end=early_end,

@@ -1,6 +1,6 @@
 """Turns responses and images into fields by subject, without what may differ: ids, times, wording and order."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 import attrs
@@ -15,6 +15,8 @@ Subjects = dict[Key | str, Fields]
 
 RESPONSE: Final = "the response"
 """The subject of all parts of a response that are not about one partition."""
+EXCEPTION: Final = "an exception in Kafka's controller"
+ERROR: Final = "response.error_code"
 _FREE: Final = frozenset({
     "error_message", "throttle_time_ms", "topic_id", "broker_epoch", "token_id", "hmac",
     "issue_timestamp_ms", "expiry_timestamp_ms", "max_timestamp_ms",
@@ -71,6 +73,13 @@ def of_partition(partition: PartitionRegistration | None) -> Fields:
     return attrs.asdict(partition, recurse=False) | {
         "eligible_leader_replicas": set(partition.eligible_leader_replicas)
     }
+
+
+def with_partitions(
+    response: Subjects, partitions: Mapping[Key, PartitionRegistration], keys: list[Key]
+) -> Subjects:
+    """Adds the state of these partitions to what a response says about them."""
+    return response | {key: of_partition(partitions.get(key)) | response.get(key, {}) for key in keys}
 
 
 def of_cluster(side: Side) -> Subjects:

@@ -38,6 +38,10 @@ class Plan:
     settings: Mapping[str, str]
 
 
+def fresh_seed() -> int:
+    return random.SystemRandom().randrange(2**31)
+
+
 def draw_plan(seed: int, *, is_kafka_3: bool = False) -> Plan:
     rng = random.Random(f"plan {seed}")
     letters = _RACKS[seed % len(_RACKS)]
@@ -69,6 +73,7 @@ def _settings(rng: random.Random, *, balances_leaders: bool) -> dict[str, str]:
         "connections.max.idle.ms": 100_000 * TICK_MS,
         "metadata.max.idle.interval.ms": 0,
         "metadata.log.max.snapshot.interval.ms": 0,
+        "min.insync.replicas": 1,  # without it, only Kafka stores a value when it bootstraps
         "num.partitions": rng.choice((1, 3)),
         "default.replication.factor": rng.choice((1, 3)),
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -1,4 +1,4 @@
-"""Histories beside Kafka's controller: one of each step in the gate, and fifty drawn ones in the full matrix."""
+"""Histories beside Kafka's controller: a fresh one in CI, and fixed ones for coverage and planted bugs."""
 
 import pathlib
 import subprocess
@@ -7,10 +7,10 @@ import sys
 import pytest
 
 from tests.e2e.conftest import needs
+from tests.e2e.differential.comparison import KAFKA_FAILED
 from tests.e2e.differential.controllers import kafka_jvm
-from tests.e2e.differential.documented import ROWS
 from tests.e2e.differential.history import WEIGHTS, run_history
-from tests.e2e.differential.plan import draw_plan
+from tests.e2e.differential.plan import draw_plan, fresh_seed
 from tests.e2e.differential.planted import BUGS, planted
 from tests.e2e.differential.steps import lifecycle, placement
 from tests.e2e.differential.world import World
@@ -35,18 +35,16 @@ def jvm(java, tmp_path_factory):
         yield running
 
 
-def test_every_accepted_difference_has_its_row_in_the_manual():
-    manual = (ROOT / "docs/differences.md").read_text()
-    assert [row for row in ROWS if f"\n| {row} |" not in manual] == []
-
-
 @pytest.mark.slow
-def test_a_history_with_every_step_differs_only_as_documented(jvm, tmp_path):
+def test_a_fresh_history_with_every_step_differs_only_as_documented(jvm, tmp_path):
+    plan = draw_plan(fresh_seed())
+    print(f"seed {plan.seed}")
     steps = [one for step in WEIGHTS for one in (step, lifecycle.start_stopped)]
 
-    report = run_history(WITH_ELIGIBLE_REPLICAS, steps, jvm, tmp_path)
+    report = run_history(plan, steps, jvm, tmp_path)
 
-    assert (report.failures, report.early_end) == ([], None)
+    assert report.failures == [], report
+    assert report.early_end is None or report.early_end.startswith(KAFKA_FAILED), report
 
 
 async def restart_last_of_all_to_crash(world: World) -> None:
@@ -94,14 +92,7 @@ def command(*options: object) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.full
 def test_forty_histories_differ_only_as_documented_and_reach_every_method_without_a_reason(java, tmp_path):
-    done = command("--count", 40, "--coverage", tmp_path)
-
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
-@pytest.mark.full
-def test_ten_histories_beside_kafka_3_differ_only_as_documented(java):
-    done = command("--count", 10, "--kafka", VERSIONS[0])
+    done = command("--seed", 0, "--count", 40, "--coverage", tmp_path)
 
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -109,7 +100,7 @@ def test_ten_histories_beside_kafka_3_differ_only_as_documented(java):
 @pytest.mark.full
 @pytest.mark.parametrize("bug", BUGS)
 def test_drawn_histories_find_a_planted_bug(java, bug):
-    done = command("--count", 6, "--plant", bug)
+    done = command("--seed", 0, "--count", 6, "--plant", bug)
 
     assert done.returncode == 1
     assert "6 histories beside Kafka" in done.stdout, done.stderr

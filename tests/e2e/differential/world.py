@@ -59,9 +59,10 @@ class World:
 
     @property
     def is_settled(self) -> bool:
-        """Whether every broker without a process is fenced."""
+        """Whether every registration of a process that has ended is fenced."""
+        registrations = self.image.cluster.brokers.items()
         return all(
-            one.fenced or self.brokers[id].is_running for id, one in self.image.cluster.brokers.items()
+            one.fenced or one.incarnation_id == self.brokers[id].incarnation for id, one in registrations
         )
 
     def is_active(self, broker: StandIn) -> bool:

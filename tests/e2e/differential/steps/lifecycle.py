@@ -4,7 +4,7 @@ from typing import Final
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import BrokerRegistrationRequest, UnregisterBrokerRequest
-from tests.e2e.differential.comparison import CannotGoOn, Event
+from tests.e2e.differential.comparison import KAFKA_FAILED, CannotGoOn, Event
 from tests.e2e.differential.outcomes import RESPONSE
 from tests.e2e.differential.plan import SESSION_TICKS
 from tests.e2e.differential.side import Side
@@ -60,7 +60,7 @@ async def _register(world: World, broker: StandIn) -> None:
     for _ in range(SESSION_TICKS + 1):
         ours, theirs = await comparison.on_both(attempt)
         if theirs is ErrorCode.unknown_server_error:
-            raise CannotGoOn(f"Kafka's controller had an internal error at the registration of {broker.id}")
+            raise CannotGoOn(f"{KAFKA_FAILED} at the registration of {broker.id}")
         if ErrorCode.duplicate_broker_registration not in (ours, theirs):
             break
         await (world.tick() if ours is theirs else world.pass_time())

@@ -1,0 +1,81 @@
+"""The rules for replicas whose directories have failed, are missing or have changed."""
+
+from typing import Final
+
+from quorate.metadata.records import NO_LEADER
+from tests.e2e.differential.comparison import Difference
+from tests.e2e.differential.effects import Effect
+from tests.e2e.differential.outcomes import ERROR
+from tests.e2e.differential.rules.rule import (
+    EPOCH,
+    LAST_KNOWN,
+    LISTS,
+    REGISTRATIONS,
+    PartitionRules,
+    extra_records_of_kafka,
+    is_offline,
+)
+from tests.e2e.differential.steps.lifecycle import EARLY_RETURN
+
+RULES: Final = PartitionRules()
+_ASSIGNMENT: Final = "AssignReplicasToDirs"
+_MISSING: Final = (
+    "eligible leader replica whose directory is missing after a clean restart, "
+    "or is unassigned while one is missing"
+)
+
+
+@RULES.add("replica that is assigned to a failed directory", Effect.EPOCHS)
+def _assignment_takes_two_records(difference: Difference) -> bool:
+    if difference.event.name != _ASSIGNMENT or not is_offline(difference, difference.event.broker):
+        return False
+    return difference.fields == {EPOCH} and extra_records_of_kafka(difference) == 1
+
+
+@RULES.add("leaderless partition whose replica gets an online directory", Effect.ONLY_QUORATE_LEADS)
+def _new_directory_ends_outage(difference: Difference) -> bool:
+    event = difference.event
+    if event.name != _ASSIGNMENT or not difference.was_offline(event.broker):
+        return False
+    return difference.before.leader == NO_LEADER and difference.ours["leader"] == event.broker
+
+
+@RULES.add("replica that its leader has added to the ISR, although its directory has failed", *LISTS)
+def _offline_replica_stays_in_sync(difference: Difference) -> bool:
+    offline = {replica for replica in difference.before.isr if difference.was_offline(replica)}
+    kept = offline.intersection(difference.theirs["isr"]).difference(difference.ours["isr"])
+    return bool(kept) and ERROR not in difference.fields
+
+
+@RULES.add(_MISSING, Effect.ELIGIBLE, Effect.LAST_KNOWN, Effect.EPOCHS)
+def _doubtful_replica_stays_eligible(difference: Difference) -> bool:
+    event, before = difference.event, difference.before
+    if event.name not in REGISTRATIONS:
+        return False
+    former, broker = (
+        image.cluster.broker(event.broker) for image in (difference.image_before, difference.image)
+    )
+    has_all_disks = former is not None and set(former.log_dirs) <= set(broker.log_dirs)
+    if has_all_disks or before.directory(broker.id) in broker.log_dirs:
+        return False
+    return broker.id in (*before.isr, *before.eligible_leader_replicas, *before.last_known_elr)
+
+
+@RULES.add(
+    _MISSING,
+    Effect.ONLY_QUORATE_LEADS,
+    Effect.OTHER_LEADER,
+    *LISTS,
+    only_kafka_leads="The partition may then stay offline",
+)
+def _doubtful_replica_leads(difference: Difference) -> bool:
+    """This event includes the unfencing."""
+    return difference.event.name == EARLY_RETURN and _doubtful_replica_stays_eligible(difference)
+
+
+@RULES.add("successors of the last leader", Effect.LAST_KNOWN)
+def _only_quorate_has_successors(difference: Difference) -> bool:
+    """Kafka reads only the first entry, and only while there is no leader."""
+    leader, lists = difference.ours["leader"], (difference.ours[LAST_KNOWN], difference.theirs[LAST_KNOWN])
+    ours, theirs = (last_known[:1] or (leader,) for last_known in lists)
+    return ours == theirs

@@ -1,0 +1,77 @@
+"""The rules agree with the manual, and excuse no effect that they do not name."""
+
+import attrs
+import pytest
+
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.records import NO_LEADER
+from tests import ROOT
+from tests.controller.cluster_state import directory
+from tests.e2e.differential import outcomes
+from tests.e2e.differential.comparison import EXPIRY, Difference, Event
+from tests.e2e.differential.documented import RULES, rows_of
+from tests.e2e.differential.effects import Effect, effects_of
+from tests.e2e.differential.rules.rule import Rules
+from tests.e2e.differential.side import Key
+
+MANUAL = (ROOT / "docs/differences.md").read_text()
+ROWS = {
+    line.split(" | ")[0].removeprefix("| "): line for line in MANUAL.splitlines() if line.startswith("| ")
+}
+
+MOVING = PartitionRegistration(
+    replicas=(2, 1),
+    directories=(directory(2), directory(1)),
+    isr=(2,),
+    removing_replicas=(1,),
+    adding_replicas=(2,),
+    eligible_leader_replicas=(),
+    last_known_elr=(),
+    leader=2,
+    leader_recovery_state=1,
+    leader_epoch=1,
+    partition_epoch=2,
+)
+MOVED = attrs.evolve(
+    MOVING, replicas=(2,), directories=(directory(2),), removing_replicas=(), adding_replicas=()
+)
+
+
+def after_fence(ours: PartitionRegistration, theirs: PartitionRegistration) -> Difference:
+    return Difference(
+        event=Event(EXPIRY, 2),
+        subject=Key("t", 0),
+        before=MOVING,
+        image_before=MetadataImage.EMPTY,
+        image=MetadataImage.EMPTY,
+        ours=outcomes.of_partition(ours),
+        theirs=outcomes.of_partition(theirs),
+    )
+
+
+def test_every_rule_has_its_row_in_the_manual():
+    assert {rule.row for rule in RULES} - ROWS.keys() == set()
+
+
+def test_every_effect_in_which_kafka_does_better_has_its_own_sentence_in_its_row():
+    quoted = [(rule.row, sentence) for rule in RULES for sentence in rule.sentences.values()]
+
+    assert [(row, sentence) for row, sentence in quoted if sentence not in ROWS[row]] == []
+    assert len({sentence for _, sentence in quoted}) == len(quoted) > 0
+
+
+@pytest.mark.parametrize("effect", [Effect.ONLY_KAFKA_LEADS, Effect.ONLY_KAFKA_KEEPS])
+def test_a_rule_cannot_excuse_such_an_effect_without_a_sentence(effect):
+    with pytest.raises(ValueError, match="needs a sentence"):
+        Rules().add("controlled shutdown", effect)
+
+
+def test_a_listed_situation_does_not_excuse_an_unlisted_effect():
+    offline = {"leader": NO_LEADER}
+    listed = after_fence(attrs.evolve(MOVING, **offline), attrs.evolve(MOVED, **offline))
+    harmful = after_fence(attrs.evolve(MOVED, **offline), attrs.evolve(MOVING, leader=1, isr=(1,)))
+
+    assert rows_of(listed) == ["reassignment that an election has completed"]
+    assert effects_of(harmful) == {Effect.ONLY_KAFKA_LEADS, Effect.ONLY_KAFKA_KEEPS}
+    assert rows_of(harmful) == []
