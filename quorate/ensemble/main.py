@@ -41,7 +41,7 @@ from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.member import REPLICA_LIMITS, Member
 from quorate.ensemble.peers import PeerSecurity, PeerService
 from quorate.ensemble.settings import NO_ENDPOINT
-from quorate.ensemble.storage.conversion import prepare_directory
+from quorate.ensemble.storage.conversion import check_directory, prepare_directory
 from quorate.ensemble.storage.log_trace import LogMissing, update_trace_file
 from quorate.ensemble.storage.new_ensemble import has_empty_log, remove_log
 from quorate.metadata.files import Files, RealFiles, failing_storage
@@ -301,7 +301,6 @@ def _read_cluster_id(config: MemberConfig, files: Files) -> str:
 
 
 def _open(config: MemberConfig, files: Files) -> OpenDirectory:
-    """Opens the log. A member without peers must be its only voter, or it would wait for an election forever."""
     directory = open_directory(
         config.directory,
         node_id=config.member_id,
@@ -312,18 +311,34 @@ def _open(config: MemberConfig, files: Files) -> OpenDirectory:
     )
     for line in directory.report.lines():
         _log.info(line, directory=str(config.directory))
-    if config.peers:
-        return directory
-    voters = _voters(directory).ids
-    if voters != (config.member_id,):
+    try:
+        _check_has_peers(config, _voters(directory))
+    except IdentityMismatch:
         directory.close()
+        raise
+    return directory
+
+
+def _check_has_peers(config: MemberConfig, voters: VoterSet) -> None:
+    """A member without peers must be its only voter, or it would wait for an election forever."""
+    if not config.peers and voters.ids != (config.member_id,):
         raise IdentityMismatch(
             "This directory belongs to a member of an ensemble, but no other member is configured",
             where=config.directory,
-            why=f"its log has the voters {', '.join(map(str, voters)) or '(none yet)'}, so it cannot serve alone",
+            why=f"its log has the voters {', '.join(map(str, voters.ids)) or '(none yet)'}, so it cannot serve alone",
             remedy="start it from a zoo.cfg with the ensemble's server lines",
         )
-    return directory
+
+
+def check_member_directory(config: MemberConfig, voters: VoterSet | None) -> None:
+    """Runs the start's checks of the directory, without a lock or a change. `voters` are those of its log, if any."""
+    files = RealFiles()
+    with with_ensemble_remedies(), failing_storage("Reading the directory", config.directory):
+        check_writable(config.directory)
+        check_directory(config, files)
+        _read_cluster_id(config, files)
+    if voters is not None:
+        _check_has_peers(config, voters)
 
 
 def _voters(directory: OpenDirectory) -> VoterSet:

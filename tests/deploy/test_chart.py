@@ -40,6 +40,14 @@ def test_the_chart_has_the_version_of_the_package() -> None:
     assert chart["version"] == chart["appVersion"] == quorate.__version__
 
 
+def test_an_ensemble_of_one_keeps_the_quorum_port_for_its_backups() -> None:
+    def zoo_cfg(replicas: int) -> str:
+        return objects(kind="ensemble", replicas=replicas)["ConfigMap"]["data"]["zoo.cfg"]
+
+    assert "standaloneEnabled=false" in zoo_cfg(1)
+    assert "standaloneEnabled" not in zoo_cfg(3)
+
+
 def test_the_manifests_are_the_charts_output() -> None:
     needs("helm")
     for path, text in manifests().items():

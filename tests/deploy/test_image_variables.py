@@ -11,6 +11,7 @@ from quorate.admin.container.kafka_variables import key_of
 from quorate.admin.container.launch import CONTROLLER_FILE, MEMBER_FILE, prepare_command
 from quorate.admin.entry import main
 from quorate.controller.config import ControllerConfig
+from quorate.ensemble.config.assumed_id import ASSUMED_IDS, write_assumed_id
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.explained import ExplainedError
@@ -46,6 +47,7 @@ class Container:
         self._monkeypatch.setattr(os, "environ", dict(variables))
         self._monkeypatch.setattr(files, "_SUBSTITUTES", {})
         self._monkeypatch.setattr(earlier_data._CONTAINER, "root", None)
+        ASSUMED_IDS.clear()
         return prepare_command(args or self.default_command, self.root)
 
     def starts(self, variables: dict[str, str], *args: str) -> bool:
@@ -60,7 +62,11 @@ class Container:
 
     def load(self, variables: dict[str, str], *args: str) -> ControllerConfig | MemberConfig:
         role, _, path = self.command(variables, *args)
-        return load_controller(Path(path)) if role != "zookeeper" else read_zoo_cfg(Path(path))[0]
+        if role != "zookeeper":
+            return load_controller(Path(path))
+        config, _ = read_zoo_cfg(Path(path))
+        write_assumed_id()
+        return config
 
 
 @pytest.fixture
@@ -439,6 +445,33 @@ def test_a_member_gets_its_peers_and_keeps_the_id_of_its_volume(container) -> No
     assert container.load(ZOO | {"ZOO_MY_ID": ""}).member_id == 2
     with pytest.raises(ExplainedError, match="myid says '2'"):
         container.load(ZOO | {"ZOO_MY_ID": "3"})
+
+
+@pytest.mark.parametrize("is_mounted", [False, True])
+def test_only_a_start_that_passes_its_checks_writes_myid(container, capsys, is_mounted) -> None:
+    data = container.root / "member"
+    variables = ZOO | {"ZOO_DATA_DIR": str(data)}
+    info = (
+        "storage",
+        "info",
+        "--check",
+        str(container.root / ("conf/zoo.cfg" if is_mounted else MEMBER_FILE)),
+    )
+    if is_mounted:
+        container.mount(
+            "conf/zoo.cfg", "\n".join([f"dataDir={data}", "clientPort=2181", *ZOO["ZOO_SERVERS"].split()])
+        )
+
+    for args in (info, ("zookeeper", "start")):
+        assert not container.starts(
+            variables | {"KAFKA_OPTS": "-Dzookeeper.enforce.auth.enabled=true"}, *args
+        )
+        assert "KAFKA_OPTS: zookeeper.enforce.auth.enabled\n" in capsys.readouterr().err
+    assert container.starts(variables, *info)
+    assert not data.exists()
+
+    assert container.starts(variables, "zookeeper", "start")
+    assert (data / "myid").read_text() == "2\n"
 
 
 def test_a_secure_client_port_does_not_get_a_plaintext_one_beside_it(container) -> None:

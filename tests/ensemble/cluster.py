@@ -34,7 +34,8 @@ class Members:
 
     def lines(self, voters: Iterable[int], observers: Iterable[int] = ()) -> dict[str, object]:
         roles = {**dict.fromkeys(voters, ""), **dict.fromkeys(observers, ":observer")}
-        return {f"server.{one}": f"{self.address(one)}:3888{role}" for one, role in roles.items()}
+        lines = {f"server.{one}": f"{self.address(one)}:3888{role}" for one, role in roles.items()}
+        return lines | ({"standaloneEnabled": "false"} if len(lines) == 1 else {})
 
     def address(self, member: int) -> str:
         return f"127.0.0.1:{self.ports[member]}"

@@ -1,6 +1,7 @@
 """The first start, replaced disks, observers, growth, and members that disagree about who they are."""
 
 import contextlib
+import socket
 
 import pytest
 import structlog.testing
@@ -143,6 +144,19 @@ async def test_a_member_that_nobody_lists_does_not_join(tmp_path, logs):
         await m.start_all(m.lines([1, 2]), 1)
         await m.until_serving(2)
         await m.until_voters(1, 1, 2)
+
+
+async def test_a_single_server_keeps_its_tree_when_its_quorum_port_closes_and_opens(tmp_path):
+    async with members(tmp_path) as m:
+        for number, is_standalone in enumerate(["false", "true", "false"]):
+            await m.start_all(m.lines([2]) | {"standaloneEnabled": is_standalone}, 2)
+            await (await m.client(2)).do(create(f"/{number}"))
+            assert {f"/{earlier}" for earlier in range(number + 1)} <= m.running[
+                2
+            ].member.state.tree.nodes.keys()
+            with socket.socket() as probe:
+                assert (probe.connect_ex(("127.0.0.1", m.ports[2])) != 0) == (is_standalone == "true")
+            await m.kill(2)
 
 
 async def test_a_repeated_myid_is_named_by_its_member_and_by_the_peers(tmp_path, logs):

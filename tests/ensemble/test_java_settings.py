@@ -64,7 +64,9 @@ def test_a_key_of_zoo_cfg_is_a_property_with_the_prefix(read):
 
 @pytest.mark.parametrize("option", ["user_zk", "password"])
 def test_the_sections_for_peers_have_placeholders_too(read, option):
-    lines = "server.1=127.0.0.1:2888:3888\n" + "".join(f"{switch}=true\n" for switch in SWITCHES)
+    lines = "server.1=127.0.0.1:2888:3888\nstandaloneEnabled=false\n" + "".join(
+        f"{switch}=true\n" for switch in SWITCHES
+    )
     jaas = passwords().replace(f'{option}="{PASSWORD}"', f'{option}="${{pw}}"')
 
     assert "would reject" not in str(read(lines, f"-Dpw={PASSWORD}", jaas)[1])
@@ -84,12 +86,12 @@ def test_flags_without_the_prefix_are_used_or_warned_of(read):
 
 
 def test_a_property_in_jvm_options_gets_a_warning_unless_it_is_in_effect(read, tmp_path):
-    lines = ["-Xmx1g", " # -Dzookeeper.skipACL=yes", "-Dzookeeper.superUser=sesame", "-Djute.maxbuffer=2000"]
+    lines = ["-Xmx1g", " # -Dzookeeper.skipACL=yes", "-Dzookeeper.maxCnxns=sesame", "-Djute.maxbuffer=2000"]
     (tmp_path / "jvm.options").write_text("\r\n".join(lines))
 
     _, (warning,) = read(flags="-Djute.maxbuffer=2000")
 
-    assert (warning.origin, warning.key) == (f"{tmp_path}/jvm.options:3", "zookeeper.superUser")
+    assert (warning.origin, warning.key) == (f"{tmp_path}/jvm.options:3", "zookeeper.maxCnxns")
     assert "sesame" not in str(warning)
 
 
@@ -98,8 +100,8 @@ def test_a_property_in_jvm_options_gets_a_warning_unless_it_is_in_effect(read, t
     [
         ("ZOO_ENABLE_AUTH", "JAAS"),
         ("ZOO_SERVER_PASSWORDS_FILE", "JAAS"),
-        ("ZOO_ENABLE_QUORUM_AUTH", "quorum.auth"),
-        ("ZOO_TLS_QUORUM_ENABLE", "sslQuorum"),
+        ("ZOO_QUORUM_LEARNER_USER", "quorum.auth"),
+        ("ZOO_TLS_QUORUM_KEYSTORE_FILE", "sslQuorum"),
         ("ZOOKEEPER_SSL_CLIENT_AUTH", "secureClientPort"),
         ("ZOO_CFG_EXTRA", "zoo.cfg"),
     ],

@@ -14,6 +14,7 @@ from tools.pages import zoo_cfg
 
 _ALL_FEATURES = """
 server.1=zk1:2888:3888
+standaloneEnabled=false
 secureClientPort=2281
 sslQuorum=true
 admin.enableServer=true

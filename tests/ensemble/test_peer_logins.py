@@ -109,7 +109,7 @@ def test_the_sections_can_have_other_names_and_need_no_section_for_clients(tmp_p
 @pytest.mark.parametrize(
     ("keys", "key", "why"),
     [
-        ({"server.1": None, "server.2": None}, ENABLE, "there are no server lines"),
+        ({"server.1": None, "server.2": None}, ENABLE, "has no quorum port"),
         ({"quorum.cnxn.threads.size": 30}, "quorum.cnxn.threads.size", "authenticate with passwords"),
     ],
 )
@@ -131,13 +131,14 @@ def test_the_keys_that_guides_misspell_are_ignored_as_in_apaches_server(tmp_path
     assert "saslLoginContext" in warning.why
 
 
-def test_another_misspelt_key_is_only_a_warning_while_sasl_is_off(tmp_path):
-    _, (warning,) = read(tmp_path, {"quorum.auth.serverRequiresSasl": "true"})
+@pytest.mark.parametrize(
+    "key", ["quorum.auth.enableSASL", "quorum.auth.serverRequiresSasl", "quorum.auth.on"]
+)
+def test_another_misspelt_key_stops_the_start_even_while_sasl_is_off(tmp_path, key):
+    with pytest.raises(InvalidSettings, match="There is no such key") as raised:
+        read(tmp_path, {key: "true"})
 
-    assert warning.key == "quorum.auth.serverRequiresSasl"
-    assert warning.why.endswith(
-        "do not authenticate to each other. Did you mean quorum.auth.serverRequireSasl?"
-    )
+    assert [problem.key for problem in raised.value.problems] == [key]
 
 
 def test_a_member_warns_if_its_own_file_would_reject_its_login(tmp_path):
@@ -149,10 +150,8 @@ def test_a_member_warns_if_its_own_file_would_reject_its_login(tmp_path):
 def test_the_switches_are_not_read_from_the_flags(tmp_path, monkeypatch):
     monkeypatch.setenv("SERVER_JVMFLAGS", f"-Dzookeeper.{ENABLE}=true")
 
-    config, (warning,) = read(tmp_path, sasl_keys(tmp_path, passwords(), step=0))
-
-    assert config.peer_sasl is None
-    assert "only from zoo.cfg" in warning.why
+    with pytest.raises(InvalidSettings, match=r"(?s)is not in effect.*only from zoo\.cfg"):
+        read(tmp_path, sasl_keys(tmp_path, passwords(), step=0))
 
 
 # ---- the port ----------------------------------------------------------------------------------------

@@ -188,12 +188,13 @@ def test_a_wrong_or_unsafe_key_is_refused_with_its_line(read, line, why):
     assert why in problem.why
 
 
-def test_single_server_line_warns_of_the_peers_port_unless_apache_would_open_it(read):
-    line = "server.2=zk2:2888:3888\n"
-    (warning,) = read(line)[1]
+def test_a_single_server_line_has_a_quorum_port_only_where_apache_has_one(read):
+    line = "server.2=zk2:2888:3888;zk2:2181\n"
+    config, (warning,) = read(line)
 
     assert (warning.origin[-2:], warning.key) == (":3", "server.2")
-    assert "opens the quorum port" in warning.why
+    assert (config.is_standalone, config.member_id, str(config.client_address)) == (True, 2, "zk2:2181")
+    assert not read(line + "standaloneEnabled=false")[0].is_standalone
     assert read(line + "standaloneEnabled=false")[1] == read("")[1] == []
 
 
@@ -362,13 +363,13 @@ def test_flags_in_a_script_beside_the_file_are_keys(read, tmp_path, name, script
 @pytest.mark.parametrize(
     "script",
     [
-        'if [ -n "$A" ]; then\n  JVMFLAGS=-Dzookeeper.superUser=sesame\nfi',
-        "[ -f x ] && JVMFLAGS=-Dzookeeper.superUser=sesame",
-        "JVMFLAGS=-Xmx1g -Dzookeeper.superUser=sesame",
-        'JVMFLAGS="-Dzookeeper.superUser=$(cat sesame)"',
-        'JVMFLAGS="-Dzookeeper.superUser=$NOBODY"',
+        'if [ -n "$A" ]; then\n  JVMFLAGS=-Djute.maxbuffer=sesame\nfi',
+        "[ -f x ] && JVMFLAGS=-Djute.maxbuffer=sesame",
+        "JVMFLAGS=-Xmx1g -Djute.maxbuffer=sesame",
+        'JVMFLAGS="-Djute.maxbuffer=$(cat sesame)"',
+        'JVMFLAGS="-Djute.maxbuffer=$NOBODY"',
         'JVMFLAGS="$(cat flags)"',
-        'JVMFLAGS="-Dzookeeper.superUser=sesame',
+        'JVMFLAGS="-Djute.maxbuffer=sesame',
         'KAFKA_OPTS="$(cat sesame)"',
         'eval "$(cat sesame)"',
         "export $(cat sesame)",
@@ -389,7 +390,7 @@ def test_flags_that_are_not_used_get_a_warning_without_their_values(read, tmp_pa
 
     config, (warning,) = read("")
 
-    assert config.settings.super_users == frozenset()
+    assert config.settings.limits.request_bytes == 1_048_575
     assert ("java.env" in warning.origin, "ignored" in warning.why) == (True, True)
     assert "sesame" not in str(warning)
 
@@ -424,7 +425,7 @@ def test_flags_that_every_jvm_reads_are_keys(read, monkeypatch, name):
 @pytest.mark.parametrize(
     ("name", "flags"),
     [
-        ("KAFKA_OPTS", "-Dzookeeper.superUser=sesame"),
+        ("KAFKA_OPTS", "-Djute.maxbuffer=sesame"),
         ("ANY_NAME", "-Xmx1g -Dzookeeper.superUser=sesame"),
         ("JAVA_OPTS", "@sesame"),
         ("ZOOKEEPER_SERVER_OPTS", "@sesame"),

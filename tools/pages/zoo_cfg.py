@@ -22,8 +22,6 @@ These keys configure a member of a [ZooKeeper ensemble](ensemble.md). This page 
 `python -m tools.pages zoo_cfg`.
 
 Apache's tuning keys are ignored with a warning. An unsupported or misspelled security or voting key prevents startup.
-The exception is a misspelled key under `quorum.auth.`: unless `quorum.auth.enableSasl` is true, it only gets a
-warning, and the members do not authenticate to each other.
 
 ## Where keys come from
 
@@ -34,7 +32,7 @@ The flags are read from `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, `SERVER_JVMFLAG
 later variable in this list wins. The variables come from the environment, and from `zookeeper-env.sh` and `java.env`,
 first beside zoo.cfg and then in `$ZOOCFGDIR`. Those scripts are not run, so only plain assignments count.
 
-The following are **ignored with a warning**, so move their settings into zoo.cfg:
+The following are **not applied**, so move their settings into zoo.cfg:
 
 - other variables, such as `KAFKA_OPTS` or `JAVA_OPTS`, and the files `environment`, `jvm.options` and `jvm.config`
   beside zoo.cfg;
@@ -42,6 +40,11 @@ The following are **ignored with a warning**, so move their settings into zoo.cf
   (unless [Quorate's image](containers.md) starts from variables);
 - an `@file` or `-XX:Flags`, the output of a command, and `eval`;
 - properties of Java itself, such as `javax.net.ssl.*` and `java.security.manager`.
+
+A member **refuses to start** if a ZooKeeper launcher's variable or file has a security setting for a ZooKeeper server
+that is not in effect, such as `sessionRequireClientSASLAuth`, or a JAAS file with a `Server` section. Set its key in
+zoo.cfg, or remove it. Other settings, and the variables of other programs, only get a warning.
+`quorate storage info zoo.cfg` runs this check without starting the member.
 """
 
 
@@ -81,7 +84,7 @@ SECTIONS: Final[Mapping[str, tuple[Row, ...]]] = {
         Row("peerType", "`participant` or `observer`; it must agree with the member's server line"),
         Row(
             "standaloneEnabled",
-            "`false` silences the warning that a single server line opens the quorum port",
+            "with a single server line, the server is standalone and has no quorum port. `false` opens that port",
             "`true`",
         ),
         Row("quorumListenOnAllIPs", "the quorum port listens on all addresses", "`false`"),

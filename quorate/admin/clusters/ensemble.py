@@ -24,6 +24,8 @@ from quorate.admin.clusters.readiness import Readiness, wait_until_ready
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text
+from quorate.ensemble.config.image_variables import unused_image_variables
+from quorate.ensemble.config.jvm_flags import is_other_launchers_variable
 from quorate.metadata.ids import NodeId
 from quorate.network.background import background_tasks
 
@@ -135,6 +137,13 @@ class MemberProcess(QuorateProcess[MemberFiles]):
 
     def _command(self) -> list[str]:
         return [*QUORATE, self.files.role, "start", str(self.files.config), STOP_AT_EOF]
+
+    def _environment(self) -> dict[str, str]:
+        """Leaves out the variables that a member never applies, but refuses if they secure the user's own server."""
+        inherited = super()._environment()
+        ignored = {warning.key for warning in unused_image_variables(inherited)}
+        ignored.update(filter(is_other_launchers_variable, inherited))
+        return {name: value for name, value in inherited.items() if name not in ignored}
 
     async def ask(self, command: str) -> str:
         """Sends a four-letter word, and returns the response, which is empty if the member does not respond."""

@@ -23,9 +23,10 @@ from quorate.admin.container.earlier_data import (
     is_taken_over,
 )
 from quorate.admin.container.kafka_variables import controller_settings, kafka_variables
-from quorate.admin.container.variables import plain_value, rejected
+from quorate.admin.container.variables import plain_value
 from quorate.admin.errors import Refused
 from quorate.admin.mixed_quorum.jmx_agent import container_advice
+from quorate.ensemble.config.assumed_id import ASSUMED_IDS, write_assumed_id
 from quorate.metadata.files import failing_storage
 from quorate.metadata.system import mount_point
 from quorate.server.config import files, jaas_file
@@ -38,6 +39,7 @@ _SWAP_COMMANDS: Final = frozenset({"check-controller", "take-over", "start", "ha
 """Only these get a successor's directory while Kafka can start. A format or restore there would add a second voter."""
 _CONTROLLER_START: Final = ["controller", "start"]
 _MEMBER_START: Final = ["zookeeper", "start"]
+_STORAGE_INFO: Final = ["storage", "info"]
 _LOOPBACK_WARNING: Final = (
     "this server listens only on the container's loopback address, which a published port does not reach. "
     "To accept other clients, add --listen 0.0.0.0:2181"
@@ -61,13 +63,17 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
     if args == [*_CONTROLLER_START, str(controller_file)] and not os.path.lexists(controller_file):
         args = _default_command(root)
     if _is_member_start_without_a_source(args):
-        return [*args, str(_configure_member(root, is_start=True))]
+        return [*args, str(_configure_member(root))]
     if args == _CONTROLLER_START:
         args = [*args, str(controller_file)]
     if str(controller_file) in args and not os.path.lexists(controller_file) and _describes_controller(root):
         _configure_controller(root, args)
     elif str(member_file) in args and not os.path.lexists(member_file) and _describes_member(root):
-        args[args.index(str(member_file))] = str(_configure_member(root, is_start=args[:2] == _MEMBER_START))
+        args[args.index(str(member_file))] = str(_configure_member(root))
+        if args[:2] not in (_MEMBER_START, _STORAGE_INFO):
+            write_assumed_id()
+    elif args[:2] == _STORAGE_INFO and (mounted := _mounted_zoo_cfg(root)) and str(mounted) in args:
+        _configure_member(root)
     elif args[:2] == _MEMBER_START and any(arg.startswith(("--directory", "-d")) for arg in args):
         zookeeper.check_standalone(os.environ)
         if not any(arg.startswith("--listen") for arg in args):
@@ -151,7 +157,7 @@ def _mounted_zoo_cfg(root: Path) -> Path | None:
     return next((path for path in (root / MEMBER_FILE, official) if os.path.lexists(path)), None)
 
 
-def _configure_member(root: Path, *, is_start: bool) -> Path:
+def _configure_member(root: Path) -> Path:
     """Returns the path of the zoo.cfg. As in the official image, a mounted one replaces all variables but ZOO_MY_ID."""
     path = _mounted_zoo_cfg(root)
     if path is None:
@@ -164,42 +170,21 @@ def _configure_member(root: Path, *, is_start: bool) -> Path:
         used = frozenset({zookeeper.MY_ID})
         if problems := list(zookeeper.unsupported_variables(os.environ)):
             raise InvalidSettings(problems)
-    _store_member_id(dict(files.read_properties(path)))
+    _choose_member_id(dict(files.read_properties(path)))
     for name in used:  # a member warns of each such variable that it still sees
         os.environ.pop(name, None)
-    if is_start:
-        _reject_ignored_security_flags(path)
     return path
 
 
-def _store_member_id(texts: dict[str, Text]) -> None:
+def _choose_member_id(texts: dict[str, Text]) -> None:
     if "dataDir" not in texts or not texts["dataDir"].value.strip():
         return  # the member reports that
     path = Path(texts["dataDir"].cleaned.strip()) / "myid"
-    with failing_storage("Writing the file myid", path.parent):
+    with failing_storage("Reading the file myid", path.parent):
         stored = files.read_text(path) if path.exists() else ""  # a crash may have left it empty
-        member_id = zookeeper.id_to_store(os.environ, texts, stored or None)
-        if member_id is not None:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(f"{member_id}\n")
-
-
-def _reject_ignored_security_flags(path: Path) -> None:
-    """Refuses to start a member whose JVM flags have security settings that would be ignored.
-
-    On a host, other Java programs may share JVMFLAGS, so a member only warns. A container has no such program.
-    """
-    from quorate.ensemble.config.zoo_cfg import read_zoo_cfg  # slow, so not for a controller
-
-    problems = [
-        rejected(warning.origin, f"Remove the security flag {warning.key}, because {warning.why}.")
-        for warning in read_zoo_cfg(path)[1]
-        if warning.origin in os.environ
-        and warning.why.startswith("it is ignored")
-        and zookeeper.ABOUT_SECURITY.search(warning.key)
-    ]
-    if problems:
-        raise InvalidSettings(problems)
+    member_id = zookeeper.id_to_store(os.environ, texts, stored or None)
+    if member_id is not None:
+        ASSUMED_IDS[path] = str(member_id)
 
 
 def _data_directory(own: Path, official: Path) -> Path:

@@ -29,7 +29,7 @@ _KEYS: Final = {
     "ZOO_PORT": "clientPort",
 }
 TRANSLATED: Final = frozenset({MY_ID, _SERVERS, _EXTRA, *_KEYS})
-ABOUT_SECURITY: Final = re.compile(
+_ABOUT_SECURITY: Final = re.compile(
     r"auth|ssl|tls|sasl|secur|acl|super|jaas|kerberos|passw|_users?(_|$)|JVMFLAGS_FILE", re.IGNORECASE
 )
 _ABOUT_PEERS_OR_DATA: Final = re.compile(r"_(SERVERS|SERVER_ID|PEER_TYPE|DATA_(LOG_)?DIR|DYNAMIC_CONFIG)")
@@ -80,7 +80,7 @@ def member_settings(environment: Mapping[str, str], default_directories: Mapping
 def unsupported_variables(environment: Mapping[str, str]) -> Iterator[SettingProblem]:
     """Rejects the variables with which other images configure security, peers or directories."""
     for name in sorted(zookeeper_variables(environment).keys() - TRANSLATED):
-        if ABOUT_SECURITY.search(name):
+        if _ABOUT_SECURITY.search(name):
             why = f"This security setting would have no effect. Unset it, and put its keys into {_EXTRA}"
             yield rejected(name, f"{why}; docs/zoo-cfg.md lists them.")
         elif _ABOUT_PEERS_OR_DATA.search(name):

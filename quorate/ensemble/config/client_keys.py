@@ -3,8 +3,9 @@
 from collections.abc import Mapping
 from typing import Final
 
+from quorate.ensemble.config.ignored_security import JAAS_FILE
 from quorate.ensemble.config.key_reader import KeyReader, NumberKey
-from quorate.ensemble.config.sasl_keys import JAAS_FILE, read_client_sasl_settings
+from quorate.ensemble.config.sasl_keys import read_client_sasl_settings
 from quorate.ensemble.config.values import parse_host, parse_java_number, parse_list, parse_super_digest
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import MAX_REQUEST_BYTES, ServerLimits

@@ -5,9 +5,10 @@ from the Docker and Bitnami images (`ZOO_*`) and the Confluent image (`ZOOKEEPER
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
+from quorate.ensemble.config.ignored_security import JAAS_FILE, Requested
 from quorate.ensemble.config.unused_keys import reason
 from quorate.server.config.settings import SettingProblem
 
@@ -30,6 +31,33 @@ service.
 _LINK: Final = "tcp://"
 """Kubernetes gives NAME_PORT such a value for each service."""
 _OFF_BY_DEFAULT: Final = re.compile(r"ZOO_(ENABLE_(QUORUM_)?AUTH|TLS_\w+_ENABLE)|ZOOKEEPER_SASL_ENABLED")
+_SECURITY_KEYS: Final = {
+    "ZOO_ENABLE_AUTH": JAAS_FILE,
+    "ZOO_ENABLE_QUORUM_AUTH": "quorum.auth.serverRequireSasl",
+    "ZOO_TLS_CLIENT_ENABLE": "secureClientPort",
+    "ZOO_TLS_QUORUM_ENABLE": "sslQuorum",
+    "ZOOKEEPER_SASL_ENABLED": JAAS_FILE,
+    "ZOOKEEPER_SECURE_CLIENT_PORT": "secureClientPort",
+    "ZOOKEEPER_SSL_QUORUM": "sslQuorum",
+    "ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME": "requireClientAuthScheme",
+    "ZOOKEEPER_SESSION_REQUIRE_CLIENT_SASL_AUTH": "sessionRequireClientSASLAuth",
+    "ZOOKEEPER_ENFORCE_AUTH_ENABLED": "enforce.auth.enabled",
+    "ZOOKEEPER_QUORUM_AUTH_ENABLE_SASL": "quorum.auth.enableSasl",
+    "ZOOKEEPER_QUORUM_AUTH_SERVER_REQUIRE_SASL": "quorum.auth.serverRequireSasl",
+}
+"""The variables that turn on a protection, each with the key that does so here."""
+
+
+def requested_by_images(environment: Mapping[str, str]) -> Iterator[Requested]:
+    """Yields the protections that the variables turn on, and the keys in ZOO_CFG_EXTRA."""
+    for name, key in _SECURITY_KEYS.items():
+        if _is_setting(name, value := environment.get(name, "").strip()):
+            yield Requested("the environment", name, key, value, is_own=True)
+    for entry in environment.get("ZOO_CFG_EXTRA", "").split():
+        key, _, value = entry.strip("\"'").partition("=")
+        yield Requested(
+            "ZOO_CFG_EXTRA", key, key.removeprefix("zookeeper."), value, is_own=True, reaches_server=True
+        )
 
 
 def unused_image_variables(environment: Mapping[str, str]) -> list[SettingProblem]:

@@ -6,7 +6,8 @@ warning.
 
 Other launchers have other variables, such as KAFKA_OPTS. Those may be meant for another program, so they are not used.
 But they are searched, and each ZooKeeper or security property that is not in effect gets a warning.
-CLIENT_JVMFLAGS and SUDO_COMMAND are not searched. No warning shows a value.
+`ignored_security` decides which of them stop the start. CLIENT_JVMFLAGS and SUDO_COMMAND are not searched.
+No warning shows a value.
 """
 
 import contextlib
@@ -18,6 +19,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from quorate.ensemble.config.ignored_security import Requested
 from quorate.server.config import files
 from quorate.server.config.settings import InvalidSettings, SettingProblem, Text
 
@@ -36,7 +38,7 @@ _OPTION_FILES: Final = ("jvm.options", "jvm.config")
 """Some launchers pass the lines of such a file as flags. zkServer.sh does not, so they are searched but not used."""
 _SERVER_PROPERTY_PREFIXES: Final = (
     r"zookeeper\.|jute\.maxbuffer|java\.security\.auth\.login\.config|znode\.container\.|readonlymode\.enabled"
-    r"|(?:leader|follower)\.nodelay|fsync\.warningthresholdms"
+    r"|(?:leader|follower)\.nodelay|fsync\.warningthresholdms|quorum\.auth\."
 )
 """The prefixes of the system properties that Apache ZooKeeper reads."""
 _PROPERTY: Final = re.compile(rf"-D({_SERVER_PROPERTY_PREFIXES})")
@@ -47,7 +49,8 @@ _REPORTED_PROPERTY: Final = re.compile(
 )
 """Besides ZooKeeper's properties, it matches those that restrict Java's code, its TLS and Kafka's plugins."""
 _FLAGS_VARIABLE_NAME: Final = re.compile(r"JVM_?FLAGS|(JAVA|JVM|KAFKA|ZOO|ZK)\w*_OPT|EXTRA_ARGS")
-_FILE_OF_FLAGS: Final = re.compile(r"""(^|\s)["']?(@|-XX:(VMOptionsFile|Flags)=)\S""")
+"""Matches in the name of a variable with JVM flags. A ZooKeeper launcher's variable begins with it."""
+_FILE_OF_FLAGS: Final = re.compile(r"""(?:^|\s)["']?(?:@|-XX:(?:VMOptionsFile|Flags)=)(\S+)""")
 _OUTPUT_OF_COMMAND: Final = re.compile(r"""(^|\s)["']?(\$\(|`)""")
 _SOURCING_COMMANDS: Final = frozenset({".", "source", "eval"})
 _QUOTED: Final = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\."""
@@ -83,28 +86,80 @@ def built_in_properties() -> dict[str, str]:
     return properties
 
 
-def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], list[SettingProblem]]:
-    """Returns all properties that the flags set. `directory` is that of zoo.cfg, if there is one."""
+def read_jvm_flags(
+    directory: pathlib.Path | None,
+) -> tuple[dict[str, Text], list[SettingProblem], list[Requested]]:
+    """Returns the properties that the flags set, the warnings, and all flags that a launcher could pass to a server.
+
+    `directory` is that of zoo.cfg, if there is one.
+    """
     variables = {name: Text(os.environ.get(name, ""), name) for name in (*os.environ, *_VARIABLES)}
     warnings: list[SettingProblem] = []
+    requests: list[Requested] = []
     folders = _script_folders(directory)
     for folder in folders:
         variables["ZOOCFGDIR"] = Text(str(folder.absolute()), "ZOOCFGDIR")
         for path in [folder / name for name in _SCRIPTS if os.path.lexists(folder / name)]:
-            warnings += _read_script(path, variables)
+            warnings += _read_script(path, variables, requests)
     properties: dict[str, Text] = {}
     for name in _VARIABLES:
         warnings += _read_flags(name, variables[name], properties)
     unused = list(_unused_flag_warnings(variables, properties, _MOVE_SETTING_HINT))
+    requests += _requested_in_variables(variables)
     for folder in folders:
         if os.path.isfile(folder / _DEBIAN_SCRIPT):
-            warnings += _read_script(folder / _DEBIAN_SCRIPT, variables)
+            warnings += _read_script(folder / _DEBIAN_SCRIPT, variables, requests)
             unused += _unused_flag_warnings(variables, properties, _MOVE_SETTING_HINT)
+            requests += _requested_in_variables(variables)
         for name in _OPTION_FILES:
             unused += _search_options(folder / name, properties)
+            requests += _requested_in_file(str(folder / name), is_own=True)
     explained = {warning.key for warning in warnings}
     warnings += [warning for warning in dict.fromkeys(unused) if warning.key not in explained]
-    return properties, warnings
+    return properties, warnings, requests
+
+
+def is_other_launchers_variable(name: str) -> bool:
+    """Tells whether a launcher other than zkServer.sh may pass this variable to ZooKeeper."""
+    return name not in _VARIABLES and _FLAGS_VARIABLE_NAME.match(name) is not None
+
+
+def _requested_in_variables(variables: Mapping[str, Text]) -> Iterator[Requested]:
+    for name, text in variables.items():
+        if name in _VARIABLES or is_other_launchers_variable(name):
+            is_own = name == "SERVER_JVMFLAGS" or text.origin != name  # the latter is a script's
+            yield from _requested(text, is_own=is_own, reaches_server=name in _VARIABLES)
+            for path in _FILE_OF_FLAGS.findall(text.value):
+                yield from _requested_in_file(path.strip("\"'"), is_own=is_own)
+
+
+def _requested_in_file(path: str, *, is_own: bool) -> Iterator[Requested]:
+    """Searches a file of flags, or a script that is not evaluated."""
+    with contextlib.suppress(InvalidSettings):
+        lines = files.read_text(pathlib.Path(path)).splitlines() if os.path.isfile(path) else []
+        for number, line in enumerate(lines, 1):
+            if not line.lstrip().startswith("#") and "CLIENT_JVMFLAGS=" not in line:
+                yield from _requested(Text(line, f"{path}:{number}"), is_own=is_own)
+
+
+def _requested(text: Text, *, is_own: bool, reaches_server: bool = False) -> Iterator[Requested]:
+    values = {flag["key"]: flag["value"].strip("\"';") for flag in _REPORTED_PROPERTY.finditer(text.value)}
+    for name, value in values.items():
+        if is_server_property(name):
+            key = name.removeprefix("zookeeper.")
+            yield Requested(text.origin, name, key, value, is_own, reaches_server or is_own)
+
+
+def _requested_in_statement(
+    tokens: list[str], origin: str, variables: Mapping[str, Text]
+) -> Iterator[Requested]:
+    """Searches a statement that is not applied, and the script that it sources."""
+    for before, token in itertools.pairwise(["", *tokens]):
+        if not token.startswith(_NOT_FOR_SERVERS):
+            value = _expand_shell_value(token, variables, _MAX_CHARACTERS)
+            yield from _requested(Text(value, origin), is_own=True)
+            if before in _SOURCING_COMMANDS:
+                yield from _requested_in_file(value, is_own=False)
 
 
 def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[SettingProblem]:
@@ -197,8 +252,10 @@ def _unused_flag_warnings(
             yield SettingProblem(origin=text.origin, key="(a command)", why=why, is_warning=True)
 
 
-def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[SettingProblem]:
-    """Applies a script's plain assignments to `variables`. Warns of other statements that may set flags."""
+def _read_script(
+    path: pathlib.Path, variables: dict[str, Text], requests: list[Requested]
+) -> Iterator[SettingProblem]:
+    """Applies a script's plain assignments to `variables`. Warns of other statements, and notes their `requests`."""
     depth, room = 0, _MAX_CHARACTERS
     try:
         script = files.read_text(path).replace("\r\n", "\n").replace("\r", "\n")
@@ -219,9 +276,11 @@ def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[Set
                     )
                     variables[name], room = Text(value, origin), room - len(value)
             elif _may_set_flags(tokens):
+                requests.extend(_requested_in_statement(tokens, origin, variables))
                 why = _NOT_READ.format("only plain assignments outside of conditions are read")
                 yield SettingProblem(origin=origin, key="(this line)", why=why, is_warning=True)
     except (InvalidSettings, ValueError) as error:
+        requests.extend(_requested_in_file(str(path), is_own=True))
         why = error.problems[0].why if isinstance(error, InvalidSettings) else str(error)
         why = _NOT_READ.format(why[0].lower() + why[1:].removesuffix("."))
         yield SettingProblem(origin=str(path), key="(the rest of the file)", why=why, is_warning=True)

@@ -19,7 +19,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 import attrs
 
 from quorate.ensemble.config import unused_keys
-from quorate.ensemble.config.image_variables import unused_image_variables
+from quorate.ensemble.config.ignored_security import REQUIRE_SASL, ignored_security
+from quorate.ensemble.config.image_variables import requested_by_images, unused_image_variables
 from quorate.ensemble.config.jvm_flags import built_in_properties, is_server_property, read_jvm_flags
 from quorate.ensemble.config.values import MAX_INT, parse_number, parse_switch
 from quorate.network.security.file_names import parse_path
@@ -57,6 +58,8 @@ class KeyReader:
         self._used_keys: set[str] = set()
         self._from_flags: set[str] = set()
         """The keys whose value comes from the JVM's flags."""
+        self._rejected_flags: set[str] = set()
+        self._requests = list(requested_by_images(os.environ))
         self._properties = built_in_properties()
         """Java's system properties by their whole names, also those that are no keys."""
         self.add(self.read_file(path))
@@ -91,7 +94,8 @@ class KeyReader:
 
     def _add_flags(self, directory: pathlib.Path) -> None:
         """Adds the properties in the JVM's flags, except those that are given already."""
-        properties, warnings = read_jvm_flags(directory)
+        properties, warnings, requests = read_jvm_flags(directory)
+        self._requests += requests
         self.warnings.extend(warnings)
         self._properties.update({name: flag.value for name, flag in properties.items()})
         server_properties = {name: flag for name, flag in properties.items() if is_server_property(name)}
@@ -191,8 +195,10 @@ class KeyReader:
         """Notes a problem for a key that asks for something that is not offered.
 
         A flag only gets a warning, because other Java programs may share the variable that it comes from.
+        `report_ignored_security` makes the exceptions.
         """
         if key in self._from_flags:
+            self._rejected_flags.add(key)
             self.warn(key, f"it is ignored. {why.removesuffix('.')}")
         else:
             self.problem(key, why, hide=hide)
@@ -225,6 +231,15 @@ class KeyReader:
         unread_keys = [key for key in self.texts if key not in self._used_keys]
         for key in unread_keys:
             self._report_unused_key(key, known_keys)
+
+    def report_ignored_security(self, *, requires_sasl: bool) -> None:
+        """Notes a problem for each security setting outside zoo.cfg that is for this member, and not in effect."""
+        keys = filter(self.is_given, self.texts.keys() - self._rejected_flags)
+        in_effect = {key: self.texts[key].value.strip() for key in keys}
+        if requires_sasl:
+            in_effect |= dict.fromkeys(REQUIRE_SASL, "true")
+        for problem in ignored_security(self._requests, in_effect, "Put it into zoo.cfg, or remove it"):
+            self.problems.setdefault(problem.key, problem)
 
     def _report_unused_key(self, key: str, known_keys: list[str]) -> None:
         why_refused = unused_keys.reason(unused_keys.REFUSED, key)

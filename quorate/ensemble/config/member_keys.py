@@ -4,6 +4,7 @@ import pathlib
 from collections.abc import Mapping
 from typing import Final
 
+from quorate.ensemble.config.assumed_id import ASSUMED_IDS
 from quorate.ensemble.config.key_reader import KeyReader
 from quorate.ensemble.config.member_config import STANDALONE_ID, MemberConfig
 from quorate.ensemble.config.values import parse_is_observer, parse_member_id, parse_server
@@ -78,7 +79,7 @@ def read_member_id(
     path = data_dir / "myid"
     listed_ids = ", ".join(map(str, sorted(servers)))
     try:
-        text = files.read_text(path).strip()
+        text = ASSUMED_IDS.get(path) or files.read_text(path).strip()
         if text == _NO_ID and len(servers) <= 1:
             return fallback
         member_id = parse_member_id(text)
@@ -105,7 +106,7 @@ def read_listen_address(keys: KeyReader, own_line: Server | None) -> Address | N
     default = None
     if own_line is None:
         if keys.is_given(key):
-            keys.ignore(key, "there are no server lines")
+            keys.ignore(key, "a standalone server has no quorum port")
     elif listens_everywhere:
         default = Address("", own_line.port)
     address: Address | None = keys.read(key, parse_bind_address, default)
@@ -127,17 +128,13 @@ def check_server_lines(keys: KeyReader, config: MemberConfig) -> None:
             keys.problem(f"server.{peer}", why)
 
 
-def warn_of_quorum_port(keys: KeyReader, config: MemberConfig, *, has_tls: bool) -> None:
-    """Warns that a single server line opens a port. Apache ZooKeeper ignores that line, so no firewall may cover it."""
-    apache_ignores_single_line = keys.read_switch("standaloneEnabled", default=True)
-    if apache_ignores_single_line and len(config.settings.servers) == 1:
-        key = keys.matching(_SERVER_KEYS)[0]
-        who = "has a certificate of a member" if has_tls else "reaches it"
-        if config.peer_sasl is not None and config.peer_sasl.is_required:
-            who = "can authenticate as a member"
-        keys.warn(
-            key,
-            "it opens the quorum port, which Apache's server does not for a single server line. "
-            f"Whoever {who} can write as any client. Remove the line to close the port, "
-            "or set standaloneEnabled=false to keep it without this warning",
-        )
+def is_single_server(keys: KeyReader, servers: Mapping[NodeId, Server]) -> bool:
+    """Tells whether the only server line is ignored, as in Apache ZooKeeper. No firewall may cover its quorum port."""
+    if not keys.read_switch("standaloneEnabled", default=True) or len(servers) != 1:
+        return False
+    keys.warn(
+        keys.matching(_SERVER_KEYS)[0],
+        "a single server is standalone, so its quorum port stays closed. "
+        "Back it up with --directory, or set standaloneEnabled=false",
+    )
+    return True

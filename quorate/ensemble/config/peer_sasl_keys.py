@@ -10,10 +10,9 @@ Three switches turn SASL on. Each needs the one before it, and a running ensembl
 import itertools
 from typing import Final
 
-from quorate.ensemble.config import unused_keys
+from quorate.ensemble.config.ignored_security import JAAS_FILE
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
 from quorate.ensemble.config.sasl_keys import (
-    JAAS_FILE,
     QUORUM_SERVER_SECTION,
     SET_PROPERTY,
     load_kerberos_key,
@@ -35,9 +34,7 @@ from quorate.network.security.client_authentication import Account
 from quorate.network.security.kerberos.library import ClientKey
 from quorate.network.security.kerberos.quorum_port import THREADS
 from quorate.network.security.salted import is_scram_password, is_scram_user
-from quorate.server.config.settings import closest_key
 
-_PREFIX: Final = "quorum.auth."
 _SWITCHES: Final = (ENABLE, LEARNER_REQUIRES, SERVER_REQUIRES)
 _LEARNER_SECTION: Final = "quorum.auth.learner.saslLoginContext"
 _THREADS: Final = "quorum.cnxn.threads.size"
@@ -56,10 +53,9 @@ def read_peer_sasl_settings(keys: KeyReader, *, has_peers: bool) -> PeerSaslSett
     other_keys = (QUORUM_SERVER_SECTION, _LEARNER_SECTION, *_KERBEROS_KEYS)
     if not keys.read_switch(ENABLE):
         _ignore(keys, other_keys, f"{ENABLE} is not true")
-        _ignore_unknown_keys(keys, known=(*_SWITCHES, *other_keys))
         return None
     if not has_peers:
-        _ignore(keys, (ENABLE, *other_keys), "there are no server lines")
+        _ignore(keys, (ENABLE, *other_keys), "a standalone server has no quorum port")
         return None
     defaults = JaasSections()
     sections = JaasSections(
@@ -75,18 +71,6 @@ def read_peer_sasl_settings(keys: KeyReader, *, has_peers: bool) -> PeerSaslSett
         JAAS_FILE, lambda path: _read_file(keys, path, sections), None
     )
     return sasl_settings
-
-
-def _ignore_unknown_keys(keys: KeyReader, known: tuple[str, ...]) -> None:
-    """Warns of unknown `quorum.auth.*` keys. Earlier releases ignored them, so they are fatal only with SASL on."""
-    for key in keys.texts:
-        if not key.startswith(_PREFIX) or key in known:
-            continue
-        if unused_keys.reason(unused_keys.IGNORED, key) is not None:
-            continue  # It gets a warning with its own reason.
-        why = "there is no such key, and the members do not authenticate to each other"
-        suggestion = closest_key(key, known)
-        keys.ignore(key, why if suggestion is None else f"{why}. Did you mean {suggestion}?")
 
 
 def _ignore(keys: KeyReader, names: tuple[str, ...], why: str) -> None:

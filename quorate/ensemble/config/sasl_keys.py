@@ -10,6 +10,7 @@ from typing import Final
 import attrs
 import structlog
 
+from quorate.ensemble.config.ignored_security import JAAS_FILE
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
 from quorate.ensemble.peer_logins.settings import JaasSections
 from quorate.ensemble.settings import KerberosSettings
@@ -19,7 +20,6 @@ from quorate.network.security.kerberos.sasl import KerberosError
 from quorate.network.security.kerberos_names import DEFAULT_RULES, NameMapping, Rules, parse_rules
 from quorate.server.config.settings import SettingProblem
 
-JAAS_FILE: Final = "java.security.auth.login.config"
 QUORUM_SERVER_SECTION: Final = "quorum.auth.server.saslLoginContext"
 SET_PROPERTY: Final = "Add -DNAME=VALUE to SERVER_JVMFLAGS, or write the value itself"
 _REMOVE_HOST: Final = "kerberos.removeHostFromPrincipal"
@@ -53,7 +53,7 @@ def read_client_sasl_settings(keys: KeyReader) -> ClientSaslSettings:
     is_unusable = sasl_settings is None and keys.is_given(JAAS_FILE)
     for key in filter(keys.is_given, (_REMOVE_HOST, _REMOVE_REALM, _RULES)):
         if is_unusable and JAAS_FILE not in keys.problems:
-            # A flag with an unusable file only gets a warning. But this key shows that the member needs the file.
+            # The file of a flag may be another program's. But this key shows that the member needs the file.
             keys.read_text(key)
             keys.refuse(key, f"It needs Kerberos, which {JAAS_FILE} could not set up; its warning says why.")
         else:

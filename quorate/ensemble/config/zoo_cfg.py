@@ -53,6 +53,8 @@ def read_zoo_cfg(
         keys.problem("dataDir", "It is missing. It must be the directory that has the file myid.")
     servers, client_addresses = member_keys.read_servers(keys)
     member_id = member_keys.read_member_id(keys, data_dir, servers)
+    if member_keys.is_single_server(keys, servers):
+        servers = {}
     tick_ms = keys.read_number("tickTime", TICK_MS, lowest=10, highest=600_000)
     settings = client_keys.read_settings(keys, servers, tick_ms)
     plain, secure = client_keys.read_addresses(keys, member_id, client_addresses.get(member_id))
@@ -83,8 +85,8 @@ def read_zoo_cfg(
     member_keys.check_server_lines(keys, config)
     _check_ports_differ(keys, config)
     config = _without_colliding_admin_server(keys, config)
-    member_keys.warn_of_quorum_port(keys, config, has_tls=peer_tls is not None)
     keys.report_unused_keys()
+    keys.report_ignored_security(requires_sasl=settings.required_schemes == {"sasl"})
     if keys.problems:
         raise InvalidSettings(keys.problems.values(), keys.warnings)
     config = tls_keys.load_certificates(keys, config, client_tls, peer_tls)

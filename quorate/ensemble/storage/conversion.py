@@ -99,35 +99,27 @@ def prepare_directory(
     files = files or RealFiles()
     directory = config.directory
     with failing_storage("Preparing the directory", directory):
-        if not may_be_empty:
-            check_trace(config, files, has_tree=_has_tree(files, directory))
+        names = check_directory(config, files, may_be_empty=may_be_empty)
         _make_directory(files, directory)
-        names = files.names(directory)
-        if SETTING_ASIDE in names:
-            raise HalfSetAside(directory)
-        _check_no_recovery(directory, names)
-        if META_PROPERTIES in names:
-            _check_apache_has_not_written(config, files)
-            if _STAGING_DIR not in names and not old_files(names):
-                return ()  # the usual start: nothing is left to convert or to move
+        if META_PROPERTIES in names and _STAGING_DIR not in names and not old_files(names):
+            return ()  # the usual start: nothing is left to convert or to move
         with _locked(files, directory):
             return _prepare_locked(config, files)
 
 
-def is_conversion_file(name: str) -> bool:
-    """Tells whether an import, a conversion or a recovery reads or leaves this file, so that it affects a start."""
-    is_known = name in (PRE_CONVERSION_DIR, _STAGING_DIR, _IMPORTED, FENCE, VERSION_2)
-    return is_known or name.startswith(RECOVERING) or bool(old_files([name]))
-
-
-def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
-    """Does the steps that are still missing. It lists the files again, now that no other process can change them."""
+def check_directory(config: MemberConfig, files: Files, *, may_be_empty: bool = False) -> list[str]:
+    """Raises the refusals of `prepare_directory` without changing a file. Returns the names in the directory."""
     directory = config.directory
-    names = files.names(directory)
+    names = _names(files, directory)
     old_names = old_files(names)
-    notes: tuple[str, ...] = ()
+    if not may_be_empty:
+        check_trace(config, files, has_tree=_has_run(names) or bool(old_names))
+    if SETTING_ASIDE in names:
+        raise HalfSetAside(directory)
+    _check_no_recovery(directory, names)
+    if META_PROPERTIES in names:
+        _check_apache_has_not_written(config, files)
     if _has_run(names):
-        read_meta(files, directory, ENSEMBLE_FORMAT)  # it raises unless the directory is a member's
         is_before_step_4 = FENCE in names and PRE_CONVERSION_DIR not in names
         if old_names and not is_before_step_4:
             raise _two_trees_error(directory, old_names[0])
@@ -140,24 +132,40 @@ def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
             "to go back to the tree from before the conversion, "
             f"name {directory / PRE_CONVERSION_DIR} as the directory",
         )
-    elif old_names:
+    elif STAGED_META in names and not old_names:
+        raise SourceRefused(
+            "This directory is unfinished",
+            where=directory,
+            why="a recovery, restore or import was interrupted or still runs, so the member would serve an empty tree",
+            remedy="run that command again. To start empty instead, run `quorate storage set-aside zoo.cfg`",
+        )
+    elif not old_names:
+        _check_nothing_to_import(config, files)
+    return names
+
+
+def is_conversion_file(name: str) -> bool:
+    """Tells whether an import, a conversion or a recovery reads or leaves this file, so that it affects a start."""
+    is_known = name in (PRE_CONVERSION_DIR, _STAGING_DIR, _IMPORTED, FENCE, VERSION_2)
+    return is_known or name.startswith(RECOVERING) or bool(old_files([name]))
+
+
+def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
+    """Does the steps that are still missing. It lists the files again, now that no other process can change them."""
+    directory = config.directory
+    names = check_directory(config, files, may_be_empty=True)
+    notes: tuple[str, ...] = ()
+    if _has_run(names):
+        read_meta(files, directory, ENSEMBLE_FORMAT)  # it raises unless the directory is a member's
+    elif old_files(names):
         source = _convert(config, partial(read_old_directory, files, directory), files)
         size = f"{len(source.state.tree)} znodes at zxid {source.state.last_zxid:#x}"
         notes = (
             *source.notes,
             f"converted the journal of an earlier release: {size}; it is kept in {PRE_CONVERSION_DIR}/",
         )
-    elif STAGED_META in names:
-        raise SourceRefused(
-            "This directory is unfinished",
-            where=directory,
-            why="a recovery, restore or import was interrupted, so the member would serve an empty tree",
-            remedy="run that command again. To start empty instead, run `quorate storage set-aside zoo.cfg`",
-        )
-    else:
-        _check_nothing_to_import(config, files)
-        if FENCE not in names:  # otherwise a release 0.1 would serve an empty tree beside the member's log
-            replace_file(files, directory / FENCE, _FENCE_TEXT)
+    elif FENCE not in names:  # otherwise a release 0.1 would serve an empty tree beside the member's log
+        replace_file(files, directory / FENCE, _FENCE_TEXT)
     _archive_old_files(files, directory)
     return notes
 
@@ -258,13 +266,11 @@ def _has_run(names: Sequence[str]) -> bool:
     return META_PROPERTIES in names or any(segment_base(name) is not None for name in names)
 
 
-def _has_tree(files: Files, directory: Path) -> bool:
-    """Tells whether the directory has the data of a member, or of a release 0.1."""
+def _names(files: Files, directory: Path) -> list[str]:
     try:
-        names = files.names(directory)
+        return list(files.names(directory))
     except (FileNotFoundError, NotADirectoryError):
-        return False
-    return _has_run(names) or bool(old_files(names))
+        return []
 
 
 @contextlib.contextmanager

@@ -80,6 +80,10 @@ format.sh: |
 {{- $id := add $.Values.firstNodeId . }}
 {{- $_ := set $settings (print "server." $id) (printf "%s-%d.%s-peers:2888:3888" $name $id $name) }}
 {{- end }}
+{{- if eq (int (max .Values.replicas .Values.plannedReplicas)) 1 }}
+{{- /* The backup job, the test and the admin commands need the quorum port, which the NetworkPolicy guards. */}}
+{{- $_ := set $settings "standaloneEnabled" false }}
+{{- end }}
 {{- if $tls.secretName }}
 {{- /* No certificate can name a caller's address: pod addresses change, and the backup job has no DNS name. */}}
 {{- $settings = mergeOverwrite $settings (dict

@@ -10,7 +10,7 @@ import typer
 
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
-from quorate.admin.commands.storage.start_refusal import start_refusal
+from quorate.admin.commands.storage.start_refusal import is_zoo_cfg, start_refusal
 from quorate.admin.errors import Unhealthy, WrongUsage
 from quorate.admin.metadata_logs.backup_file import is_backup
 from quorate.admin.metadata_logs.offline_log import describe_any_directory, is_kafka_log
@@ -18,6 +18,7 @@ from quorate.admin.text.wording import plural
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
 from quorate.raft.log.directory import DirectoryInfo
+from quorate.raft.log.layout import META_PROPERTIES
 from quorate.server.config.files import read
 from quorate.server.config.node_checks import with_synonyms
 from quorate.server.config.providers import available_value
@@ -29,7 +30,9 @@ def storage_info(
     printer: Printer,
     path: Annotated[
         pathlib.Path,
-        typer.Argument(metavar="CONFIG|DIRECTORY", help="A node's configuration, or a metadata directory."),
+        typer.Argument(
+            metavar="CONFIG|DIRECTORY", help="A node's configuration or zoo.cfg, or a metadata directory."
+        ),
     ],
     check: Annotated[
         bool, typer.Option("--check", help="Exit with 10 if the node would refuse to start.")
@@ -43,7 +46,7 @@ def storage_info(
     raw = None if path.is_dir() or is_backup(path) else read(path)
     directory = path if raw is None else _configured_directory(raw)
     if raw is not None and not (directory and os.path.isdir(directory) and is_kafka_log(directory)):
-        _show_node(printer, raw, directory and directory.absolute(), check=check)
+        _show_node(printer, path, raw, directory and directory.absolute(), check=check)
     elif check:
         raise WrongUsage("--check needs the configuration of a Quorate node.", where=str(path))
     elif directory is not None:  # Quorate does not validate a Kafka configuration.
@@ -53,24 +56,30 @@ def storage_info(
 
 def _configured_directory(raw: RawSettings) -> pathlib.Path | None:
     """Finds the metadata directory without validating other keys, so that a refused node still shows its process."""
+    if is_zoo_cfg(raw):
+        values = (raw.texts[key].value.strip() for key in ("dataLogDir", "dataDir") if key in raw.texts)
+        directory = pathlib.Path(next(filter(None, values), os.devnull))
+        return directory if os.path.exists(directory / META_PROPERTIES) else None  # a member formats its own
     raw = overlay(raw, os.environ, ("metadata.log.dir", "log.dirs", "log.dir"))
     text = with_synonyms(raw).texts.get("metadata.log.dir")
     named = None if text is None else available_value(raw, "metadata.log.dir", text.cleaned, os.environ)
     return pathlib.Path(named.strip()) if named and named.strip() else None
 
 
-def _show_node(printer: Printer, raw: RawSettings, directory: pathlib.Path | None, *, check: bool) -> None:
+def _show_node(
+    printer: Printer, path: pathlib.Path, raw: RawSettings, directory: pathlib.Path | None, *, check: bool
+) -> None:
     try:
         info = None if directory is None else describe_any_directory(directory)
     except ExplainedError as error:
-        raise (start_refusal(raw, None) or error) from None
-    refusal = start_refusal(raw, info)
+        raise (start_refusal(path, raw, None) or error) from None
+    refusal = start_refusal(path, raw, info)
     start = {"start": {"refused": refusal is not None, "error": refusal and refusal.document()}}
     verdict = "passes its checks" if refusal is None else f"WOULD BE REFUSED. {refusal.text()}"
     if directory is not None and info is not None:
         lines = _info_lines(directory, info)
         printer.show(_info_document(directory, info) | start, *lines, f"Start          {verdict}")
-    elif refusal is None:  # a broker in ZooKeeper mode needs no directory
+    elif refusal is None:  # a new member, or a broker in ZooKeeper mode
         printer.show(start, f"Start          {verdict}")
     else:
         raise refusal

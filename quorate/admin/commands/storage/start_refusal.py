@@ -1,11 +1,12 @@
 """Runs the checks of a node's start for `storage info`. They need no port and no lock, and change no file (shell)."""
 
 import contextlib
+import pathlib
 import sys
 
 from quorate.admin.cli.node_files import load_either, load_in_zookeeper_mode
 from quorate.admin.cli.output import warn
-from quorate.admin.container.earlier_data import check_controller_volumes
+from quorate.admin.container.earlier_data import check_controller_volumes, check_member_volumes
 from quorate.broker.main import check_broker_start
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.static_voters import has_static_voters
@@ -19,17 +20,34 @@ from quorate.server.config.settings import RawSettings
 from quorate.zookeeper_mode.settings import is_zookeeper_mode
 
 
-def start_refusal(raw: RawSettings, info: DirectoryInfo | None) -> ExplainedError | None:
+def start_refusal(path: pathlib.Path, raw: RawSettings, info: DirectoryInfo | None) -> ExplainedError | None:
     """Returns the error with which the node would refuse to start. `info` describes its directory."""
     try:
         with contextlib.redirect_stdout(sys.stderr):  # the node's log lines are not a part of the result
-            _check(raw, info)
+            _check(path, raw, info)
     except ExplainedError as error:
         return error
     return None
 
 
-def _check(raw: RawSettings, info: DirectoryInfo | None) -> None:
+def is_zoo_cfg(raw: RawSettings) -> bool:
+    return "dataDir" in raw.texts or raw.file.endswith("zoo.cfg")
+
+
+def _check_member(zoo_cfg: pathlib.Path, info: DirectoryInfo | None) -> None:
+    from quorate.ensemble.config.zoo_cfg import read_zoo_cfg  # slow, so not for a controller
+    from quorate.ensemble.main import check_member_directory
+
+    config, warnings = read_zoo_cfg(zoo_cfg)
+    warn(warnings)
+    check_member_volumes(config.directory, config.data_dir, config.member_id, warn)
+    check_member_directory(config, None if info is None else info.voters)
+
+
+def _check(path: pathlib.Path, raw: RawSettings, info: DirectoryInfo | None) -> None:
+    if is_zoo_cfg(raw):
+        _check_member(path, info)
+        return
     if is_zookeeper_mode(raw):
         from quorate.zookeeper_mode.node import check_zookeeper_start  # imports kazoo
 

@@ -17,13 +17,16 @@ from quorate.admin.container.earlier_data import check_member_volumes
 from quorate.admin.errors import WrongUsage
 from quorate.admin.logs import LogFormat, configure_process_logs
 from quorate.admin.text.wording import plural
-from quorate.ensemble.config.image_variables import unused_image_variables
-from quorate.ensemble.config.jvm_flags import unused_jvm_flags
+from quorate.ensemble.config.assumed_id import write_assumed_id
+from quorate.ensemble.config.ignored_security import ignored_security
+from quorate.ensemble.config.image_variables import requested_by_images, unused_image_variables
+from quorate.ensemble.config.jvm_flags import read_jvm_flags, unused_jvm_flags
 from quorate.ensemble.config.member_config import MemberConfig, standalone_config
 from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE, further_metrics_address
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import Running, run_member
 from quorate.network.addresses import Address, parse_listeners
+from quorate.server.config.settings import InvalidSettings
 from quorate.zookeeper.sessions import TICK_MS
 
 _LISTEN: Final = "127.0.0.1:2181"
@@ -85,6 +88,9 @@ def start(
         config = _from_flags(directory, listen, tick_ms, properties)
         warnings = unused_jvm_flags(os.environ, "The flags of a JVM are read only with a zoo.cfg")
         warnings += unused_image_variables(os.environ)
+        requests = [*read_jvm_flags(None)[2], *requested_by_images(os.environ)]
+        if problems := list(ignored_security(requests, {}, "Start with a zoo.cfg that has it, or remove it")):
+            raise InvalidSettings(dict.fromkeys(problems))
     elif (directory, listen, tick_ms) != (None, None, None):
         raise WrongUsage(
             "--directory, --listen and --tick-ms cannot be combined with ZOO_CFG.",
@@ -100,6 +106,7 @@ def start(
 
 def _run(printer: Printer, config: MemberConfig, *, stop_at_eof: bool) -> None:
     check_member_volumes(config.directory, config.data_dir, config.member_id, printer.warn)
+    write_assumed_id()
     serve(partial(run_member, config, partial(_print_ready, printer, config)), stop_at_eof=stop_at_eof)
 
 
