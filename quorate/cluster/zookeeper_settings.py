@@ -31,6 +31,7 @@ from quorate.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 
 _PREFIXES = ("zookeeper.", "quorate.zookeeper.")
 _CONNECTION_TIMEOUT = "zookeeper.connection.timeout.ms"
+_TLS = "zookeeper.ssl.client.enable"
 _NOT_USED = frozenset({"zookeeper.connect", "zookeeper.metadata.migration.enable"})
 """Keys that the command line replaces, or that apply only to brokers."""
 _KNOWN_KEYS = KEYS | IGNORED | _NOT_USED
@@ -76,6 +77,10 @@ def zookeeper_settings(
             check_unknown(reader, key, _KNOWN_KEYS | _UNSUPPORTED, _SECURITY_KEYS, "ZooKeeper client")
     settings = connect_settings(hosts, texts, reject, reader.warn)
     config_providers.check_secrets(reader, texts.keys() & KEYS)
+    if settings.digest and (settings.ca_file or settings.cert_file) and not texts.get(_TLS):
+        reject(
+            _TLS, "a TLS store is set, but the digest password would be sent unencrypted; set true or false"
+        )
     if problems or reader.problems:
         raise InvalidSettings([*reader.problems, *problems])
     warn(str(problem) for problem in reader.warnings if problem not in raw.warnings)

@@ -41,6 +41,15 @@ def test_a_secret_is_not_shown_in_its_error():
     assert "hunter2" not in str(raised.value)
 
 
+@pytest.mark.parametrize("store", ["keystore", "truststore"])
+def test_a_password_is_not_sent_unencrypted_because_tls_was_left_off_by_mistake(store):
+    config = {"quorate.zookeeper.digest": "ann:red", f"zookeeper.ssl.{store}.location": "store.pem"}
+    with pytest.raises(quorate.InvalidArgument, match="sent unencrypted"):
+        quorate.Coordinator("zk", config=config)
+
+    assert quorate.Coordinator("zk", config=config | {"zookeeper.ssl.client.enable": False}).state == "closed"
+
+
 def test_a_file_may_have_a_brokers_other_keys_and_a_probable_mistake_is_logged(tmp_path, caplog):
     file = tmp_path / "server.properties"
     file.write_text("broker.id=1\nzookeeper.ssl.truststore.location=ca.pem\n")

@@ -26,7 +26,7 @@ from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE, further_m
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import Running, run_member
 from quorate.network.addresses import Address, parse_listeners
-from quorate.server.config.settings import InvalidSettings
+from quorate.server.config.settings import InvalidSettings, SettingProblem
 from quorate.zookeeper.sessions import TICK_MS
 
 _LISTEN: Final = "127.0.0.1:2181"
@@ -86,11 +86,7 @@ def start(
     """
     if zoo_cfg is None:
         config = _from_flags(directory, listen, tick_ms, properties)
-        warnings = unused_jvm_flags(os.environ, "The flags of a JVM are read only with a zoo.cfg")
-        warnings += unused_image_variables(os.environ)
-        requests = [*read_jvm_flags(None)[2], *requested_by_images(os.environ)]
-        if problems := list(ignored_security(requests, {}, "Start with a zoo.cfg that has it, or remove it")):
-            raise InvalidSettings(dict.fromkeys(problems))
+        warnings = _check_environment()
     elif (directory, listen, tick_ms) != (None, None, None):
         raise WrongUsage(
             "--directory, --listen and --tick-ms cannot be combined with ZOO_CFG.",
@@ -102,6 +98,16 @@ def start(
     for warning in warnings:
         _log.warning(str(warning))
     _run(printer, _with_metrics_variable(config), stop_at_eof=stop_at_eof)
+
+
+def _check_environment() -> list[SettingProblem]:
+    """Returns the warnings for a server without a zoo.cfg, which applies no flag. Raises InvalidSettings."""
+    _, _, flags = read_jvm_flags(None)
+    requests = [*flags, *requested_by_images(os.environ)]
+    if problems := list(ignored_security(requests, {}, "Start with a zoo.cfg that has it, or remove it")):
+        raise InvalidSettings(dict.fromkeys(problems))
+    warnings = unused_jvm_flags(os.environ, "The flags of a JVM are read only with a zoo.cfg")
+    return warnings + unused_image_variables(os.environ)
 
 
 def _run(printer: Printer, config: MemberConfig, *, stop_at_eof: bool) -> None:

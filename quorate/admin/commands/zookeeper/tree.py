@@ -85,6 +85,19 @@ _DirectoryOption = Annotated[
         help="Read a member's directory (also while it runs), a snapshot in it, or a backup, instead of --zookeeper.",
     ),
 ]
+_CounterStepsOption = Annotated[
+        int | None,
+        typer.Option(
+            "--counter-steps",
+            metavar="N",
+            min=0,
+            help="Create and delete at most this many znodes to restore sequence counters, and lower the others. "
+            f"Default: refuse a dump that needs more than {COUNTER_STEPS}.",
+        ),
+    ]
+_RestoreAclsOption = Annotated[
+    bool, typer.Option("--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes.")
+]
 _AllowChangesOption = Annotated[
     bool,
     typer.Option(
@@ -179,7 +192,20 @@ async def dump(
         bool,
         typer.Option("--acls/--no-acls", help="Read ACLs from the server, with one request per znode."),
     ] = True,
-    allow_changes: _AllowChangesOption = False,
+    allow_changes: _CounterStepsOption = Annotated[
+        int | None,
+        typer.Option(
+            "--counter-steps",
+            metavar="N",
+            min=0,
+            help="Create and delete at most this many znodes to restore sequence counters, and lower the others. "
+            f"Default: refuse a dump that needs more than {COUNTER_STEPS}.",
+        ),
+    ]
+_RestoreAclsOption = Annotated[
+    bool, typer.Option("--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes.")
+]
+_AllowChangesOption = False,
 ) -> None:
     """Dumps the whole tree to a file: paths, data, stats, ACLs.
 
@@ -237,13 +263,9 @@ def load(
             "--versions/--no-versions", help="Restore data versions by repeated writes. Kafka relies on them."
         ),
     ] = True,
-    acls: Annotated[
-        bool,
-        typer.Option(
-            "--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes."
-        ),
-    ] = True,
-    max_steps: Annotated[
+    acls: _RestoreAclsOption = True,
+    max_steps: _CounterStepsOption = None,
+    allow_changes: _CounterStepsOption = Annotated[
         int | None,
         typer.Option(
             "--counter-steps",
@@ -252,8 +274,11 @@ def load(
             help="Create and delete at most this many znodes to restore sequence counters, and lower the others. "
             f"Default: refuse a dump that needs more than {COUNTER_STEPS}.",
         ),
-    ] = None,
-    allow_changes: _AllowChangesOption = False,
+    ]
+_RestoreAclsOption = Annotated[
+    bool, typer.Option("--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes.")
+]
+_AllowChangesOption = False,
     zookeeper: ZooKeeperOption = None,
     timeout: ConnectTimeoutOption = None,
     command_config: CommandConfigOption = None,
