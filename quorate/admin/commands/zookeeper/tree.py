@@ -86,17 +86,18 @@ _DirectoryOption = Annotated[
     ),
 ]
 _CounterStepsOption = Annotated[
-        int | None,
-        typer.Option(
-            "--counter-steps",
-            metavar="N",
-            min=0,
-            help="Create and delete at most this many znodes to restore sequence counters, and lower the others. "
-            f"Default: refuse a dump that needs more than {COUNTER_STEPS}.",
-        ),
-    ]
+    int | None,
+    typer.Option(
+        "--counter-steps",
+        metavar="N",
+        min=0,
+        help="Create and delete at most this many znodes to restore sequence counters, and lower the others. "
+        f"Default: refuse a dump that needs more than {COUNTER_STEPS}.",
+    ),
+]
 _RestoreAclsOption = Annotated[
-    bool, typer.Option("--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes.")
+    bool,
+    typer.Option("--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes."),
 ]
 _AllowChangesOption = Annotated[
     bool,
@@ -192,20 +193,7 @@ async def dump(
         bool,
         typer.Option("--acls/--no-acls", help="Read ACLs from the server, with one request per znode."),
     ] = True,
-    allow_changes: _CounterStepsOption = Annotated[
-        int | None,
-        typer.Option(
-            "--counter-steps",
-            metavar="N",
-            min=0,
-            help="Create and delete at most this many znodes to restore sequence counters, and lower the others. "
-            f"Default: refuse a dump that needs more than {COUNTER_STEPS}.",
-        ),
-    ]
-_RestoreAclsOption = Annotated[
-    bool, typer.Option("--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes.")
-]
-_AllowChangesOption = False,
+    allow_changes: _AllowChangesOption = False,
 ) -> None:
     """Dumps the whole tree to a file: paths, data, stats, ACLs.
 
@@ -265,20 +253,7 @@ def load(
     ] = True,
     acls: _RestoreAclsOption = True,
     max_steps: _CounterStepsOption = None,
-    allow_changes: _CounterStepsOption = Annotated[
-        int | None,
-        typer.Option(
-            "--counter-steps",
-            metavar="N",
-            min=0,
-            help="Create and delete at most this many znodes to restore sequence counters, and lower the others. "
-            f"Default: refuse a dump that needs more than {COUNTER_STEPS}.",
-        ),
-    ]
-_RestoreAclsOption = Annotated[
-    bool, typer.Option("--acls/--no-acls", help="Restore the dump's ACLs. The target must offer their schemes.")
-]
-_AllowChangesOption = False,
+    allow_changes: _AllowChangesOption = False,
     zookeeper: ZooKeeperOption = None,
     timeout: ConnectTimeoutOption = None,
     command_config: CommandConfigOption = None,
