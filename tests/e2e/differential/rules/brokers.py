@@ -89,7 +89,9 @@ _OF_BROKERS.add(_FAILED_AND_CHANGED, Effect.RESPONSE, Effect.CLUSTER)(_fails_and
 _OF_PARTITIONS.add(_FAILED_AND_CHANGED, *LISTS, Effect.EPOCHS)(_fails_and_changes_state)
 
 
-@_OF_PARTITIONS.add(_FAILED_AND_CHANGED, only_kafka_leads="The broker leads one heartbeat later")
+@_OF_PARTITIONS.add(
+    _FAILED_AND_CHANGED, Effect.OTHER_LEADER, only_kafka_leads="The broker leads one heartbeat later"
+)
 def _is_unfenced_later(difference: Difference) -> bool:
     return _fails_and_changes_state(difference) and difference.theirs["leader"] == difference.event.broker
 

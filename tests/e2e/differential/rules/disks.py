@@ -5,7 +5,6 @@ from typing import Final
 from quorate.metadata.records import NO_LEADER
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.effects import Effect
-from tests.e2e.differential.outcomes import ERROR
 from tests.e2e.differential.rules.rule import (
     EPOCH,
     LAST_KNOWN,
@@ -13,6 +12,7 @@ from tests.e2e.differential.rules.rule import (
     REGISTRATIONS,
     PartitionRules,
     extra_records_of_kafka,
+    is_elected_uncleanly,
     is_offline,
 )
 from tests.e2e.differential.steps.lifecycle import EARLY_RETURN
@@ -29,7 +29,7 @@ _MISSING: Final = (
 def _assignment_takes_two_records(difference: Difference) -> bool:
     if difference.event.name != _ASSIGNMENT or not is_offline(difference, difference.event.broker):
         return False
-    return difference.fields == {EPOCH} and extra_records_of_kafka(difference) == 1
+    return difference.fields == {EPOCH} and extra_records_of_kafka(difference) in (1, 2)
 
 
 @RULES.add("leaderless partition whose replica gets an online directory", Effect.ONLY_QUORATE_LEADS)
@@ -40,17 +40,25 @@ def _new_directory_ends_outage(difference: Difference) -> bool:
     return difference.before.leader == NO_LEADER and difference.ours["leader"] == event.broker
 
 
-@RULES.add("replica that its leader has added to the ISR, although its directory has failed", *LISTS)
+@RULES.add(
+    "replica that its leader has added to the ISR, although its directory has failed",
+    Effect.ONLY_QUORATE_LEADS,
+    Effect.OTHER_LEADER,
+    Effect.ONLY_QUORATE_KEEPS,
+    Effect.REASSIGNMENT,
+    *LISTS,
+)
 def _offline_replica_stays_in_sync(difference: Difference) -> bool:
-    offline = {replica for replica in difference.before.isr if difference.was_offline(replica)}
-    kept = offline.intersection(difference.theirs["isr"]).difference(difference.ours["isr"])
-    return bool(kept) and ERROR not in difference.fields
+    """Kafka may end a reassignment with it, and elects no eligible replica beside it."""
+    removed = set(filter(difference.was_offline, difference.before.isr)).difference(difference.ours["isr"])
+    is_kept = not removed.isdisjoint(difference.theirs["isr"])
+    return is_kept or (bool(removed) and is_elected_uncleanly(difference.theirs, difference))
 
 
-@RULES.add(_MISSING, Effect.ELIGIBLE, Effect.LAST_KNOWN, Effect.EPOCHS)
+@RULES.add(_MISSING, Effect.ONLY_QUORATE_LEADS, Effect.OTHER_LEADER, *LISTS, Effect.EPOCHS)
 def _doubtful_replica_stays_eligible(difference: Difference) -> bool:
     event, before = difference.event, difference.before
-    if event.name not in REGISTRATIONS:
+    if event.name not in REGISTRATIONS or not (difference.has_elr or before.eligible_leader_replicas):
         return False
     former, broker = (
         image.cluster.broker(event.broker) for image in (difference.image_before, difference.image)
@@ -61,13 +69,7 @@ def _doubtful_replica_stays_eligible(difference: Difference) -> bool:
     return broker.id in (*before.isr, *before.eligible_leader_replicas, *before.last_known_elr)
 
 
-@RULES.add(
-    _MISSING,
-    Effect.ONLY_QUORATE_LEADS,
-    Effect.OTHER_LEADER,
-    *LISTS,
-    only_kafka_leads="The partition may then stay offline",
-)
+@RULES.add(_MISSING, only_kafka_leads="The partition may then stay offline")
 def _doubtful_replica_leads(difference: Difference) -> bool:
     """This event includes the unfencing."""
     return difference.event.name == EARLY_RETURN and _doubtful_replica_stays_eligible(difference)

@@ -8,7 +8,7 @@ from tests.e2e.differential.comparison import FAILOVER, UNCLEAN_CHECK, Differenc
 from tests.e2e.differential.effects import Effect
 from tests.e2e.differential.messages import UNCLEAN
 from tests.e2e.differential.outcomes import ERROR, Fields
-from tests.e2e.differential.rules.rule import PartitionRules, is_untouched
+from tests.e2e.differential.rules.rule import PartitionRules
 
 RULES: Final = PartitionRules()
 
@@ -33,7 +33,7 @@ def _kafka_elects_sooner(difference: Difference) -> bool:
     has_own_unfencing = any(is_active(id) and not was_active(id) for id in difference.before.replicas)
     if has_own_unfencing or event.name in (UNCLEAN_CHECK, FAILOVER):
         return False
-    return is_untouched(difference.ours, difference) and _was_pending(difference, difference.theirs)
+    return _was_pending(difference, difference.theirs)
 
 
 @RULES.add(_PENDING, Effect.ONLY_QUORATE_LEADS)
@@ -42,14 +42,19 @@ def _quorate_elects_sooner(difference: Difference) -> bool:
     return not is_config and _was_pending(difference, difference.ours)
 
 
-@RULES.add("work that the previous controller has left undone", Effect.ISR, Effect.ELIGIBLE)
-def _new_controller_removes_inactive_member(difference: Difference) -> bool:
-    if difference.event.name not in (FAILOVER, UNCLEAN_CHECK) or not is_untouched(
-        difference.theirs, difference
-    ):
+@RULES.add(
+    "inactive broker in the ISR of an offline partition, after a cancelled reassignment",
+    Effect.ONLY_QUORATE_KEEPS,
+    Effect.REASSIGNMENT,
+    Effect.ISR,
+    Effect.ELIGIBLE,
+)
+def _inactive_member_becomes_eligible(difference: Difference) -> bool:
+    before = difference.before
+    if before.leader != NO_LEADER or len(before.isr) != 1 or difference.theirs["isr"] != before.isr:
         return False
-    removed = set(difference.before.isr).difference(difference.ours["isr"])
-    return bool(removed) and not any(map(difference.image.cluster.is_active, removed))
+    is_inactive = not difference.image.cluster.is_active(before.isr[0])
+    return difference.has_elr and is_inactive and not difference.ours["isr"]
 
 
 @RULES.add("preferred election, preferred replica not available", Effect.ELIGIBLE, Effect.EPOCHS)

@@ -140,6 +140,13 @@ def _last_known_leader_stays(difference: Difference) -> bool:
     return not difference.has_elr and had_leader and not difference.ours[LAST_KNOWN]
 
 
+@RULES.add("last known leader after an election while the feature is disabled", Effect.LAST_KNOWN)
+def _outdated_leader_outlasts_the_switch(difference: Difference) -> bool:
+    before = difference.before
+    is_outdated = before.leader != NO_LEADER and before.last_known_elr[:1] not in ((), (before.leader,))
+    return is_outdated and difference.theirs[LAST_KNOWN] == before.last_known_elr
+
+
 @RULES.add("last ISR member of an offline partition when the feature is enabled", Effect.ISR, Effect.ELIGIBLE)
 def _last_member_becomes_eligible(difference: Difference) -> bool:
     before = difference.before

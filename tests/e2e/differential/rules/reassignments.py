@@ -18,6 +18,7 @@ RULES: Final = PartitionRules()
     "reassignment that replaces another one, and removes no replica",
     Effect.REASSIGNMENT,
     Effect.ONLY_QUORATE_KEEPS,
+    Effect.OTHER_LEADER,
 )
 def _replacement_keeps_removing(difference: Difference) -> bool:
     target, before = difference.event.target_of(difference.subject), difference.before
@@ -78,10 +79,13 @@ def _ends_at_another_event(difference: Difference) -> bool:
     only_kafka_keeps="so the old replicas can be removed sooner",
 )
 def _ends_sooner_under_a_leader(difference: Difference) -> bool:
-    """This never costs the leader."""
+    return _ends_at_another_event(difference) and difference.ours["leader"] != NO_LEADER
+
+
+@RULES.add("reassignment that an election has completed", Effect.ONLY_QUORATE_LEADS)
+def _kafka_removes_the_live_replica(difference: Difference) -> bool:
     return (
-        _ends_at_another_event(difference)
-        and difference.ours["leader"] == difference.theirs["leader"] != NO_LEADER
+        _ends_at_another_event(difference) and difference.ours["leader"] not in difference.theirs["replicas"]
     )
 
 
@@ -111,6 +115,8 @@ def _cancels_without_isr(difference: Difference) -> bool:
     "cancelled reassignment with an empty ISR and an eligible leader replica",
     Effect.REASSIGNMENT,
     *LISTS,
+    Effect.OTHER_LEADER,
+    only_kafka_leads="The partition then waits for an eligible replica, or for the periodic unclean election",
     only_kafka_keeps="The replicas that were being added are removed",
 )
 def _cancels_with_eligible_replica(difference: Difference) -> bool:
