@@ -145,6 +145,16 @@ def test_all_replicas_are_initial_voters() -> None:
     )
 
 
+def test_a_release_reaches_both_the_bootstrap_and_the_format() -> None:
+    name = "QUORATE_BOOTSTRAP_RELEASE_VERSION"
+    assert name not in variables(objects()["StatefulSet"])
+    assert variables(objects(releaseVersion="4.0")["StatefulSet"])[name] == "4.0"
+
+    pod = objects(releaseVersion="3.9", clusterId=CLUSTER_ID)["StatefulSet"]["spec"]["template"]["spec"]
+    (formatter,) = (container for container in pod["initContainers"] if container["name"] == "format")
+    assert {"name": name, "value": "3.9"} in formatter["env"]
+
+
 def test_a_configured_cluster_id_bootstraps_only_on_request() -> None:
     by_default = variables(objects(clusterId=CLUSTER_ID)["StatefulSet"])
     on_request = variables(objects(clusterId=CLUSTER_ID, bootstrapWithClusterId=True)["StatefulSet"])

@@ -517,3 +517,9 @@ def test_a_server_with_a_directory_stays_on_loopback_and_rejects_peers(container
     assert container.command({}, *args, "--listen", "a:1") == [*args, "--listen", "a:1"]
     with pytest.raises(ExplainedError, match="ZOO_SERVERS"):
         container.command(ZOO, *args)
+
+
+@pytest.mark.parametrize(("release", "level"), [("", 33), ("3.9.2", 21)])
+def test_a_variable_names_the_release_of_a_new_cluster(container, release, level):
+    config = container.load(KAFKA | {"QUORATE_BOOTSTRAP_RELEASE_VERSION": release})
+    assert config.first_metadata_version == level

@@ -181,7 +181,7 @@ def test_a_production_broker_applies_the_dynamic_defaults_and_stores_a_message(
     page = (ROOT / "docs/kafka-brokers.md").read_text()
     page = page.replace("10.0.0.", _NETWORK).replace(":9092", f":{port}")
     page = page.replace("/etc/kafka", f"{tmp_path}/etc").replace("/var/lib/kafka", f"{tmp_path}/kafka")
-    write, describe, start, check, enable = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    write, describe, start, check = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
     admin = "--command-config admin.properties --timeout 60"
     # Kafka rejects this thread count unless the broker's file has it too.
     workstation.run(f"quorate configs alter --broker-defaults --add-config num.io.threads=2 {admin}")
@@ -196,7 +196,7 @@ def test_a_production_broker_applies_the_dynamic_defaults_and_stores_a_message(
     java = f"java -Xmx512m -XX:TieredStopAtLevel=1 -cp {_kafka_class_path()} -Dlog4j2.level=INFO kafka.Kafka"
     host.type(start.replace("CLUSTER_ID", cluster_id).replace("kafka-server-start.sh", java) + "exit")
     host.wait_for("Kafka Server started")
-    workstation.run(check + enable)
+    workstation.run(check)
 
     workstation.run(f"quorate quorum status {admin}; quorate topics create --topic greetings {admin}")
     kcat = f"kcat -b $HOST:{port} -t greetings -X security.protocol=ssl -X ssl.ca.location=ca.pem"

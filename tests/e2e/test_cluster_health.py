@@ -115,7 +115,7 @@ async def test_health_of_quorate_controllers(tmp_path):
         await cluster.start()
         addresses = [cluster.nodes[101].place.advertised, cluster.bootstrap_controllers]
         await check_healthy(cluster, addresses)
-        await check_damage(cluster, addresses, under_replicated=5)
+        await check_damage(cluster, addresses, under_replicated=6)  # an ISR can be empty
         ran = await run("topics describe --under-min-isr-partitions --json", addresses[1])
         assert [topic["name"] for topic in json.loads(ran.out)["topics"]] == ["alone", "inherits"]
         leader = await cluster.leader()
