@@ -7,13 +7,14 @@ import trio
 
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.scram_text import ScramText, salt_and_hash
+from quorate.ensemble.peer_logins.settings import JaasSections, account_by_password, admission_by_password
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256
 from quorate.network import hosts
 from quorate.network.addresses import Address, SecurityProtocol
 from quorate.network.connection import ConnectFailed, FailureKind, connect
 from quorate.network.security.client_authentication import ClientAuthenticator
 from quorate.network.security.jaas import SCRAM, LoginEntry
-from quorate.network.security.sasl_mechanisms import scram_credential
+from quorate.network.security.sasl_mechanisms import client_mechanism, scram_credential
 from quorate.network.security.settings import ClientSettings, SaslClientSettings
 from tests.network.security.secured_listener import sasl, serving
 
@@ -76,3 +77,15 @@ def test_a_leftover_of_a_script_is_not_stored_as_a_password(password):
         salt_and_hash(ScramText(mechanism=SCRAM_SHA_256, password=password))
 
     assert "hush" not in refused.value.text().lower()
+
+
+async def test_members_of_an_ensemble_keep_the_normalized_password_of_earlier_releases():
+    admission = admission_by_password({"member": "pw²"}, JaasSections())
+    account = account_by_password(
+        LoginEntry(SCRAM, {"username": "member", "password": "pw²"}), JaasSections()
+    )
+    earlier = client_mechanism("SCRAM-SHA-256", "member", "pw2", lambda: "nonce")
+
+    for client in (earlier, await account.begin(Address("127.0.0.1", 1))):
+        server = admission.begin(set())
+        assert client.next(server.respond(client.next(server.respond(client.first())))) is None
