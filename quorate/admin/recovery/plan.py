@@ -118,11 +118,8 @@ def plan_initial_metadata(
     )
     risks = _risks(choice, initial_metadata, remarks, accepts_loss=disks is NoInventoryPolicy.LOSS_ACCEPTED)
     state = attrs.evolve(state, former_addresses=tuple(sorted(addresses)), accepted_risks=risks)
-    return attrs.evolve(
-        initial_metadata,
-        image=attrs.evolve(initial_metadata.image, recovery_state=state),
-        remarks=tuple(remarks),
-    )
+    image = attrs.evolve(initial_metadata.image, recovery_state=state)
+    return attrs.evolve(initial_metadata, image=image, remarks=tuple(remarks))
 
 
 def _keeping_messages(choice: Choice, planned: InitialMetadata, now_ms: int | None) -> InitialMetadata:
