@@ -80,6 +80,7 @@ def matrix(
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
     fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     simulator = (sys.executable, "-m", "tests.sim", "--seed", str(first_seed))
+    model = (sys.executable, "-m", "tests.controller.model", "--seed", str(first_seed))
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     contest = ("tests.e2e.contest", "--heavy", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
@@ -95,17 +96,7 @@ def matrix(
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
         Run((*simulator, "--count", str(seeds))),
         *[Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", kind)) for kind in _SIMULATOR_KINDS],
-        Run(
-            (
-                sys.executable,
-                "-m",
-                "tests.controller.model",
-                "--seed",
-                str(first_seed),
-                "--count",
-                str(max(1, seeds // 2)),
-            )
-        ),
+        Run((*model, "--count", str(max(1, seeds // 2)))),
         *([fuzzer] if fuzz_seconds else []),
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
         *[Run((sys.executable, "-m", *contest, "--server", name)) for name in _ZOOKEEPERS if fault_minutes],
