@@ -15,8 +15,8 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 
 _PREFIXES: Final = (
-    *AUTHORIZER_KEYS, "ssl.", "sasl.", "principal.builder.", "listeners", "listener.security.", "max.connection",
-    "connections.max.reauth.", "zookeeper.", "quorate.",
+    *AUTHORIZER_KEYS, "ssl.", "sasl.", "principal.builder.", "listeners", "listener.security.",
+    "max.connections.per.ip", "connections.max.reauth.", "zookeeper.", "quorate.",
 )  # fmt: skip
 
 

@@ -368,7 +368,7 @@ def test_alter_configs_accepts_the_id_of_a_controller(cluster: ClusterState, nam
         ControllerRegistrationRequest(controller_id=3001, incarnation_id=incarnation(3001)),
     )
 
-    assert alter(cluster, resource(BROKER, name, (SET, "min.insync.replicas", "2"))) == [ErrorCode.none]
+    assert alter(cluster, resource(BROKER, name, (SET, "max.connections", "5"))) == [ErrorCode.none]
 
 
 TRUSTSTORE = "listener.name.ctrl.ssl.truststore.location"
