@@ -12,7 +12,6 @@ from quorate.admin.cli.target import BOOTSTRAP_VARIABLE, PROFILE_VARIABLE, Targe
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.text.wording import printable
 from quorate.cluster.access import ClientSettings
-from quorate.metadata.records.mechanism_names import OAUTHBEARER, PLAIN
 from quorate.metadata.reporting import Warn
 from quorate.network.addresses import Address, parse_server, parse_servers
 
@@ -83,7 +82,7 @@ def reject_forgotten_profile(
 ) -> None:
     """Raises `WrongUsage` if the profile in the environment would give its password or token to another server."""
     sasl = settings.security.sasl if settings.security else None
-    sends_secret = sasl is not None and sasl.mechanism in (PLAIN, OAUTHBEARER)
+    sends_secret = sasl is not None and sasl.mechanism in ("PLAIN", "OAUTHBEARER")
     if (
         sends_secret
         and (name := _inherited_profile(common))
