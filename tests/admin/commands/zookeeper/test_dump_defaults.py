@@ -56,20 +56,21 @@ def test_load_restores_acls_that_lock_its_own_client_out(load, zk):
     assert stat.version == 2
 
 
-def test_an_interrupted_load_leaves_no_protected_znode_open(load, zk, monkeypatch):
+@pytest.mark.parametrize("protected", ["/", "/a/secret"])
+def test_an_interrupted_load_leaves_no_protected_znode_open(load, zk, monkeypatch, protected):
     set_acls = KazooZooKeeper.set_acls
 
     async def failing_at_the_end(zookeeper, acls):
-        if "/a" in acls:
+        if ANN in acls.values():
             raise ZooKeeperError(ErrorCode.CONNECTION_LOSS)
         await set_acls(zookeeper, acls)
 
     monkeypatch.setattr(KazooZooKeeper, "set_acls", failing_at_the_end)
-    assert load(Dump(tree(), ACLS), "/interrupted").code
+    chroot = f"/interrupted-{len(protected)}"
+    assert load(Dump(tree(), {protected: ANN}), chroot).code
 
-    for path in ("/interrupted", "/interrupted/a", "/interrupted/a/secret"):
-        with pytest.raises(NoAuthError):
-            zk.get(path)
+    with pytest.raises(NoAuthError):
+        zk.get(chroot + protected)
 
 
 @pytest.mark.parametrize(
