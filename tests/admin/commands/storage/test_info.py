@@ -23,7 +23,8 @@ _NO_KEYSTORE = "listener.security.protocol.map=B:SSL,C:SSL\nssl.keystore.locatio
 def formatted(run, tmp_path):
     def formatted(role, added=""):
         config = tmp_path / "node.properties"
-        common = f"node.id=1\nmetadata.log.dir={tmp_path}/data\nlistener.security.protocol.map=B:PLAINTEXT,C:PLAINTEXT\n"
+        common = f"node.id=1\nmetadata.log.dir={tmp_path}/data\n"
+        common += "listener.security.protocol.map=B:PLAINTEXT,C:PLAINTEXT\n"
         config.write_text(common + _NODES["broker" if role == "zookeeper" else role])
         options = ["--standalone"] if role == "controller" else []
         assert (
