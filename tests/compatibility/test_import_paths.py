@@ -11,10 +11,17 @@ from tests import ROOT
 from tests.compatibility.releases import COMMITS, since
 
 DELETED = {
-    "0.6.0": {
+    *(
         f"quorate.metadata.raft.core.{name}"
         for name in ("disk_health", "fitness", "second_leader", "takeover")
-    }
+    ),
+    "quorate.controller.engine.held_shrinks",
+    *(
+        f"quorate.controller.handlers.{name}"
+        for name in ("complete_replicas", "delayed_steps", "isr_shrinks")
+    ),
+    *(f"quorate.controller.handlers.{name}" for name in ("last_isr_member", "later_successors")),
+    *(f"quorate.controller.handlers.{name}" for name in ("replaced_leaders", "stuck_successors")),
 }
 """Internal modules that no longer exist."""
 _NOT_SOURCE = ("benchmarks/", "configs/", "docs/", "examples/", "tests/", "tools/", ".")
@@ -55,7 +62,7 @@ def test_every_module_of_a_release_is_in_its_place_or_gives_the_moved_module(rel
             assert sys.modules[module.__name__] is module
 
     assert len(names) > 1_000
-    assert missing == DELETED.get(release, set())
+    assert missing == DELETED.intersection(names)
 
 
 def test_no_old_name_hides_a_module():
