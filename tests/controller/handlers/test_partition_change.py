@@ -89,6 +89,13 @@ def test_the_fence_of_the_last_isr_member_does_not_end_a_reassignment() -> None:
     }
 
 
+def test_a_new_replica_that_cannot_lead_does_not_end_a_reassignment() -> None:
+    """Its leader has not heard that its directory has failed."""
+    before = partition((2, 1), isr=(1,), leader=1, adding_replicas=(2,), removing_replicas=(1,))
+
+    assert said(change(before, Target(isr=(1, 2)), active=(1,))) == {"isr": (1, 2)}
+
+
 def test_a_reassignment_of_an_offline_partition_ends_when_its_last_isr_member_returns() -> None:
     before = partition((2, 1), leader=NO_LEADER, **MOVING_TO_2)
 

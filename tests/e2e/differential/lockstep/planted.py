@@ -14,6 +14,6 @@ BUGS: Final = {
     "crash-counts-as-clean": Bug(
         registration._restart, "request.previous_broker_epoch == existing.epoch", "True", 3
     ),
-    "fence-ends-reassignment": Bug(partition_change._goal, "not all_have_left", "True", 19),
+    "fence-ends-reassignment": Bug(partition_change._goal, "any(map(may_lead, completed.isr))", "True", 19),
     "kafka-gets-successors": Bug(kafka_runs.kafka_value, "len(last_known) > 1", "False", 33),
 }

@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from quorate.metadata.records import NO_LEADER
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.effects import Effect
 from tests.e2e.differential.rules.rule import (
@@ -37,7 +36,7 @@ def _new_directory_ends_outage(difference: Difference) -> bool:
     event = difference.event
     if event.name != _ASSIGNMENT or not difference.was_offline(event.broker):
         return False
-    return difference.before.leader == NO_LEADER and difference.ours["leader"] == event.broker
+    return difference.ours["leader"] == event.broker
 
 
 @RULES.add(
@@ -53,6 +52,20 @@ def _offline_replica_stays_in_sync(difference: Difference) -> bool:
     removed = set(filter(difference.was_offline, difference.before.isr)).difference(difference.ours["isr"])
     is_kept = not removed.isdisjoint(difference.theirs["isr"])
     return is_kept or (bool(removed) and is_elected_uncleanly(difference.theirs, difference))
+
+
+@RULES.add(
+    "leader that Kafka has elected in a failed directory",
+    Effect.ONLY_QUORATE_LEADS,
+    Effect.OTHER_LEADER,
+    only_kafka_leads="The partition goes offline if no other replica can lead",
+)
+def _one_side_replaces_failed_leader(difference: Difference) -> bool:
+    leader = difference.before.leader
+    return difference.was_offline(leader) and leader in (
+        difference.ours["leader"],
+        difference.theirs["leader"],
+    )
 
 
 @RULES.add(_MISSING, Effect.ONLY_QUORATE_LEADS, Effect.OTHER_LEADER, *LISTS, Effect.EPOCHS)

@@ -28,7 +28,10 @@ _REMOVED: Final = "eligible or last known replica that a reassignment removes"
 def _has_failed(difference: Difference, replica: int) -> bool:
     """A replica that comes from a failed directory is empty."""
     is_replaced = difference.event.name == "AssignReplicasToDirs" and difference.event.broker == replica
-    return is_offline(difference, replica) or (is_replaced and difference.was_offline(replica))
+    is_unregistered = difference.image.cluster.broker(replica) is None
+    return is_offline(difference, replica) or (
+        (is_replaced or is_unregistered) and difference.was_offline(replica)
+    )
 
 
 def _is_removed(difference: Difference, replica: int) -> bool:

@@ -7,7 +7,7 @@ from quorate.metadata.records import NO_LEADER, RECOVERING
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.effects import Effect
 from tests.e2e.differential.outcomes import ERROR
-from tests.e2e.differential.rules.rule import LISTS, REGISTRATIONS, PartitionRules, is_reassigning
+from tests.e2e.differential.rules.rule import LISTS, REGISTRATIONS, PartitionRules, is_offline, is_reassigning
 
 RULES: Final = PartitionRules()
 
@@ -87,6 +87,20 @@ def _kafka_removes_the_live_replica(difference: Difference) -> bool:
     return (
         _ends_at_another_event(difference) and difference.ours["leader"] not in difference.theirs["replicas"]
     )
+
+
+@RULES.add(
+    "reassignment whose remaining ISR members cannot lead",
+    Effect.ONLY_QUORATE_LEADS,
+    Effect.OTHER_LEADER,
+    Effect.ONLY_QUORATE_KEEPS,
+    Effect.REASSIGNMENT,
+)
+def _waits_for_a_member_that_can_lead(difference: Difference) -> bool:
+    ours = difference.ours
+    remaining = set(ours["isr"]).difference(ours["removing_replicas"])
+    is_waiting = is_reassigning(ours) and not is_reassigning(difference.theirs)
+    return is_waiting and bool(remaining) and all(is_offline(difference, id) for id in remaining)
 
 
 @RULES.add(
