@@ -26,7 +26,7 @@ def _refilled_isr(partition, target, may_lead, served_until):
 
 _PATCHES: Final = {
     "refilled-isr": mock.patch.object(partition_change, "_still_in_sync", _refilled_isr),
-    "no-proof": mock.patch.object(evidence, "is_proven", lambda *_: True),
+    "no-proof": mock.patch.object(evidence, "is_proven", return_value=True),
 }
 
 if __name__ == "__main__":
