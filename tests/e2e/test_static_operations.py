@@ -25,7 +25,11 @@ class StaticCluster(Cluster):
     """Quorate creates no static quorum, so its directories look as if Kafka voters with empty logs were taken over."""
 
     def __init__(self, directory: pathlib.Path) -> None:
-        super().__init__(directory, Layout(controller_kind=Kind.QUORATE, fetch_timeout_ms=3_000))
+        stored_by_kafka = {"min.insync.replicas": "1"}
+        layout = Layout(
+            controller_kind=Kind.QUORATE, fetch_timeout_ms=3_000, controller_settings=stored_by_kafka
+        )
+        super().__init__(directory, layout)
         self.writes = Writes(self)
 
     def has_voter_list(self, node: Node) -> bool:

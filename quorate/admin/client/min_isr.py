@@ -23,7 +23,7 @@ from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.errors import Refused
-from quorate.controller.wording import listed
+from quorate.admin.text.wording import node_names
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import parse_min_isr
@@ -170,13 +170,13 @@ async def read_common_default(session: Session) -> int:
     values = await _ask(session, addresses)
     if missing := sorted(addresses.keys() - values.keys()):
         raise _no_common_default(
-            f"broker {listed(missing)} did not report it",
+            f"{node_names('broker', missing)} did not report it",
             "start all brokers, and use credentials that may describe their configs",
         )
     common, *others = set(values.values())
     if others:
         groups = [
-            f"{value} at broker {listed([id for id in addresses if values[id] == value])}"
+            f"{value} at {node_names('broker', (id for id in addresses if values[id] == value))}"
             for value in sorted({common, *others})
         ]
         raise _no_common_default(f"it is {'; '.join(groups)}", "give all brokers the same value")

@@ -85,9 +85,7 @@ def downgrade_storage(
     directory = path if config is None else config.metadata_log_dir
     refuse_kafka_directory(directory)
     info = described(directory)  # before the lock file is created in a directory that is not a node's
-    printer.warn(_voter_warnings(info, target))
-    if info.log.end.offset:
-        printer.warn(_check_min_isr(directory, config))
+    printer.warn([*_voter_warnings(info, target), *_check_min_isr(directory, info, config)])
     settings = {} if config is None else _unsupported_settings(config, target)
     printer.warn(settings.values())
     reminder = _settings_reminder(target) if config is None else []
@@ -128,12 +126,12 @@ def _voter_warnings(info: DirectoryInfo, target: Release) -> list[str]:
     return []
 
 
-def _check_min_isr(directory: pathlib.Path, config: NodeConfig | None) -> list[str]:
+def _check_min_isr(directory: pathlib.Path, info: DirectoryInfo, config: NodeConfig | None) -> list[str]:
     """Refuses a controller that would assume more than 1 where none is stored. Without `config`, it warns."""
     is_harmless = config is not None and (
         not isinstance(config, ControllerConfig) or parse_min_isr(config.static.get(MIN_ISR)) == 1
     )
-    if is_harmless or not lacks_min_isr(LogFiles.at(directory).image()):
+    if is_harmless or not info.log.end.offset or not lacks_min_isr(LogFiles.at(directory).image()):
         return []
     why = f"{NO_MIN_ISR}. An earlier release assumes the controller's own value, and can lose messages if it is above 1"
     if config is None:
