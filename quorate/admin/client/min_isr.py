@@ -187,7 +187,7 @@ def _no_common_default(why: str, remedy: str) -> Refused:
     return Refused(
         f"Eligible leader replicas could lower a broker's {MIN_ISR}, so no feature was changed.",
         why=why,
-        remedy=f"{remedy}. Or store a value for all of them:\n"
+        remedy=f"{remedy}. Or, if Quorate leads, store a value for all of them:\n"
         f"`quorate configs alter --broker-defaults --add-config {MIN_ISR}=N`\n"
         "and remove any that single brokers have: "
         f"`quorate configs alter --broker ID --delete-config {MIN_ISR}`",

@@ -231,6 +231,10 @@ async def _enable_elr(
     # A guardrail may reject the controller's value, and accept the brokers'.
     if trial.error_code not in (ErrorCode.none, ErrorCode.policy_violation):
         return trial, []
+    if any(
+        result.feature == ELR_VERSION and result.error_code is not ErrorCode.none for result in trial.results
+    ):
+        return await session.write(request), []  # Kafka 3.9 rejects this feature, and may accept the others
     lowers_nothing = trial.min_isr_compared and not trial.warning
     if lowers_nothing and await read_cluster_wide(session) is not None:
         return await session.write(request), []

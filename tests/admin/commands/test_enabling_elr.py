@@ -5,6 +5,13 @@ import json
 import pytest
 
 import quorate.testing
+from quorate.admin.client.session import Session
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.features import (
+    UpdatableFeatureResult,
+    UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
+)
 from tests.rigs.commands import call_main
 from tests.rigs.waiting import wait_until
 
@@ -67,6 +74,21 @@ def test_a_guardrail_judges_the_brokers_value_and_not_the_controllers(old):
 def test_a_rejected_upgrade_stores_nothing(old):
     ran = old.run("features", "upgrade", "--feature", f"{ELR}=1")
     assert ("depends on metadata.version" in ran.err, old.state()) == (True, (0, None))
+
+
+@pytest.mark.parametrize("options", [(), ("--dry-run",)])
+def test_kafka_3_9s_rejection_of_the_single_feature_stores_nothing(old, monkeypatch, options):
+    write = Session.write
+    rejected = UpdatableFeatureResult(feature=ELR, error_code=ErrorCode.invalid_update_version)
+
+    async def write_to_kafka_3_9(session, request, *args, **kwargs):
+        if isinstance(request, UpdateFeaturesRequest):
+            return UpdateFeaturesResponse(results=(rejected,))
+        return await write(session, request, *args, **kwargs)
+
+    monkeypatch.setattr(Session, "write", write_to_kafka_3_9)
+    ran = old.run("features", "upgrade", "--feature", f"{ELR}=1", *options)
+    assert (ran.code, old.state()) == (1, (0, None))
 
 
 @pytest.mark.parametrize("stored", [None, "2"])
