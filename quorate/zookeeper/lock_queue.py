@@ -106,8 +106,23 @@ async def queue_at(zookeeper: ZooKeeper, path: str, naming: Naming) -> list[str]
     names: list[str] = []
     with ignore_no_node():
         names = await zookeeper.children(path)
-    queue = await oldest_first(zookeeper, path, names, naming.contenders)
-    return [child_of(path, name) for name in queue]
+    queue = [child_of(path, name) for name in await oldest_first(zookeeper, path, names, naming.contenders)]
+    return [znode for znode in queue if not _is_foreign(znode) or await _may_be_ephemeral(zookeeper, znode)]
+
+
+def _is_foreign(znode: str) -> bool:
+    return _FOREIGN.search(name_of(znode)) is not None
+
+
+async def _may_be_ephemeral(zookeeper: ZooKeeper, znode: str) -> bool:
+    """A persistent znode, such as the path of a nested lock, is no contender, and would never leave the queue."""
+    try:
+        stat = await zookeeper.exists(znode)
+    except ZooKeeperError as error:
+        if error.code is not ErrorCode.NO_AUTH:
+            raise
+        return True
+    return stat is not None and stat.ephemeral_owner != 0
 
 
 class Contender:
@@ -155,6 +170,7 @@ class Contender:
     async def look(self) -> QueuePosition | None:
         """Joins the queue if necessary. Returns its position if it is first. After None, wait for `alarm`."""
         self.behind = None
+        let_pass: set[str] = set()  # one that is still behind a newer znode has no real sequence number
         while True:
             self.alarm = self._alarms.new()
             position = await self._position_in_this_session()
@@ -165,8 +181,9 @@ class Contender:
             ]:  # its znode was deleted, or a create that it gave up has arrived late
                 self._forget_position()
             elif queue[0] == position.znode:
-                if not any(_FOREIGN.search(name_of(znode)) for znode in queue):
+                if let_pass.issuperset(filter(_is_foreign, queue)):
                     return position
+                let_pass = set(queue)
                 self._forget_position()  # another library does not wait for this znode, so queue behind it
             elif await self._watch_predecessor(queue[queue.index(position.znode) - 1]):
                 self.behind = queue[0]

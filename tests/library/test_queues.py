@@ -179,6 +179,30 @@ def test_other_sequential_znodes_do_not_hold_a_lock(log_in, client, path):
         assert client.exists(tenure.znode)
 
 
+@pytest.mark.parametrize("name", ["lock-0000000000", "db-lock-2027010520"])
+def test_the_path_of_a_nested_lock_is_no_contender(log_in, client, path, name):
+    coordinator = log_in()
+    with coordinator.lock(f"{path}/{name}"):
+        assert next(coordinator.leaders(path)) is None
+        with coordinator.lock(path, timeout=0) as tenure:
+            assert tenure.znode.endswith("0000000001")
+
+
+def test_an_ephemeral_znode_that_ends_in_a_date_is_no_contender(log_in, client, path):
+    client.create(f"{path}/lease-2027010520", ephemeral=True, makepath=True)
+    with log_in().lock(path, timeout=0) as tenure:
+        assert tenure.znode.endswith("0000000002")
+
+
+def test_a_lock_waits_for_a_foreign_holder_that_it_may_not_read(log_in, client, path):
+    client.ensure_path(path)
+    client.create(
+        f"{path}/_c_1-lock-", ephemeral=True, sequence=True, acl=[make_digest_acl("a", "b", all=True)]
+    )
+    with pytest.raises(quorate.LockTimeout), log_in().lock(path, timeout=0):
+        pass
+
+
 def test_a_waiter_queues_behind_a_later_contender_of_another_library(log_in, client, path):
     def join():
         return client.create(f"{path}/_c_1-lock-", ephemeral=True, sequence=True, makepath=True)

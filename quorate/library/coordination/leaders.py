@@ -117,6 +117,5 @@ async def _read_leader(session: Session, path: str, alarm: Alarm | None) -> Lead
                 return Leader((first.data or b"").decode(errors="replace"), first.stat.czxid)
             if await zookeeper.exists(path, watcher) is None:
                 return None
-            names = await zookeeper.children(path, watcher)
-            if not any(KAZOO.contenders.search(name) for name in names):
+            if not await zookeeper.children(path, watcher) or not await queue_at(zookeeper, path, KAZOO):
                 return None
