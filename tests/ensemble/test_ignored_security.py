@@ -68,6 +68,12 @@ def read(tmp_path, monkeypatch):
         ("SERVER_JVMFLAGS", "-Dzookeeper.sslQuorum=true", ""),
         ("SERVER_JVMFLAGS", "-Dquorum.auth.enableSasl=true", ""),
         ("java.env", f'if [ -n "$A" ]; then\n  SERVER_JVMFLAGS="{REQUIRE}"\nfi', USERS),
+        (
+            "java.env",
+            f'JVMFLAGS={REQUIRE.replace("true", "false")}\n[ -f x ] && JVMFLAGS="$JVMFLAGS {REQUIRE}"',
+            USERS,
+        ),
+        ("java.env", f"JVMFLAGS={REQUIRE.replace('true', 'false')}\nKAFKA_OPTS={REQUIRE}", USERS),
         ("java.env", f'SECURE={REQUIRE}\n[ -f x ] && JVMFLAGS="$SECURE"', ""),
         ("java.env", f"JVMFLAGS=-D{JAAS_FILE}=$ZOOBINDIR/jaas", ""),
         ("java.env", 'JVMFLAGS="-Dzookeeper.superUser=$(cat sesame)"', ""),

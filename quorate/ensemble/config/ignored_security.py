@@ -70,10 +70,14 @@ def ignored_security(
             yield SettingProblem(origin=request.origin, key=request.name[:200], why=why)
 
 
+def is_default(key: str, value: str) -> bool:
+    defaults = (_DEFAULTS[key].lower(),) if key in _DEFAULTS else ("false", "no", "0")
+    return value.lower() in ("", *defaults)
+
+
 def _changes_security(request: Requested, in_effect: Mapping[str, str]) -> bool:
     key, value = request.key, request.value
-    defaults = (_DEFAULTS[key].lower(),) if key in _DEFAULTS else ("false", "no", "0")
-    if value.lower() in ("", *defaults) or reason(IGNORED, key) is not None:
+    if is_default(key, value) or reason(IGNORED, key) is not None:
         return False
     if key == JAAS_FILE:
         return _is_servers_jaas_file(request, in_effect.get("sasl.serverconfig", "Server"))

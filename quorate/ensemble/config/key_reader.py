@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import attrs
 
 from quorate.ensemble.config import unused_keys
-from quorate.ensemble.config.ignored_security import REQUIRE_SASL, ignored_security
+from quorate.ensemble.config.ignored_security import REQUIRE_SASL, ignored_security, is_default
 from quorate.ensemble.config.image_variables import requested_by_images, unused_image_variables
 from quorate.ensemble.config.jvm_flags import built_in_properties, is_server_property, read_jvm_flags
 from quorate.ensemble.config.values import MAX_INT, parse_number, parse_switch
@@ -234,7 +234,9 @@ class KeyReader:
 
     def report_ignored_security(self, *, requires_sasl: bool) -> None:
         """Notes a problem for each security setting outside zoo.cfg that is for this member, and not in effect."""
-        keys = filter(self.is_given, self.texts.keys() - self._rejected_flags)
+        # Unlike zoo.cfg, a flag that leaves a protection off does not override a flag that is not applied.
+        left_off = {key for key in self._from_flags if is_default(key, self.texts[key].value)}
+        keys = filter(self.is_given, self.texts.keys() - self._rejected_flags - left_off)
         in_effect = {key: self.texts[key].value.strip() for key in keys}
         if requires_sasl:
             in_effect |= dict.fromkeys(REQUIRE_SASL, "true")
