@@ -145,8 +145,8 @@ def controller_settings(
             "The inventories are of an earlier release, and lack the settings that move to the controllers"
         )
         issues.warn(Category.CLUSTER, _WHERE, "controller-settings", message, _GIVE_FILE)
-    if has_acls and AUTHORIZER not in choices.settings:
-        _check_authorizers(brokers, issues)
+    if has_acls:
+        _check_authorizers(brokers, choices.settings.get(AUTHORIZER), issues)
     brokers = [broker for broker in brokers if broker.is_complete] or brokers
     new = [
         server_properties.migrated_values(broker.config, target, choices.for_brokers) for broker in brokers
@@ -257,10 +257,14 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
     return server_properties.with_checksum("".join(lines).encode(), "convert")
 
 
-def _check_authorizers(brokers: Sequence[OldBroker], issues: FindingCollector) -> None:
+def _check_authorizers(brokers: Sequence[OldBroker], chosen: str | None, issues: FindingCollector) -> None:
     """Adds a blocker for each broker that would not enforce the ACLs. It may have run with `--override`."""
     lacking = [broker for broker in brokers if not broker.config.values.get(AUTHORIZER)]
     kept = STANDARD_AUTHORIZER if len(lacking) < len(brokers) else ""
+    if chosen is not None and bool(chosen) == bool(
+        kept
+    ):  # an authorizer for the controllers alone guards no topic
+        return
     for broker in lacking:
         message = f"ZooKeeper has ACLs, and this file has no {AUTHORIZER}: every client would be allowed"
         remedy = (

@@ -137,6 +137,16 @@ def test_acls_block_if_a_broker_has_no_authorizer_until_its_remedy_is_followed(l
     assert converted(ACLS | ANONYMOUS, znodes=files[2]).manifest is not None
 
 
+def test_an_authorizer_for_the_controllers_alone_does_not_excuse_the_brokers():
+    acl = '{"principal":"User:a","permissionType":"Allow","operation":"Read","host":"*"}'
+    znodes = tree({"/kafka-acl/Topic/orders": f'{{"version":1,"acls":[{acl}]}}'})
+    chosen = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"} | ANONYMOUS
+
+    done = converted({}, znodes=znodes, choices=ControllerChoices(settings=chosen))
+
+    assert {code for code, _ in blockers(done)} == {"authorizer"}
+
+
 @pytest.mark.parametrize(
     ("mechanism", "login"),
     [
