@@ -50,7 +50,7 @@ class UnsetPlaceholder(ValueError):
 
 
 class NoSection(ValueError):
-    """A JAAS file is missing, or has no section for this listener or client."""
+    """A JAAS file has no section for this listener or client."""
 
 
 @attrs.frozen

@@ -76,8 +76,7 @@ def read_entry(
     try:
         return jaas.kafka_entry(files.read_text(parse_path(path)), sections, module, properties.get)
     except InvalidSettings as error:
-        kind = jaas.NoSection if isinstance(error.__cause__, FileNotFoundError) else ValueError
-        raise kind(f"{what}. {error.problems[0].why.rstrip('.')}") from None
+        raise ValueError(f"{what}. {error.problems[0].why.rstrip('.')}") from None
     except ValueError as error:
         kind = jaas.NoSection if isinstance(error, jaas.NoSection) else ValueError
         raise kind(f"{what}. {error}") from None

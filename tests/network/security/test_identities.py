@@ -89,13 +89,21 @@ def test_key_that_kafka_ignores_does_not_replace_a_section_that_cannot_be_used(e
         ControllerConfig.of(NODE | {JAAS: plain_entry("retired")})
 
 
+@pytest.mark.parametrize("named", [{}, {"quorate.sasl.jaas.file": "jaas"}])
+def test_key_that_kafka_ignores_does_not_replace_a_missing_jaas_file(named):
+    pathlib.Path("jaas").unlink()
+    with pytest.raises(InvalidSettings, match=r"Kafka would ignore this key\. The JAAS file jaas cannot"):
+        ControllerConfig.of(NODE | named | {JAAS: plain_entry("retired")})
+
+
 @pytest.mark.parametrize(
     "text", [None, "Client { a required; };", f"KafkaServer {{ {plain_entry('only')} }};"]
 )
-def test_key_without_a_prefix_works_unless_another_source_differs(text):
-    pathlib.Path("jaas").unlink()
+def test_key_without_a_prefix_works_unless_another_source_differs(text, monkeypatch):
     if text:
         pathlib.Path("jaas").write_text(text)
+    else:
+        monkeypatch.delenv("KAFKA_OPTS")
     config = ControllerConfig.of(NODE | {JAAS: plain_entry("only")})
     assert config.listener_security["C"].sasl.plain_users == {"only": "hush"}
     assert config.controller_security.sasl.login.username == "only"
