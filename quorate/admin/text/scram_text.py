@@ -17,6 +17,7 @@ import attrs
 
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import value_warnings
+from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.records.mechanism_names import SCRAM
 from quorate.network.security.salted import salted_password
 
@@ -31,8 +32,6 @@ _KEY: Final = rf"\s*({'|'.join(_KEYS)})="
 _PAIR: Final = re.compile(rf'(?:^|,){_KEY}(?:"(.*?)"(?=,{_KEY}|$))?', re.IGNORECASE)
 """A comma ends a value only where the next key follows, and not inside quotation marks around the whole value."""
 _NEXT_MECHANISM: Final = re.compile(r"(?<=\])\s*,\s*(?=[\w-]+\s*=\s*\[)")
-_PLACEHOLDER: Final = re.compile(r"^\$\{[^}]+\}$|\$\{\w+:[^}]+\}")
-"""A variable in place of the whole password, or a config provider's placeholder anywhere in it."""
 
 
 @attrs.frozen(kw_only=True)
@@ -163,8 +162,8 @@ def salt_and_hash(text: ScramText) -> tuple[bytes, bytes]:
     if any(unicodedata.category(character) in ("Cc", "Cs") for character in password):
         why = "it has a control character, such as a line break, or is not valid UTF-8"
         raise WrongUsage("The password cannot be used.", why=why)
-    if _PLACEHOLDER.search(password):
-        why = "it is a ${…} that nothing has replaced, so whoever sees the command or the file could log in"
+    if has_placeholder("password", password):
+        why = "it has a ${…} that nothing has replaced, so whoever sees the command or the file could log in"
         raise WrongUsage("The password cannot be used.", why=why, remedy="give the password itself")
     return salt, salted_password(text.mechanism, password, salt, text.iterations)
 

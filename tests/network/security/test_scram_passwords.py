@@ -71,7 +71,7 @@ async def test_the_accepted_form_is_kept_until_the_password_is_set_again(monkeyp
     assert results == [(None, 2), (None, 1), (None, 2), (None, 1)]
 
 
-@pytest.mark.parametrize("password", ["hush\r", "hush\udcff", "${HUSH}", "a${file:/hush:key}"])
+@pytest.mark.parametrize("password", ["hush\r", "hush\udcff", "${HUSH}", "a-${HUSH}", "a${file:/hush:key}"])
 def test_a_leftover_of_a_script_is_not_stored_as_a_password(password):
     with pytest.raises(WrongUsage) as refused:
         salt_and_hash(ScramText(mechanism=SCRAM_SHA_256, password=password))
