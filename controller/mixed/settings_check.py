@@ -197,10 +197,11 @@ def _noun(settings: ComparedSettings) -> str:
 def _finding(who: str, difference: Difference, handover: Handover) -> Incompatibility:
     rule = rule_of(difference.key)
     what, why = _what(who, difference), rule.why
-    if difference.key == keys.SUPER_USERS and difference.new and difference.old:
+    if difference.key == keys.SUPER_USERS and (difference.new or difference.old):
         # A node publishes `what` to clients that may not learn the names.
         what = f"{difference.name} differs between {who} and {_PREDECESSORS}."
-        why += f". The lists are {one_line(difference.new)} and {one_line(difference.old)}"
+        new, old = (shown(difference.key, value) for value in (difference.new, difference.old))
+        why += f". The lists are {new} and {old}"
     if difference.blocks(handover):
         allows_more = rule.allows_more(*difference.texts)
         return Incompatibility(

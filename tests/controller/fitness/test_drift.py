@@ -134,6 +134,13 @@ def test_a_voter_that_yields_can_take_over_after_a_lockout_unless_it_would_ignor
     assert drifts({}, {}, missing)[1].drifted_voters == set()
 
 
+@pytest.mark.parametrize("has_none", [(True, False, False), (False, True, True)])
+def test_the_published_drift_does_not_name_super_users_that_only_one_side_has(has_none):
+    (conflict,) = drifts(*({"super.users": ""} if none else {} for none in has_none))[1].conflicts
+
+    assert ("User:node" in conflict.what, "User:node" in conflict.why) == (False, True)
+
+
 def test_the_published_drift_does_not_name_super_users():
     (conflict,) = drifts(super_users("eve"), {}, {})[1].conflicts
 
