@@ -105,7 +105,8 @@ class NodeCertificates:
             if listener.sasl is not None and listener.sasl.kerberos is not None:
                 from quorate.network.security.kerberos.nodes import listener_mechanisms
 
-                self.kerberos[name] = listener_mechanisms(name, listener.sasl.kerberos)
+                peers = self._clients.get(name, ClientSettings()).sasl
+                self.kerberos[name] = listener_mechanisms(name, listener.sasl.kerberos, peers)
         for name, client in self._clients.items():
             if client.sasl is not None and client.sasl.mechanism == GSSAPI:
                 from quorate.network.security.kerberos.nodes import node_account

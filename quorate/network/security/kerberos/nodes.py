@@ -25,10 +25,13 @@ _START_WAIT_S: Final = 5.0
 _log = structlog.get_logger("kerberos")
 
 
-def listener_mechanisms(listener: str, settings: KerberosServerSettings) -> Mechanisms:
-    """Returns GSSAPI as a listener's mechanism. Raises TlsConfigError."""
+def listener_mechanisms(
+    listener: str, settings: KerberosServerSettings, peers: SaslClientSettings | None
+) -> Mechanisms:
+    """Returns GSSAPI as the mechanism of a listener, to which nodes connect with `peers`. Raises TlsConfigError."""
     with selection.as_config_error(f"the listener {listener}"):
         key = library.ServerKey(settings.keytab or library.default_keytab(), settings.principal, _log.warning)
+        selection.check_own_realm(None if peers is None else peers.server_principal, key)
         names = KafkaNames(library.default_realm(), settings.rules)
     folder = library.unwritable_replay_folder()
 

@@ -61,9 +61,21 @@ def unambiguous_name(key: library.ClientKey, patience_s: float, host: str) -> st
         return name
     finally:
         trial.stop_renewing()
-    raise KerberosError(
-        f"the default realm {library.default_realm()} has a principal for {host}, but Kafka would use {name}, "
-        f"by [domain_realm]. Choose one with {KERBEROS_SERVICE}={key.server_principal}@REALM"
+    raise _two_realms(key.server_principal, host)
+
+
+def check_own_realm(server_principal: str | None, key: library.ServerKey) -> None:
+    """Raises KerberosError if nodes with these settings would seek this listener in another realm. It needs no KDC."""
+    host = key.principal.rpartition("@")[0].partition("/")[2]
+    if key.realm == library.default_realm() and kafka_realm(server_principal, host):
+        raise _two_realms(server_principal, host)
+
+
+def _two_realms(server_principal: str | None, host: str) -> KerberosError:
+    return KerberosError(
+        f"the default realm {library.default_realm()} has a principal for {host}, but Kafka would use "
+        f"{host}@{library.mapped_realm(host)}, by [domain_realm]. "
+        f"Choose one with {KERBEROS_SERVICE}={server_principal}@REALM"
     )
 
 

@@ -140,9 +140,16 @@ async def test_server_in_the_default_realm_that_kafka_seeks_in_another_is_refuse
     )
     cause = f"Kafka would use a.test@OTHER.TEST.*{KERBEROS_SERVICE}=kafka/_HOST@REALM"
 
-    with pytest.raises(TlsConfigError, match=cause):
-        NodeCertificates(ambiguous)
+    # The listener's own principal tells it too, whatever the bootstrap servers are called.
+    by_address = {"controller.quorum.bootstrap.servers": "127.0.0.1:1", KERBEROS_SERVICE: "kafka"}
+    for config in (ambiguous, ControllerConfig.of(keys | by_address)):
+        with pytest.raises(TlsConfigError, match=cause):
+            NodeCertificates(config)
     with pytest.raises(AuthenticationFailed, match=cause):
         await quorum_port.client_account(ambiguous.controller_security.sasl).begin(Address("a.test", 1))
     assert NodeCertificates(explicit)
+    elsewhere = keys | {KERBEROS_SERVICE: "kafka", "sasl.jaas.config": realm.jaas_entry("kafka/b.example")}
+    with pytest.raises(TlsConfigError, match=cause):
+        NodeCertificates(ControllerConfig.of(elsewhere))
+    assert NodeCertificates(ControllerConfig.of(elsewhere | by_address))
     assert await quorum_port.client_account(explicit.controller_security.sasl).begin(Address("a.test", 1))
