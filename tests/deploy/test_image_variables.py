@@ -466,7 +466,7 @@ def test_only_a_start_that_passes_its_checks_writes_myid(container, capsys, is_m
         assert not container.starts(
             variables | {"KAFKA_OPTS": "-Dzookeeper.enforce.auth.enabled=true"}, *args
         )
-        assert "KAFKA_OPTS: zookeeper.enforce.auth.enabled\n" in capsys.readouterr().err
+        assert "KAFKA_OPTS: zookeeper.enforce.auth.enabled\n" in "".join(capsys.readouterr())
     assert container.starts(variables, *info)
     assert not data.exists()
 

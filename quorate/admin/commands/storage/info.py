@@ -18,7 +18,7 @@ from quorate.admin.text.wording import plural
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
 from quorate.raft.log.directory import DirectoryInfo
-from quorate.raft.log.layout import META_PROPERTIES
+from quorate.raft.log.layout import META_PROPERTIES, occupants
 from quorate.server.config.files import read
 from quorate.server.config.node_checks import with_synonyms
 from quorate.server.config.providers import available_value
@@ -66,20 +66,28 @@ def _configured_directory(raw: RawSettings) -> pathlib.Path | None:
     return pathlib.Path(named.strip()) if named and named.strip() else None
 
 
+def _is_empty(directory: pathlib.Path) -> bool:
+    try:
+        return not occupants(os.listdir(directory))
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+
+
 def _show_node(
     printer: Printer, path: pathlib.Path, raw: RawSettings, directory: pathlib.Path | None, *, check: bool
 ) -> None:
+    is_empty = check and directory is not None and _is_empty(directory)
     try:
-        info = None if directory is None else describe_any_directory(directory)
+        info = None if directory is None or is_empty else describe_any_directory(directory)
     except ExplainedError as error:
         raise (start_refusal(path, raw, None) or error) from None
-    refusal = start_refusal(path, raw, info)
+    refusal = start_refusal(path, raw, info, is_empty=is_empty)
     start = {"start": {"refused": refusal is not None, "error": refusal and refusal.document()}}
     verdict = "passes its checks" if refusal is None else f"WOULD BE REFUSED. {refusal.text()}"
     if directory is not None and info is not None:
         lines = _info_lines(directory, info)
         printer.show(_info_document(directory, info) | start, *lines, f"Start          {verdict}")
-    elif refusal is None:  # a new member, or a broker in ZooKeeper mode
+    elif refusal is None or check:  # the node has no directory yet, or needs none
         printer.show(start, f"Start          {verdict}")
     else:
         raise refusal

@@ -14,17 +14,20 @@ from quorate.controller.start_check import require_start
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.files import RealFiles
 from quorate.raft.log.directory import DirectoryInfo
-from quorate.raft.log.identity import check_identity
+from quorate.raft.log.identity import check_identity, read_meta
 from quorate.raft.log.quorum_state_file import QuorumStateFile, check_against_log
 from quorate.server.config.settings import RawSettings
+from quorate.server.service_manager import check_writable
 from quorate.zookeeper_mode.settings import is_zookeeper_mode
 
 
-def start_refusal(path: pathlib.Path, raw: RawSettings, info: DirectoryInfo | None) -> ExplainedError | None:
+def start_refusal(
+    path: pathlib.Path, raw: RawSettings, info: DirectoryInfo | None, *, is_empty: bool = False
+) -> ExplainedError | None:
     """Returns the error with which the node would refuse to start. `info` describes its directory."""
     try:
         with contextlib.redirect_stdout(sys.stderr):  # the node's log lines are not a part of the result
-            _check(path, raw, info)
+            _check(path, raw, info, is_empty=is_empty)
     except ExplainedError as error:
         return error
     return None
@@ -44,7 +47,7 @@ def _check_member(zoo_cfg: pathlib.Path, info: DirectoryInfo | None) -> None:
     check_member_directory(config, None if info is None else info.voters)
 
 
-def _check(path: pathlib.Path, raw: RawSettings, info: DirectoryInfo | None) -> None:
+def _check(path: pathlib.Path, raw: RawSettings, info: DirectoryInfo | None, *, is_empty: bool) -> None:
     if is_zoo_cfg(raw):
         _check_member(path, info)
         return
@@ -59,8 +62,12 @@ def _check(path: pathlib.Path, raw: RawSettings, info: DirectoryInfo | None) -> 
         require_start(node)
     else:
         check_broker_start(node)
-    if info is not None:
-        directory = node.metadata_log_dir
+    directory = node.metadata_log_dir
+    if is_empty and (node.bootstrap_voters if isinstance(node, ControllerConfig) else node.auto_format):
+        check_writable(directory)
+    elif is_empty:
+        read_meta(RealFiles(), directory)  # raises NotFormatted
+    elif info is not None:
         check_identity(info.meta, directory, node_id=node.node_id, cluster_id=node.cluster_id)
         if isinstance(node, ControllerConfig):
             check_against_log(QuorumStateFile(RealFiles(), directory).read(), info.log.end.epoch, directory)

@@ -19,12 +19,15 @@ _NODES = {
 _NO_KEYSTORE = "listener.security.protocol.map=B:SSL,C:SSL\nssl.keystore.location=missing.p12"
 
 
+def _common(tmp_path):
+    return f"node.id=1\nmetadata.log.dir={tmp_path}/data\nlistener.security.protocol.map=B:PLAINTEXT,C:PLAINTEXT\n"
+
+
 @pytest.fixture
 def formatted(run, tmp_path):
     def formatted(role, added=""):
         config = tmp_path / "node.properties"
-        common = f"node.id=1\nmetadata.log.dir={tmp_path}/data\n"
-        common += "listener.security.protocol.map=B:PLAINTEXT,C:PLAINTEXT\n"
+        common = _common(tmp_path)
         config.write_text(common + _NODES["broker" if role == "zookeeper" else role])
         options = ["--standalone"] if role == "controller" else []
         assert (
@@ -102,3 +105,29 @@ def test_the_environment_counts_as_for_the_start(run, formatted, monkeypatch):
 def test_check_rejects_a_directory(run, formatted):
     directory = formatted("controller").with_name("data")
     assert run("storage", "info", str(directory), "--check").code == 2
+
+
+@pytest.mark.parametrize("exists", [False, True])
+@pytest.mark.parametrize(
+    ("role", "added", "code"),
+    [
+        ("controller", "quorate.bootstrap.voters=1@127.0.0.1:1", 0),
+        ("broker", "quorate.auto.format=true", 0),
+        ("zookeeper", "", 0),
+        ("controller", "", 10),
+        ("broker", "", 10),
+        ("zookeeper", _NO_KEYSTORE, 10),
+    ],
+)
+def test_an_empty_directory_passes_only_if_the_start_formats_it(run, tmp_path, role, added, code, exists):
+    if exists:
+        (tmp_path / "data" / "lost+found").mkdir(parents=True)
+    config = tmp_path / "node.properties"
+    config.write_text(f"{_common(tmp_path)}{_NODES[role]}{added}\n")
+    before = set(tmp_path.rglob("*"))
+
+    ran = run("storage", "info", str(config), "--check", "--json")
+
+    assert (ran.code, json.loads(ran.out)["start"]["refused"]) == (code, code == 10)
+    assert run("storage", "info", str(config)).code == 1
+    assert set(tmp_path.rglob("*")) == before
