@@ -166,3 +166,14 @@ def test_the_removal_of_a_users_last_password_is_named(quorate):
 @pytest.mark.parametrize("command", ["brokers unregister", "quorum unregister-controller"])
 def test_a_dry_run_fails_for_an_unknown_node(quorate, command):
     assert quorate(f"{command} --id 999 --dry-run -o json", code=1).json()["missing"]
+
+
+def test_unregister_goes_on_with_a_warning_if_the_cordon_cannot_be_lifted(quorate):
+    assert "cordon" not in quorate("brokers unregister --id 999", code=1).err
+    quorate("acls add --cluster --allow-principal User:ANONYMOUS")
+    quorate("acls add --cluster --deny-principal User:ANONYMOUS --operation AlterConfigs")
+    ran = quorate("brokers unregister --id 999 -o json", code=1)
+    quorate("acls remove --cluster --yes")
+
+    assert "could not lift the cordon of broker 999" in ran.err
+    assert ran.json()["brokers"][0]["error"]["code"] == "BROKER_ID_NOT_REGISTERED"
