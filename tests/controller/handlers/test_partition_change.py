@@ -115,6 +115,17 @@ def test_a_removed_replica_is_no_last_known_replica(
     assert merge(before, record).last_known_elr == left
 
 
+def test_the_successors_of_a_leader_outlast_the_reassignment_that_removes_it() -> None:
+    moving = {"adding_replicas": (3,), "removing_replicas": (1,)}
+    before = partition(isr=(1,), last_known_elr=(1, 2), **moving)
+
+    record = change(before, Target(isr=(1, 3)), active=(1, 3), min_isr=2)
+
+    assert record is not None
+    after = merge(before, record)
+    assert (after.replicas, after.isr, after.last_known_elr) == ((2, 3), (3,), (3, 2))
+
+
 def test_a_removed_replica_that_kafka_left_eligible_is_not_eligible_when_it_is_added_again() -> None:
     before = partition((1, 2), isr=(), leader=NO_LEADER, eligible_leader_replicas=(1, 3), last_known_elr=(1,))
 
