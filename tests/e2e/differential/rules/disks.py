@@ -5,14 +5,12 @@ from typing import Final
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.effects import Effect
 from tests.e2e.differential.rules.rule import (
-    EPOCH,
     LAST_KNOWN,
     LISTS,
     REGISTRATIONS,
     PartitionRules,
     extra_records_of_kafka,
     is_elected_uncleanly,
-    is_offline,
 )
 from tests.e2e.differential.steps.lifecycle import EARLY_RETURN
 
@@ -26,9 +24,12 @@ _MISSING: Final = (
 
 @RULES.add("replica that is assigned to a failed directory", Effect.EPOCHS)
 def _assignment_takes_two_records(difference: Difference) -> bool:
-    if difference.event.name != _ASSIGNMENT or not is_offline(difference, difference.event.broker):
+    event = difference.event
+    if event.name != _ASSIGNMENT:
         return False
-    return difference.fields == {EPOCH} and extra_records_of_kafka(difference) in (1, 2)
+    broker = difference.image.cluster.broker(event.broker)
+    has_failed = not all(broker.has_online_directory(directory.id) for directory in event.request.directories)
+    return has_failed and extra_records_of_kafka(difference) in (1, 2)
 
 
 @RULES.add("leaderless partition whose replica gets an online directory", Effect.ONLY_QUORATE_LEADS)

@@ -104,7 +104,10 @@ def _waits_for_a_member_that_can_lead(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "end of a reassignment", Effect.OTHER_LEADER, only_kafka_keeps="So the old replicas are removed sooner"
+    "end of a reassignment",
+    Effect.OTHER_LEADER,
+    Effect.REASSIGNMENT,
+    only_kafka_keeps="So the old replicas are removed sooner",
 )
 def _kafka_3_waits_for_more_replicas(difference: Difference) -> bool:
     ours, theirs = difference.ours, difference.theirs
