@@ -13,7 +13,6 @@ from tests.e2e.differential.rules.rule import (
     EPOCH,
     LAST_KNOWN,
     PartitionRules,
-    extra_records_of_kafka,
     is_offline,
     is_untouched,
 )
@@ -101,7 +100,7 @@ def _one_side_sorts(difference: Difference) -> bool:
         difference.theirs, difference
     )
     has_order = len(difference.before.eligible_leader_replicas) > 1
-    return has_order and is_one_untouched and abs(extra_records_of_kafka(difference)) == 1
+    return has_order and is_one_untouched
 
 
 # ---- after the feature was switched
