@@ -321,8 +321,10 @@ async def _protected_target(
         await _check_schemes(zookeeper, acls)
         closed.update(acls)
         await zookeeper.set_acls({ROOT: (CREATOR,)} if ROOT in acls else {})
-        yield zookeeper
-        await zookeeper.set_acls(acls)
+        try:
+            yield zookeeper
+        finally:  # after a failure too, or nobody could delete the znodes of made-up credentials
+            await zookeeper.set_acls(acls)
 
 
 async def _check_is_empty(zookeeper: KazooZooKeeper) -> None:

@@ -73,6 +73,22 @@ def test_an_interrupted_load_leaves_no_protected_znode_open(load, zk, monkeypatc
         zk.get(chroot + protected)
 
 
+@pytest.mark.parametrize("error", [KeyboardInterrupt(), ZooKeeperError(ErrorCode.QUOTA_EXCEEDED)])
+def test_the_owner_can_delete_what_a_failed_load_has_left(load, zk, monkeypatch, error):
+    async def failing(target, *_, **__):
+        await target.create("/a")
+        raise error
+
+    monkeypatch.setattr("quorate.admin.commands.zookeeper.tree.load_tree", failing)
+    owner = (Acl(Permission.ALL, "digest", ANN[0].id),)
+    assert load(Dump(tree(), dict.fromkeys(ACLS, owner)), "/failed").code
+
+    with pytest.raises(NoAuthError):
+        zk.get("/failed/a")
+    zk.add_auth("digest", "ann:red")
+    zk.delete("/failed", recursive=True)
+
+
 @pytest.mark.parametrize(
     ("name", "dump", "options"),
     [
