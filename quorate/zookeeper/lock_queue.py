@@ -181,7 +181,7 @@ class Contender:
             ]:  # its znode was deleted, or a create that it gave up has arrived late
                 self._forget_position()
             elif queue[0] == position.znode:
-                if let_pass.issuperset(filter(_is_foreign, queue)):
+                if all(znode in let_pass for znode in queue if _is_foreign(znode)):
                     return position
                 let_pass = set(queue)
                 self._forget_position()  # another library does not wait for this znode, so queue behind it
