@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from quorate.metadata.records import NO_LEADER
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.effects import Effect
 from tests.e2e.differential.rules.rule import (
@@ -11,11 +12,16 @@ from tests.e2e.differential.rules.rule import (
     PartitionRules,
     extra_records_of_kafka,
     is_elected_uncleanly,
+    is_untouched,
 )
 from tests.e2e.differential.steps.lifecycle import EARLY_RETURN
 
 RULES: Final = PartitionRules()
 _ASSIGNMENT: Final = "AssignReplicasToDirs"
+STRAY_LEADER: Final = (
+    "leader that is no replica, which Kafka can write if the last ISR member is assigned to a failed directory "
+    "as a reassignment ends"
+)
 _MISSING: Final = (
     "eligible leader replica whose directory is missing after a clean restart, "
     "or is unassigned while one is missing"
@@ -53,6 +59,33 @@ def _offline_replica_stays_in_sync(difference: Difference) -> bool:
     removed = set(filter(difference.was_offline, difference.before.isr)).difference(difference.ours["isr"])
     is_kept = not removed.isdisjoint(difference.theirs["isr"])
     return is_kept or (bool(removed) and is_elected_uncleanly(difference.theirs, difference))
+
+
+@RULES.add(
+    "replica that its leader has added to the ISR, although its directory has failed",
+    Effect.ONLY_QUORATE_LEADS,
+    Effect.OTHER_LEADER,
+    Effect.ONLY_QUORATE_KEEPS,
+)
+def _offline_replica_allows_cancellation(difference: Difference) -> bool:
+    before = difference.before
+    survivors = set(before.isr).difference(before.adding_replicas)
+    is_refused = difference.event.target_of(difference.subject) is None and is_untouched(
+        difference.ours, difference
+    )
+    return is_refused and bool(survivors) and all(map(difference.was_offline, survivors))
+
+
+@RULES.add(
+    STRAY_LEADER,
+    Effect.ONLY_QUORATE_LEADS,
+    Effect.OTHER_LEADER,
+    *LISTS,
+    Effect.EPOCHS,
+    only_kafka_leads="Without another candidate, the partition is then offline",
+)
+def _leader_is_no_replica(difference: Difference) -> bool:
+    return difference.before.leader not in (NO_LEADER, *difference.before.replicas)
 
 
 @RULES.add(

@@ -124,6 +124,13 @@ def _online_partition_drops_list(difference: Difference) -> bool:
     return difference.has_outdated_eligible_replicas and difference.before.leader != NO_LEADER
 
 
+@RULES.add("eligible leader replicas of an online partition when the feature is disabled", Effect.ISR)
+def _kafka_leaves_listed_leader_alone(difference: Difference) -> bool:
+    leader = difference.ours["leader"]
+    is_listed = leader in difference.before.eligible_leader_replicas and leader in difference.ours["isr"]
+    return _online_partition_drops_list(difference) and is_listed and difference.theirs["isr"] == (leader,)
+
+
 @RULES.add(
     "change of `min.insync.replicas` while the feature is disabled", Effect.ELIGIBLE, Effect.LAST_KNOWN
 )

@@ -1,12 +1,15 @@
 """The rules for responses that are about no partition, and for exceptions in Kafka's controller."""
 
+from collections.abc import Callable
 from typing import Final
 
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records.features import METADATA_VERSION
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.effects import Effect
 from tests.e2e.differential.outcomes import ERROR
+from tests.e2e.differential.rules.disks import STRAY_LEADER
 from tests.e2e.differential.rules.rule import HEARTBEAT, Rules
 from tests.e2e.differential.steps.configs import NO_BROKER_ID
 from tests.e2e.differential.steps.lifecycle import REGISTRATION, TICKS_WAITED
@@ -90,19 +93,30 @@ def _kafkas_index_has_deleted_topic(difference: Difference) -> bool:
     return reads_index and "existed in isrMembers, but not in the topics map" in difference.theirs["text"]
 
 
-@RULES.add("eligible or last known replica that a reassignment removes", Effect.EXCEPTION)
-def _kafka_tries_removed_replica(difference: Difference) -> bool:
-    """Only Kafka writes such a list."""
+def _kafka_tries_non_replica(
+    difference: Difference, listed: Callable[[PartitionRegistration], set[int]]
+) -> bool:
+    """Only Kafka writes a partition that lists a broker without a replica."""
     partitions = [
         partition for topic in difference.image_before.topics for _, partition in topic.partitions()
     ]
     return any(
         f"Replica {id} is not assigned to this partition" in difference.theirs["text"]
         for partition in partitions
-        for id in {*partition.eligible_leader_replicas, *partition.last_known_elr}.difference(
-            partition.replicas
-        )
+        for id in listed(partition).difference(partition.replicas)
     )
+
+
+@RULES.add("eligible or last known replica that a reassignment removes", Effect.EXCEPTION)
+def _kafka_tries_removed_replica(difference: Difference) -> bool:
+    return _kafka_tries_non_replica(
+        difference, lambda partition: {*partition.eligible_leader_replicas, *partition.last_known_elr}
+    )
+
+
+@RULES.add(STRAY_LEADER, Effect.EXCEPTION)
+def _kafka_tries_stray_leader(difference: Difference) -> bool:
+    return _kafka_tries_non_replica(difference, lambda partition: {partition.leader})
 
 
 @RULES.add("reassignment request that names a partition twice", Effect.EXCEPTION)
