@@ -12,6 +12,7 @@ from tests.e2e.differential.rules.rule import (
     PartitionRules,
     extra_records_of_kafka,
     is_elected_uncleanly,
+    is_reassigning,
     is_untouched,
 )
 from tests.e2e.differential.steps.lifecycle import EARLY_RETURN
@@ -36,6 +37,12 @@ def _assignment_takes_two_records(difference: Difference) -> bool:
     broker = difference.image.cluster.broker(event.broker)
     has_failed = not all(broker.has_online_directory(directory.id) for directory in event.request.directories)
     return has_failed and extra_records_of_kafka(difference) in (1, 2)
+
+
+@RULES.add("replica that is assigned to a failed directory", Effect.DIRECTORIES)
+def _second_record_undoes_assignment(difference: Difference) -> bool:
+    has_ended = difference.before.is_reassigning and not is_reassigning(difference.theirs)
+    return has_ended and _assignment_takes_two_records(difference)
 
 
 @RULES.add("leaderless partition whose replica gets an online directory", Effect.ONLY_QUORATE_LEADS)

@@ -89,6 +89,16 @@ def _one_side_clears_needless_list(difference: Difference) -> bool:
     return False
 
 
+@RULES.add("eligible leader replicas after partition 0 has lost replicas", Effect.ELIGIBLE)
+def _later_slice_sees_smaller_partition_0(difference: Difference) -> bool:
+    name = difference.subject.topic
+    before, after = (
+        len(image.topics.by_name(name).partition(0).replicas)
+        for image in (difference.image_before, difference.image)
+    )
+    return not difference.ours[ELIGIBLE] and after < before and after <= len(difference.ours["isr"])
+
+
 def _min_isr(difference: Difference) -> int:
     topic = difference.image_before.topics.by_name(difference.subject.topic)
     return min(int(difference.topic_config(MIN_ISR) or 1), len(topic.partition(0).replicas))
