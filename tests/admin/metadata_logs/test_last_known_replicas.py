@@ -10,6 +10,7 @@ from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.metadata.ids import NodeId, OffsetAndEpoch
 from quorate.metadata.records import (
     NO_LEADER,
+    ConfigRecord,
     FeatureLevelRecord,
     PartitionChangeRecord,
     PartitionRecord,
@@ -34,6 +35,7 @@ def host(tmp_path):
     host.append_in_quorate(
         FeatureLevelRecord(name=METADATA_VERSION, feature_level=33),
         FeatureLevelRecord(name=ELR_VERSION, feature_level=1),
+        ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2"),
         TopicRecord(name="t", topic_id=ID),
         PartitionRecord(partition_id=0, last_known_elr=(2, 1), **offline),
         PartitionRecord(partition_id=1, **offline),

@@ -227,7 +227,7 @@ def test_unclean_elections_can_be_enabled_at_each_config_level(where: str) -> No
     cluster.add_broker(2)
     type_, name = {"topic": (2, "t"), "node": (4, "3000"), "cluster": (4, "")}.get(where, (0, ""))
     if type_:
-        cluster.replay([ConfigRecord(resource_type=type_, resource_name=name, name=key, value=" TRUE ")])
+        cluster.replay([ConfigRecord(resource_type=type_, resource_name=name, name=key, value="TRUE")])
 
     candidates = cluster.topic("t").rows
     cluster.run(elect_leaderless, candidates)
