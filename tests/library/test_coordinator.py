@@ -446,7 +446,7 @@ def test_a_connection_that_drops_during_a_later_login_is_no_wrong_password(tmp_p
                 pass
 
 
-def test_an_ensemble_that_has_begun_afresh_is_joined_again(server, path):
+def test_an_ensemble_that_has_begun_afresh_is_joined_again_if_tokens_may_go_back(server, path):
     async def pretend_a_longer_history(holder):
         zookeeper = holder.session.zookeeper
         alarm = holder.session.alarms.new()
@@ -454,7 +454,8 @@ def test_an_ensemble_that_has_begun_afresh_is_joined_again(server, path):
         zookeeper.reconnect()
         await alarm.rung.wait()
 
-    with quorate.Coordinator(server.hosts, session_timeout=4, timeout=WITHIN_S) as coordinator:
+    options = {"session_timeout": 4, "timeout": WITHIN_S, "require_rising_tokens": False}
+    with quorate.Coordinator(server.hosts, **options) as coordinator:
         coordinator._thread.submit(pretend_a_longer_history).result()
         with coordinator.lock(path, timeout=WITHIN_S):
             pass

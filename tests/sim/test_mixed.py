@@ -16,7 +16,7 @@ from tests.rigs.sizes import size
 @pytest.mark.slow
 def test_a_mixed_quorum_stays_safe_and_harms_no_node_of_kafka() -> None:
     marks: Counter[str] = Counter()
-    for seed in range(1, size(3, full=30) + 1):
+    for seed in sorted({3, 8, *range(1, size(1, full=30) + 1)}):  # these two reach both marks
         outcome = World(seed, KINDS["mixed"](seed)).run()
         replay = f"python -m tests.sim --seed {seed} --kind mixed --steps {outcome.steps} --trace"
         assert outcome.violation is None, f"{replay}: {outcome.violation}"
