@@ -1,5 +1,3 @@
 """The KRaft controller: its process, the engine and handlers that turn requests into records, and its support for
 quorum bootstrap, quorums with Kafka voters, recovery and migration from ZooKeeper.
 """
-
-import quorate._aliases  # noqa: F401

@@ -1,3 +1,1 @@
 """The cluster's metadata: its records, its image, configs, ACLs, and Kafka's protocol."""
-
-import quorate._aliases  # noqa: F401

@@ -1,3 +1,1 @@
 """The Raft implementation: elections, replication, voter changes, snapshots, and the storage of the log."""
-
-import quorate._aliases  # noqa: F401

@@ -6,5 +6,3 @@ exceptions in `errors`, and report warnings and progress through `quorate.metada
 
 To keep startup fast, `entry` imports almost nothing, and `cli.lazy` imports a command only when it is called.
 """
-
-import quorate._aliases  # noqa: F401

@@ -1,3 +1,1 @@
 """Implements the lab, an interactive course on consensus in the browser. Its Raft lessons run `quorate.sim`."""
-
-import quorate._aliases  # noqa: F401

@@ -3,5 +3,3 @@
 `quorate.ensemble` serves this tree from a Raft log, and `embedded` within one process. The results, stats and errors
 are those of Apache ZooKeeper 3.9: the same tests run on all three. docs/ensemble-migration.md lists the differences.
 """
-
-import quorate._aliases  # noqa: F401
