@@ -5,7 +5,7 @@ import subprocess
 import sys
 from typing import Final
 
-from quorate.admin.clusters.cluster import QUORATE
+from quorate.local.cluster import QUORATE
 
 _MAXRSS_PER_MB: Final = 2**20 if sys.platform == "darwin" else 2**10
 _LAUNCHER: Final = """

@@ -14,8 +14,8 @@ import trio
 
 from benchmarks.commands import measured
 from benchmarks.options import InvalidOptions
-from quorate.admin.clusters.ensemble import Ensemble, MemberFiles, plan_members, write_members
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.local.ensemble import Ensemble, MemberFiles, plan_members, write_members
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.zookeeper.client.session import KazooZooKeeper, connected
 from quorate.zookeeper.interface import ConnectSettings
 from quorate.zookeeper.znodes import Create, SessionState

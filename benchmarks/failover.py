@@ -11,10 +11,10 @@ import trio
 
 from benchmarks import load, machine
 from benchmarks.options import add_times
-from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.local.cluster import Cluster, NodeProcess, running
+from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK, HeldPorts
 
 _WITHIN_S: Final = 30.0
 _FAILURES: Final = {"kill": NodeProcess.kill, "pause": NodeProcess.suspend, "stop": NodeProcess.terminate}

@@ -27,12 +27,12 @@ from benchmarks.machine import resident_mb
 from benchmarks.mixed import leaders
 from benchmarks.mixed.options import CLUSTERS
 from benchmarks.options import THIS_TREE, count
-from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.session import open_session
-from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.web.guards import TOKEN_HEADER
+from quorate.cli.terminal.output import OutputFormat, Printer
+from quorate.local.cluster import QUORATE
 from quorate.network.addresses import parse_servers
+from quorate.web.guards import TOKEN_HEADER
 
 _COMMANDS: Final = {"cluster health": 1, "topics list": 0}
 """Each has its exit code. The health check reads all partitions, but is incomplete because no broker listens."""

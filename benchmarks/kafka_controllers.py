@@ -5,22 +5,22 @@ import random
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from quorate.admin.clusters.kafka_distribution import java
-from quorate.admin.clusters.kafka_process import MAIN_CLASS, java_command
-from quorate.admin.clusters.server_process import (
+from quorate.disks.metadata_logs.kafka_broker_files import (
+    write_meta,
+)
+from quorate.disks.metadata_logs.kraft_log import read_identity
+from quorate.local.kafka_distribution import java
+from quorate.local.kafka_process import MAIN_CLASS, java_command
+from quorate.local.server_process import (
     ServerFiles,
     ServerProcess,
     node_settings,
 )
-from quorate.admin.metadata_logs.kafka_broker_files import (
-    write_meta,
-)
-from quorate.admin.metadata_logs.kraft_log import read_identity
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.ids import LOG_START, METADATA_TOPIC, Endpoint, NodeId
 from quorate.metadata.records import Voter, VotersRecord, features
 from quorate.metadata.records.batch import decode_batches
 from quorate.metadata.records.control import KRAFT_VERSIONS
+from quorate.network.ports import LOOPBACK
 from quorate.raft.log.directory import first_snapshot
 from quorate.raft.log.layout import snapshot_name
 from quorate.server.kafka_brokers.fetch import in_kafka_format

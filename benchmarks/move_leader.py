@@ -29,19 +29,19 @@ from benchmarks.options import THIS_TREE, add_kafka_controllers, add_times
 from benchmarks.stall.cluster import CRASH, WITHIN_S, open_cluster
 from benchmarks.stall.producers import DEFAULT_CLIENTS, longest_gap
 from benchmarks.stall.rounds import Workload
-from quorate.admin.clusters.kafka_distribution import from_maven
-from quorate.admin.clusters.migrating_kafka import output_of
-from quorate.admin.clusters.server_process import ServerProcess, start_command
-from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.ports import LOOPBACK
 from quorate.cluster.node_client import RequestOptions, connected_node
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.kafka_distribution import from_maven
+from quorate.local.migrating_kafka import output_of
+from quorate.local.server_process import ServerProcess, start_command
 from quorate.metadata import records
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import quotas
 from quorate.metadata.records.features import parse_metadata_version
 from quorate.network.addresses import Address
 from quorate.network.connection import CallFailed, ConnectFailed, Connection
+from quorate.network.ports import LOOPBACK
 
 _CLIENTS: Final = 4
 _THINK_S: Final = 0.01

@@ -27,12 +27,12 @@ from crc32c import crc32c
 from benchmarks import machine
 from benchmarks.commands import measured
 from benchmarks.options import count
-from quorate.admin.clusters import kafka_distribution
-from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.kafka_process import MAIN_CLASS
-from quorate.admin.clusters.migrating_kafka import Release
-from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.ensemble import child
+from quorate.local import kafka_distribution
+from quorate.local.cluster import QUORATE
+from quorate.local.kafka_process import MAIN_CLASS
+from quorate.local.migrating_kafka import Release
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.zookeeper.client.session import connected
 from quorate.zookeeper.interface import ConnectSettings
 from quorate.zookeeper.znodes import Create

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-THIS_TREE: Final = (sys.executable, "-P", "-m", "quorate.admin")
+THIS_TREE: Final = (sys.executable, "-P", "-m", "quorate")
 """The `quorate` command of the installation that runs the benchmark."""
 
 

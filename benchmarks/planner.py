@@ -13,9 +13,9 @@ from typing import Any, Final
 
 from benchmarks import machine
 from benchmarks.options import InvalidOptions, count
-from quorate.admin.replicas.plan import plan_drain, plan_factor, plan_rebalance
-from quorate.admin.replicas.view import Broker, Move, View
 from quorate.controller.handlers.placement import Candidate, Placer
+from quorate.procedures.replicas.plan import plan_drain, plan_factor, plan_rebalance
+from quorate.procedures.replicas.view import Broker, Move, View
 
 _FACTOR: Final = 3
 _PLANS: Final[Mapping[str, Callable[[View], list[Move]]]] = {

@@ -14,8 +14,8 @@ from typing import Any, Final
 from benchmarks import machine
 from benchmarks.commands import measured
 from benchmarks.options import count
-from quorate.admin.metadata_logs.kraft_directory import KraftPlan, make_kraft_directory
-from quorate.admin.metadata_logs.kraft_export import bootstrap_checkpoint
+from quorate.disks.metadata_logs.kraft_directory import KraftPlan, make_kraft_directory
+from quorate.disks.metadata_logs.kraft_export import bootstrap_checkpoint
 from quorate.metadata import records
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image.delta import MetadataDelta

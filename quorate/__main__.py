@@ -2,6 +2,6 @@
 
 import sys
 
-from quorate.admin.entry import main
+from quorate.cli.entry import main
 
 sys.exit(main())

@@ -38,7 +38,7 @@ with mock.patch.dict(os.environ, QUORATE_FROZEN_VALUES="1"):
 
 # pytest shows the compared values only in test modules, and in the rigs that are named here.
 pytest.register_assert_rewrite(
-    "tests.admin.offline_migration.finishing",
+    "tests.procedures.offline_migration.finishing",
     "tests.broker.server_rig",
     "tests.controller.handlers.config_requests",
     "tests.controller.handlers.quota_requests",
@@ -49,6 +49,7 @@ pytest.register_assert_rewrite(
     "tests.raft.log.crash_script",
     "tests.raft.log.damaged_logs",
     "tests.raft.log.directories",
+    "tests.rigs.command_fixtures",
     "tests.paper.roles",
     "tests.paper.voter_changes",
 )

@@ -421,7 +421,7 @@ def the_architectures_tree_has_exactly_the_source_folders(repository: Repository
     real = {
         folder
         for folder in repository.source_folders
-        if not folder.parent.is_relative_to("quorate/admin/commands")
+        if not folder.parent.is_relative_to("quorate/cli/commands")
     }
     shown = set()
     parts: list[str] = []

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from quorate.admin.entry import main
+from quorate.cli.entry import main
 
 ROOT: Final = pathlib.Path(__file__).parent.parent
 README: Final = (ROOT / "README.md").read_text()

@@ -44,7 +44,7 @@ def golden_tests() -> Iterator[str]:
 
 def _golden_texts() -> None:
     with tempfile.TemporaryDirectory() as typer:  # the help texts depend on its release
-        _run("pip", "install", "-q", "--no-compile", "--target", typer, "-r", "tests/admin/golden/typer.pin")
+        _run("pip", "install", "-q", "--no-compile", "--target", typer, "-r", "tests/cli/golden/typer.pin")
         search_path = os.pathsep.join([typer, str(ROOT)])
         _run("pytest", "-q", *golden_tests(), PYTHONPATH=search_path, REWRITE_GOLDEN="1", TESTS_NO_SKIP="1")
 

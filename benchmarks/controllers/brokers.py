@@ -10,7 +10,6 @@ from benchmarks.controllers.channel import Controllers, back_off, prepare
 from benchmarks.controllers.fetcher import Fetcher
 from benchmarks.kafka_controllers import LEVEL
 from benchmarks.load import LoadFailed
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import (
     BrokerHeartbeatRequest,
@@ -21,6 +20,7 @@ from quorate.metadata.protocol.brokers import (
     UnregisterBrokerRequest,
 )
 from quorate.metadata.records.features import ELR_VERSION, default_features
+from quorate.network.ports import LOOPBACK
 
 HEARTBEAT_INTERVAL_S: Final = 2.0
 _FIRST_PORT: Final = 19_000

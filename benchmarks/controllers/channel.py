@@ -6,10 +6,10 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request, has_error
+from quorate.network.ports import LOOPBACK
 
 _READ_BYTES: Final = 64 * 1024
 _RETRIABLE: Final = (ErrorCode.not_controller, ErrorCode.request_timed_out)

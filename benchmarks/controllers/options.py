@@ -16,7 +16,7 @@ from benchmarks.options import (
     count,
     side_commands,
 )
-from quorate.admin.clusters.kafka_distribution import from_maven
+from quorate.local.kafka_distribution import from_maven
 
 _WARM_UP_PARTITIONS: Final = 10_000
 _BROKERS: Final = {UNIFORM: (12, 100), MIXED: (100,)}

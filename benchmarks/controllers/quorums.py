@@ -11,14 +11,14 @@ import trio
 
 from benchmarks.kafka_controllers import LEVEL, controller_files, kafka_controllers, write_first_voters
 from benchmarks.load import LoadFailed
-from quorate.admin.clusters.server_process import (
+from quorate.local.server_process import (
     ServerFiles,
     ServerProcess,
     node_settings,
     start_command,
 )
-from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
+from quorate.network.ports import LOOPBACK, HeldPorts
 
 VOTERS: Final = (1, 2, 3)
 NEW_CONTROLLER: Final = 4

@@ -17,10 +17,10 @@ from benchmarks.kafka_controllers import DATA, LISTENER
 from benchmarks.load import LoadFailed
 from benchmarks.mixed import report
 from benchmarks.options import THIS_TREE
-from quorate.admin.metadata_logs.offline_log import described
-from quorate.admin.ports import LOOPBACK
+from quorate.disks.metadata_logs.offline_log import described
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import raft
+from quorate.network.ports import LOOPBACK
 
 _WRITES: Final = 200
 _CLIENTS: Final = 64

@@ -19,8 +19,8 @@ from benchmarks.controllers.quorums import Quorum, Side
 from benchmarks.controllers.writer import Writer
 from benchmarks.kafka_controllers import DATA
 from benchmarks.machine import resident_mb
-from quorate.admin.metadata_logs.kraft_log import read_identity
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.kraft_log import read_identity
+from quorate.disks.metadata_logs.offline_log import LogFiles
 
 LEADER: Final = 1
 TOPIC_LABEL: Final = "topic"

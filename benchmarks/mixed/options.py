@@ -13,7 +13,7 @@ from benchmarks.controllers.options import chosen_sides
 from benchmarks.controllers.quorums import Kafka, Quorate, Side
 from benchmarks.mixed import commits, leaders, parts, report
 from benchmarks.options import THIS_TREE, InvalidOptions, add_kafka_controllers, add_sides, add_times, count
-from quorate.admin.clusters.kafka_distribution import from_maven
+from quorate.local.kafka_distribution import from_maven
 
 _COMMITS: Final = "commits"
 _PARTS: Final = (*parts.PARTS, _COMMITS)

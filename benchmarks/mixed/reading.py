@@ -23,7 +23,7 @@ from benchmarks.load import LoadFailed
 from benchmarks.mixed.catching_up import start_newcomer
 from benchmarks.mixed.checks import check_listing, check_sizes, check_snapshot
 from benchmarks.mixed.leaders import LEADER, Leader, ProcessClock, Setup, Turn
-from quorate.admin.ports import LOOPBACK
+from quorate.network.ports import LOOPBACK
 
 _WARM_UP_LISTINGS: Final = 8
 _NEW_BROKER: Final = 1_000

@@ -16,7 +16,7 @@ import attrs
 
 from benchmarks.load import LoadFailed
 from benchmarks.peers.sessions import Session
-from quorate.admin.ports import LOOPBACK
+from quorate.network.ports import LOOPBACK
 
 _TIMEOUT_S: Final = 60
 _READ_BYTES: Final = 4096

@@ -24,7 +24,7 @@ import trio
 from benchmarks.load import LoadFailed
 from benchmarks.peers.rounds import Cluster
 from benchmarks.peers.warm_up import CpuTime, jit_share, warm_up
-from quorate.admin.ports import LOOPBACK
+from quorate.network.ports import LOOPBACK
 
 LOADS: Final = {
     "reads": "reads, 48 clients",

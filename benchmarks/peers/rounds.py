@@ -29,7 +29,7 @@ from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
 from benchmarks.peers.systems import System
 from benchmarks.peers.warm_up import COLD_JIT_SHARE, CpuTime, jit_share, warm_up, warm_up_in_turns, warmth
-from quorate.admin.errors import Refused, TimedOut
+from quorate.metadata.command_errors import Refused, TimedOut
 
 CLIENTS: Final = (1, 16, 64, 256)
 _RESUME_S: Final = 0.7

@@ -36,22 +36,22 @@ from benchmarks.load import WITHIN_S
 from benchmarks.options import THIS_TREE, InvalidOptions
 from benchmarks.peers import mixed_load
 from benchmarks.peers.sessions import KEY, EtcdSession, KafkaSession, Session, ZooKeeperSession
-from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.clusters.cluster import QUORATE, NodeProcess
-from quorate.admin.clusters.cluster_files import ClusterSpec, NodeFiles, lay_out
-from quorate.admin.clusters.kafka_distribution import from_maven, java
-from quorate.admin.clusters.server_process import (
+from quorate.cluster.node_client import RequestOptions, call_node, failure_text
+from quorate.local.child_process import ChildProcess
+from quorate.local.cluster import QUORATE, NodeProcess
+from quorate.local.cluster_files import ClusterSpec, NodeFiles, lay_out
+from quorate.local.kafka_distribution import from_maven, java
+from quorate.local.server_process import (
     ZOOKEEPER_CLASS,
     ServerFiles,
     ServerProcess,
     zookeeper_settings,
 )
-from quorate.admin.errors import Refused
-from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.cluster.node_client import RequestOptions, call_node, failure_text
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 
 _IDS: Final = (1, 2, 3)

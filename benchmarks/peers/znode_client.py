@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from benchmarks.load import LoadFailed
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.protocol.framing import framed
+from quorate.network.ports import LOOPBACK
 
 SESSION_MS: Final = 18_000
 """Kafka's default."""

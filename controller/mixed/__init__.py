@@ -11,6 +11,6 @@ peer_watch.py           applies these rules while the controller runs, and repor
 voter_admission.py      whether a Kafka controller may become a voter now
 standby.py              keeps a standby from being counted as a voter
 
-`admin/mixed_quorum/` applies the same rules before a controller joins. Kafka's record format is served by
+`procedures/mixed_quorum/` applies the same rules before a controller joins. Kafka's record format is served by
 `server/kafka_brokers/`, and followed by `server/kafka_controllers/`.
 """

@@ -6,7 +6,7 @@ import errno
 import sys
 from typing import Final
 
-from quorate.admin.errors import (
+from quorate.metadata.command_errors import (
     Fault,
     Interrupted,
     Refused,
@@ -107,3 +107,12 @@ _ERRNO_REMEDIES: Final = {
     errno.ENOTDIR: "the path must be a directory",
     errno.EISDIR: "the path must be a file",
 }
+
+
+def belongs_to_ensemble(subject: str, where: object) -> Refused:
+    """Returns the error for a command that needs Kafka metadata, but was given a ZooKeeper member's directory or
+    port.
+    """
+    from quorate.raft.log.errors import MemberDirectory  # most commands need nothing of Raft
+
+    return Refused.like(MemberDirectory(str(where), subject))

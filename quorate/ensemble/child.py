@@ -63,7 +63,7 @@ def member(
     with contextlib.ExitStack() as stack:
         log_file = None if log is None else stack.enter_context(open(log, "ab"))
         process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "quorate.admin", *arguments],
+            [sys.executable, "-P", "-m", "quorate", *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=log_file,

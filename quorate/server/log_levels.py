@@ -1,7 +1,7 @@
 """The log levels of this process by logger name: Kafka's BROKER_LOGGER resource.
 
 `quorate.log.level` sets the initial level. Changes at a running controller last until the process exits.
-`admin/logs.py` sets up logging and reads the levels here.
+`server/logs.py` sets up logging and reads the levels here.
 """
 
 from collections.abc import Iterable, Mapping

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 import trio
 
-from quorate.admin.clusters.scratch import scratch_directory
+from quorate.local.scratch import scratch_directory
 from quorate.metadata.explained import ExplainedError
 from quorate.testing.isolation import call
 

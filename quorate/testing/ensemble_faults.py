@@ -11,16 +11,16 @@ from typing import Final
 
 import trio
 
-from quorate.admin.clusters.ensemble import (
+from quorate.local.ensemble import (
     Ensemble,
     MemberProcess,
     plan_members,
     running_proxies,
     write_members,
 )
-from quorate.admin.clusters.proxy import Network, Party, Rule
-from quorate.admin.errors import Refused, TimedOut
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.local.proxy import Network, Party, Rule
+from quorate.metadata.command_errors import Refused, TimedOut
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.zookeeper.jute import Reader, Writer
 from quorate.zookeeper.messages import Kind, framed
 

@@ -11,14 +11,14 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import NodeProcess
-from quorate.admin.clusters.cluster_files import FIRST_BROKER_ID, ClusterFiles, ClusterSpec, lay_out
-from quorate.admin.clusters.in_process import LOG, NodeTask
-from quorate.admin.clusters.kafka_process import KafkaProcess
-from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
-from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.disks.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
+from quorate.local.cluster import NodeProcess
+from quorate.local.cluster_files import FIRST_BROKER_ID, ClusterFiles, ClusterSpec, lay_out
+from quorate.local.in_process import LOG, NodeTask
+from quorate.local.kafka_process import KafkaProcess
+from quorate.local.readiness import Readiness, poll_readiness, wait_until_ready
+from quorate.metadata.command_errors import Refused
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.testing.isolation import collectable_afterwards, logging_to
 
 Node = NodeTask | NodeProcess | KafkaProcess

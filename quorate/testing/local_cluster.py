@@ -14,12 +14,12 @@ from typing import Any, Final, TypeVar
 import attrs
 import trio
 
-from quorate.admin.clusters import kafka_distribution
-from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.clusters.security_files import ADMIN, APP, MECHANISM, PROTOCOL, SecurityFiles
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import RELEASE_KEY, ControllerConfig
+from quorate.local import kafka_distribution
+from quorate.local.child_process import ChildProcess
+from quorate.local.cluster_files import ClusterSpec
+from quorate.local.security_files import ADMIN, APP, MECHANISM, PROTOCOL, SecurityFiles
 from quorate.metadata.explained import ExplainedError
 from quorate.server.config.settings import closest_key
 from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, config_texts, unused_directory

@@ -11,8 +11,8 @@ from typing import Protocol, TypeVar, cast
 
 import trio
 
-from quorate.admin.clusters.ensemble import MAX_MEMBERS, MemberProcess
 from quorate.library.coordination.coordinator import Coordinator, kazoo_client_of
+from quorate.local.ensemble import MAX_MEMBERS, MemberProcess
 from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, config_texts, unused_directory
 from quorate.testing.ensemble_faults import Faults, launch_ensemble
 from quorate.testing.isolation import in_thread

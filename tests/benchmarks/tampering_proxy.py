@@ -8,8 +8,8 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.protocol.framing import framed
+from quorate.network.ports import LOOPBACK
 
 EVENT: Final = 0
 """Stands for the operation of a frame that is an event."""

@@ -5,7 +5,7 @@ import pytest
 from benchmarks.__main__ import parse
 from benchmarks.controllers.options import chosen_sides
 from benchmarks.stall.cluster import SECOND_SHUTDOWN, WITHIN_S, open_cluster
-from quorate.admin.clusters.kafka_distribution import from_maven
+from quorate.local.kafka_distribution import from_maven
 from tests.e2e.conftest import needs
 from tests.rigs.commands import quorate_async
 from tests.rigs.waiting import until

@@ -17,7 +17,7 @@ from benchmarks.peers import loads
 from benchmarks.peers.options import chosen_loads
 from benchmarks.peers.report import side_by_side
 from benchmarks.peers.warm_up import CpuTime
-from quorate.admin.ports import HeldPorts
+from quorate.network.ports import HeldPorts
 from tests.benchmarks.tampering_proxy import EVENT, tampering_proxy
 from tests.rigs.zookeeper_servers import Server
 

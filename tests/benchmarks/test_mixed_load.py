@@ -11,12 +11,12 @@ from benchmarks.load import LoadFailed
 from benchmarks.peers.generator import generate
 from benchmarks.peers.mixed_load import mixed_sessions
 from benchmarks.peers.sessions import FIRST_VALUE, KafkaSession
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.acls import DeleteAclsFilter, DeleteAclsRequest
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.framing import framed
 from quorate.metadata.protocol.table import decode_request, encode_response
+from quorate.network.ports import LOOPBACK
 from tests.controller.stepped_controller import SteppedController
 
 STEPS = 8

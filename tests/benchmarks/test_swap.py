@@ -3,7 +3,7 @@
 import pytest
 
 from benchmarks import swap
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.image.writer import digest
 
 

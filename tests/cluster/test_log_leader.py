@@ -5,8 +5,8 @@ import pytest
 from quorate.admin.client.session import open_session
 from quorate.cluster.log_leader import Leader
 from quorate.network.addresses import Address
-from tests.admin.standby_directories import WITHIN_S, until_fetched
 from tests.controller.recorded_kafka import CLUSTER_ID, RecordedKafka, standby_of
+from tests.disks.standby_directories import WITHIN_S, until_fetched
 
 
 @pytest.mark.parametrize("is_kafka", [False, True])

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import pytest
 
-from quorate.admin.entry import main
+from quorate.cli.entry import main
 from tests.compatibility.printed import Run
 from tests.compatibility.record_directories import documents
 

@@ -19,7 +19,7 @@ _EXAMPLE = re.compile(r"^### (.+?)\n.*?^```json\n(.+?)^```", re.MULTILINE | re.D
 def commands(words: tuple[str, ...] = ()) -> Iterator[tuple[str, list[str]]]:
     """Each command, and the options that its help shows."""
     shown = subprocess.run(
-        [sys.executable, "-P", "-m", "quorate.admin", *words, "--help"],
+        [sys.executable, "-P", "-m", "quorate", *words, "--help"],
         capture_output=True,
         text=True,
         check=True,

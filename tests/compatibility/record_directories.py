@@ -17,7 +17,7 @@ import time
 from collections.abc import Iterator
 from typing import Any, Final
 
-QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")
+QUORATE: Final = (sys.executable, "-P", "-m", "quorate")
 SETTINGS: Final = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",

@@ -20,7 +20,7 @@ from typing import Any, Final
 import trio
 from kazoo.security import make_acl, make_digest_acl
 
-from quorate.admin.ports import HeldPorts
+from quorate.network.ports import HeldPorts
 from quorate.zookeeper.znodes import MAX_TTL_MS
 from tests.compatibility.releases import check_out, command_of, member_command
 from tests.ensemble.storage.artefacts import LOGIN, client, served_by

@@ -17,8 +17,8 @@ import tarfile
 import tempfile
 from typing import Final
 
-from tests.admin.recovery.site import Site
 from tests.compatibility.record_directories import QUORATE, record_lines, run_line, running
+from tests.procedures.recovery.site import Site
 from tests.rigs.waiting import wait_until
 
 PARTITIONS: Final = 40

@@ -19,9 +19,9 @@ from typing import Final
 import trio
 
 import quorate
-from tests.admin.standby_directories import copy_to
 from tests.compatibility.record_directories import QUORATE, record_lines, run_line, running
 from tests.controller.recorded_kafka import RecordedKafka
+from tests.disks.standby_directories import copy_to
 from tests.rigs.waiting import wait_until
 
 PARTITIONS: Final = 20

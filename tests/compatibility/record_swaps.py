@@ -19,14 +19,14 @@ from unittest import mock
 
 import attrs
 
-from quorate.admin.metadata_logs.swap_steps import Swap
+from quorate.disks.metadata_logs.swap_steps import Swap
 from quorate.metadata.files import RealFiles
 from quorate.metadata.records import TopicRecord
 from quorate.raft.log.layout import LOCK
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.retired import HAND_BACK, TAKE_OVER
-from tests.admin.metadata_logs.swap_rig import DYNAMIC, STATIC, Host
 from tests.compatibility.record_directories import record_lines, run_line, running
+from tests.disks.metadata_logs.swap_rig import DYNAMIC, STATIC, Host
 from tests.rigs.ports import free_port
 
 QUORUMS: Final = {"static": STATIC, "dynamic": DYNAMIC}

@@ -16,13 +16,13 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.metadata_logs.offline_log import LogFiles, described
+from quorate.disks.metadata_logs.offline_log import LogFiles, described
 from quorate.metadata.image.former_isrs import FormerIsr, former_isr_records
 from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.discarded import DiscardedRecords
-from tests.admin.disks import Disk, recovery_state, topic
 from tests.compatibility.record_directories import record_lines, run_line, running
+from tests.disks.directories import Disk, recovery_state, topic
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import wait_until
 

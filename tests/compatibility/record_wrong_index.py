@@ -21,7 +21,7 @@ from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol import brokers, topics
 
 CLUSTER_ID = "rL1h-Ohc1bcN9mL6TscHFQ"
-_QUORATE = (sys.executable, "-P", "-m", "quorate.admin")
+_QUORATE = (sys.executable, "-P", "-m", "quorate")
 _WITHIN_MS = 60_000
 
 

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import pytest
 
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from tests.admin.command import dev_cluster
-from tests.admin.commands.zookeeper.server_process import server
+from quorate.local.cluster_files import ClusterSpec, lay_out
+from tests.cli.command import dev_cluster
+from tests.cli.commands.zookeeper.server_process import server
 from tests.compatibility.printed import Run, without_new_members
 from tests.compatibility.record_directories import SETTINGS
 from tests.compatibility.releases import archive, since

@@ -7,14 +7,14 @@ import uuid
 
 import pytest
 
-from quorate.admin.entry import main
-from quorate.admin.metadata_logs.offline_log import LogFiles, described
+from quorate.cli.entry import main
+from quorate.disks.metadata_logs.offline_log import LogFiles, described
 from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.metadata.records import FeatureLevelRecord, FormerIsrRecord, KRaftVersionRecord
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import open_directory
-from tests.admin.disks import Disk, recovery_state, topic
 from tests.compatibility.releases import COMMITS, RELEASES, check_out, command_of, since
+from tests.disks.directories import Disk, recovery_state, topic
 from tests.e2e.conftest import needs
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import wait_until

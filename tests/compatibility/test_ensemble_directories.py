@@ -6,7 +6,7 @@ import pathlib
 import pytest
 from kazoo.protocol import serialization as kazoo
 
-from quorate.admin.metadata_logs.member_log import read_state
+from quorate.disks.metadata_logs.member_log import read_state
 from quorate.zookeeper.znodes import CONTAINER, MAX_TTL_MS, ErrorCode
 from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION_TIMEOUT_MS
 from tests.compatibility.releases import archive, since

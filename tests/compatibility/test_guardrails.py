@@ -5,7 +5,7 @@ import shutil
 import pytest
 import trio
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from tests.compatibility.releases import check_out, command_of
 from tests.e2e.conftest import needs
 from tests.rigs.cluster import Cluster, Layout

@@ -8,13 +8,13 @@ from collections import Counter
 import pytest
 
 import quorate
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.controller.handlers.roll_call import roll_call_brokers
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.files import RealFiles
 from quorate.raft.log.identity import read_meta
 from quorate.raft.log.successors import MetSuccessors
-from tests.admin.command import dev_cluster
+from tests.cli.command import dev_cluster
 from tests.compatibility.printed import without_new_members
 from tests.compatibility.record_interrupted import MOVES, PARTITIONS
 from tests.compatibility.releases import archive, since

@@ -10,7 +10,6 @@ from typing import Final
 import pytest
 import structlog
 
-from quorate.admin.logs import LogFormat, configure_process_logs
 from quorate.controller.loggers import alter_log_levels
 from quorate.library import settings
 from quorate.metadata.acls.permissions import permit_everything
@@ -23,6 +22,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.server.log_levels import LOG_LEVELS
+from quorate.server.logs import LogFormat, configure_process_logs
 from tests import PACKAGES, ROOT
 from tests.house_rules import Repository
 

@@ -10,14 +10,14 @@ import subprocess
 import pytest
 
 import quorate
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from tests.admin.command import dev_cluster
-from tests.admin.standby_directories import append, copy_to, topic
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.cluster_files import ClusterSpec, lay_out
+from tests.cli.command import dev_cluster
 from tests.compatibility.printed import without_new_members
 from tests.compatibility.record_operations import DRAIN_FILE, PARTITIONS
 from tests.compatibility.releases import archive, check_out, command_of, since
 from tests.controller.recorded_kafka import RecordedKafka, fetches
+from tests.disks.standby_directories import append, copy_to, topic
 from tests.e2e.conftest import needs
 from tests.rigs.archives import unpack
 from tests.rigs.ports import PORTS

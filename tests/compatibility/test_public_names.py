@@ -45,7 +45,7 @@ from quorate import *
 print(*sys.modules)
 print(threading.active_count())
 """
-_COMMAND_LINE = ("typer", "quorate.admin")
+_COMMAND_LINE = ("typer", "quorate.cli", "quorate.admin")
 _SERVERS = ("quorate.controller", "quorate.broker", "quorate.ensemble", "quorate.server")
 _SLOW = ("rich", "structlog", "kio", "cryptography")
 

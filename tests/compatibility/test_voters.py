@@ -8,14 +8,14 @@ import shutil
 import pytest
 
 import quorate
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.metadata_logs.offline_log import LogFiles, described
+from quorate.disks.metadata_logs.offline_log import LogFiles, described
+from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.files import RealFiles
 from quorate.raft.bootstrap.storage import BootstrapDirectory
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.discarded import DiscardedRecords
 from quorate.raft.log.layout import FLUSHED, unpack_high_watermark
-from tests.admin.command import dev_cluster
+from tests.cli.command import dev_cluster
 from tests.compatibility.printed import without_new_members
 from tests.compatibility.record_voters import FORMER_ISRS
 from tests.compatibility.releases import archive, since

@@ -5,7 +5,7 @@ import json
 import pytest
 import trio
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.image.invariants import check_state
 from tests import ROOT
 from tests.compatibility.record_wrong_index import controller

@@ -49,7 +49,7 @@ DESTROYS_NOTHING = {
 def test_every_command_declares_whether_it_destroys():
     declared = [*DESTROYS, *named(";".join(DESTROYS_NOTHING.values()))]
     assert sorted(declared) == sorted(commands()), (
-        "add it to this file; if it destroys, use admin/cli/impact.py"
+        "add it to this file; if it destroys, use cli/terminal/impact.py"
     )
 
 

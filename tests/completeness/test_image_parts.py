@@ -7,11 +7,11 @@ from collections.abc import Callable, Mapping
 import attrs
 import pytest
 
-from quorate.admin.commands.migrate.offline import newer_quorum
-from quorate.admin.console.history import History
-from quorate.admin.metadata_logs import image_differences
+from quorate.cli.commands.migrate.offline import newer_quorum
 from quorate.cluster.log_identity import LogIdentity
+from quorate.console.history import History
 from quorate.controller.migration.rows import model_of_image
+from quorate.disks.metadata_logs import image_differences
 from quorate.library.feed.positions import Position
 from quorate.library.feed.replay import Replay
 from quorate.library.feed.updates import has_changes, update_between
@@ -97,15 +97,15 @@ READERS = [
         {"only the migration's driver needs them": ("migration_claims",)},
         hint="It sees only what metadata/image/writer.py writes.",
     ),
-    Reader("admin/metadata_logs/image_differences.py", _is_named_as_a_difference),
+    Reader("disks/metadata_logs/image_differences.py", _is_named_as_a_difference),
     Reader(
-        "admin/console/subjects.py",
+        "console/subjects.py",
         lambda step: step.offset in _offsets_in_the_console(),
         {
             "the console shows a recovery, but not its steps": ("recovery_state", "former_isrs"),
             "only the migration's driver needs them": ("migration_claims",),
         },
-        hint="A subject needs an entry in FIELDS, and a line in _subjects of admin/console/history.py.",
+        hint="A subject needs an entry in FIELDS, and a line in _subjects of console/history.py.",
     ),
     Reader(
         "library/feed/updates.py",
@@ -132,7 +132,7 @@ READERS = [
         hint=_ZOOKEEPER_HINT,
     ),
     Reader(
-        "admin/commands/migrate/offline/newer_quorum.py",
+        "cli/commands/migrate/offline/newer_quorum.py",
         _differs(newer_quorum._parts),
         {"no znode has them": NOT_IN_ZOOKEEPER, "brokers write their own znodes": ("cluster",)},
         hint=_ZOOKEEPER_HINT,

@@ -10,14 +10,14 @@ import pytest
 from kazoo.security import make_digest_acl_credential
 
 import quorate
-from quorate.admin.clusters.server_process import start_command
-from quorate.admin.entry import main
-from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.admin.text.config_text import properties_text
+from quorate.cli.entry import main
 from quorate.controller.config import ControllerConfig
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.server_process import start_command
 from quorate.network.addresses import Address
 from quorate.network.security.jaas import DIGEST
-from tests.admin.command import dev_cluster
+from tests.cli.command import dev_cluster
 from tests.e2e.scraping import ask
 from tests.ensemble.peer_logins import passwords, sasl_keys
 from tests.rigs.commands import call_main

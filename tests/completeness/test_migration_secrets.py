@@ -18,9 +18,10 @@ from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secre
 from quorate.zookeeper.kafka_znodes.security import encode_token
 from quorate.zookeeper.tree_dump import Dump, dump_lines
 from quorate.zookeeper.tree_loading import load_tree
-from tests.admin.console.logs import Log
-from tests.admin.offline_migration.hosts import Host
-from tests.admin.offline_migration.stopped import (
+from tests.completeness.sample_log import ADDITIONS
+from tests.console.logs import Log
+from tests.procedures.offline_migration.hosts import Host
+from tests.procedures.offline_migration.stopped import (
     CLUSTER,
     CONFIG,
     ORDERS_ID,
@@ -31,7 +32,6 @@ from tests.admin.offline_migration.stopped import (
     topic,
     tree,
 )
-from tests.completeness.sample_log import ADDITIONS
 from tests.rigs.commands import call_main
 from tests.rigs.planted_secrets import assert_no_secret, secret
 from tests.rigs.ports import free_port

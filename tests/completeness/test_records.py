@@ -3,8 +3,8 @@
 import importlib
 import pkgutil
 
-from quorate.admin.metadata_logs.earlier_releases import RECORDS_SINCE
 from quorate.controller.audit.changes import changes_of
+from quorate.disks.metadata_logs.earlier_releases import RECORDS_SINCE
 from quorate.metadata import records as r
 from quorate.metadata.image.writer import image_records
 from quorate.metadata.records.features import _VERSIONS_SINCE
@@ -109,7 +109,7 @@ def test_no_record_reaches_a_release_that_cannot_replay_it():
     assert not unguarded, (
         f"an earlier release would stop at {unguarded}. Give a record of Kafka its metadata.version in "
         "_VERSIONS_SINCE of metadata/records/features.py. For one of ours, let `storage downgrade` refuse it in the "
-        "log and in snapshots (admin/metadata_logs/earlier_releases.py), and add it to AT_EVERY_LEVEL in this file"
+        "log and in snapshots (disks/metadata_logs/earlier_releases.py), and add it to AT_EVERY_LEVEL in this file"
     )
 
 
@@ -122,4 +122,4 @@ def test_downgrade_knows_the_first_release_of_each_version_of_a_quorate_record()
     }
     unknown = declared - IN_THE_FIRST_RELEASE - RECORDS_SINCE.keys()
 
-    assert not unknown, f"add {unknown} to RECORDS_SINCE in admin/metadata_logs/earlier_releases.py"
+    assert not unknown, f"add {unknown} to RECORDS_SINCE in disks/metadata_logs/earlier_releases.py"

@@ -9,19 +9,19 @@ import types
 import attrs
 import pytest
 
-from quorate.admin.console.history import History
-from quorate.admin.entry import main
-from quorate.admin.metadata_logs.image_differences import image_differences
+from quorate.cli.entry import main
+from quorate.console.history import History
 from quorate.controller.audit.changes import changes_of
 from quorate.controller.migration.verify import VerifyOptions, verify
+from quorate.disks.metadata_logs.image_differences import image_differences
 from quorate.library.feed.replay import Replay
 from quorate.metadata import records as r
 from quorate.metadata.image.redaction import image_without_secrets
 from quorate.metadata.records import declare
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
 from quorate.metadata.records.redaction import without_secrets
-from tests.admin.console.logs import Log
 from tests.completeness.sample_log import ADDITIONS, RECORDS, batches_of, steps
+from tests.console.logs import Log
 from tests.metadata.records.building import image_of
 from tests.rigs.planted_secrets import MARK, assert_no_secret, secret
 
@@ -117,7 +117,7 @@ def test_an_image_without_secrets_has_everything_else():
 
 @pytest.mark.parametrize(
     ("file", "make"),
-    [("admin/console/history.py", lambda: History(1 << 30)), ("library/feed/replay.py", Replay)],
+    [("console/history.py", lambda: History(1 << 30)), ("library/feed/replay.py", Replay)],
 )
 def test_the_console_and_the_feed_keep_no_secret_in_memory(file, make):
     reader = make()
@@ -143,7 +143,7 @@ def test_secrets_that_differ_are_reported_but_not_shown():
     lines = [line for pair in pairs for line in image_differences(*pair)]
 
     assert "config 'ssl.key.password' of broker '1' differs" in lines
-    assert_no_secret("\n".join(lines), "see admin/metadata_logs/image_differences.py")
+    assert_no_secret("\n".join(lines), "see disks/metadata_logs/image_differences.py")
 
 
 def test_the_evidence_of_a_migration_has_no_secret():

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 import pytest
 import structlog
 
-from quorate.admin.logs import LogFormat, configure_process_logs
 from quorate.controller.loggers import alter_log_levels, is_log_level_request
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
@@ -18,6 +17,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.server.log_levels import LOG_LEVELS, LogLevels
+from quorate.server.logs import LogFormat, configure_process_logs
 from tests.controller.cluster_state import permit_only
 
 SET, DELETE, APPEND, SUBTRACT = AlterOperation

@@ -7,8 +7,8 @@ from typing import Final
 
 import pytest
 
-from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, node_settings, start_command
 from quorate.controller.migration_interface import load_migration
+from quorate.local.server_process import ServerFiles, ServerProcess, node_settings, start_command
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.network.addresses import Address
@@ -21,7 +21,7 @@ from tests.server.listener_ports import config
 
 _COMMAND_THAT_LISTS_ITS_MODULES: Final = """
 import sys
-from quorate.admin.entry import main
+from quorate.cli.entry import main
 main()
 print(*sys.modules)
 """

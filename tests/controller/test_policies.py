@@ -7,7 +7,7 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.cli.node_files import load_controller
+from quorate.cli.terminal.node_files import load_controller
 from quorate.controller.handlers.configs import alter_configs, incremental_alter_configs
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.handlers.topics import create_topics

@@ -19,9 +19,9 @@ from typing import IO, Any, Final
 
 import yaml
 
-from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.local.cluster import QUORATE
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.deploy.files import CONTROLLERS, DEPLOY, Deployment, instruction, pod_variables, prometheus_file
 from tests.e2e.scraping import ask
 from tests.rigs.fork_server import read_at_start

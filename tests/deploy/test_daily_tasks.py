@@ -16,8 +16,8 @@ from typing import Final
 
 import pytest
 
-from quorate.admin.cli.command import credentials_from
-from quorate.admin.clusters.cluster import QUORATE
+from quorate.cli.terminal.command import credentials_from
+from quorate.local.cluster import QUORATE
 from tests import ROOT
 from tests.e2e.caught_up import until_caught_up
 from tests.rigs.commands import call_main, environment

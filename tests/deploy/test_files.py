@@ -12,10 +12,9 @@ import pytest
 import yaml
 
 import quorate
-from quorate.admin.entry import main
+from quorate.cli.entry import main
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
-from tests.admin.disks import Disk
 from tests.deploy.files import (
     BOTH,
     CONTROLLERS,
@@ -31,6 +30,7 @@ from tests.deploy.files import (
     prometheus_file,
     selects,
 )
+from tests.disks.directories import Disk
 from tests.e2e.conftest import needs
 
 

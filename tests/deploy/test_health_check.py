@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from quorate.admin.clusters.cluster import QUORATE
 from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE, further_metrics_address
+from quorate.local.cluster import QUORATE
 from quorate.network.addresses import Address
 from tests.deploy.files import instruction
 from tests.rigs.commands import environment

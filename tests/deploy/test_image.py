@@ -14,8 +14,8 @@ import pytest
 import trio
 
 import quorate
-from quorate.admin.clusters.kafka_distribution import from_maven
-from quorate.admin.container.kafka_variables import kafka_variables, key_of
+from quorate.cli.container.kafka_variables import kafka_variables, key_of
+from quorate.local.kafka_distribution import from_maven
 from quorate.network.addresses import Address
 from quorate.server.config.files import read_properties
 from tests import ROOT

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.admin.cli.node_files import load_controller
-from quorate.admin.container import earlier_data
-from quorate.admin.container.kafka_variables import key_of
-from quorate.admin.container.launch import CONTROLLER_FILE, MEMBER_FILE, prepare_command
-from quorate.admin.entry import main
+from quorate.cli.container import earlier_data
+from quorate.cli.container.kafka_variables import key_of
+from quorate.cli.container.launch import CONTROLLER_FILE, MEMBER_FILE, prepare_command
+from quorate.cli.entry import main
+from quorate.cli.terminal.node_files import load_controller
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.assumed_id import ASSUMED_IDS, write_assumed_id
 from quorate.ensemble.config.member_config import MemberConfig
@@ -53,10 +53,10 @@ class Container:
     def starts(self, variables: dict[str, str], *args: str) -> bool:
         """Runs the command up to the point at which the node would serve."""
         for module in ("controller", "zookeeper.start"):
-            self._monkeypatch.setattr(f"quorate.admin.commands.{module}.serve", lambda *_, **__: None)
-        self._monkeypatch.setattr("quorate.admin.commands.controller.configure_logs", lambda _: None)
+            self._monkeypatch.setattr(f"quorate.cli.commands.{module}.serve", lambda *_, **__: None)
+        self._monkeypatch.setattr("quorate.cli.commands.controller.configure_logs", lambda _: None)
         self._monkeypatch.setattr(
-            "quorate.admin.commands.zookeeper.start.configure_process_logs", lambda _: None
+            "quorate.cli.commands.zookeeper.start.configure_process_logs", lambda _: None
         )
         return main(self.command(variables, *args)) == 0
 

@@ -12,7 +12,7 @@ import uuid
 
 import pytest
 
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests import ROOT
 from tests.deploy.files import BOTH, CONTROLLERS, DEPLOY, chart_of_0_6_0, foreign_stateful_set
 from tests.deploy.site import wait_for_site

@@ -6,9 +6,9 @@ from collections.abc import Collection
 
 import pytest
 
-from quorate.admin.clusters.ensemble import Ensemble, member_files, write_members
-from quorate.admin.ports import LOOPBACK
+from quorate.local.ensemble import Ensemble, member_files, write_members
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK
 from quorate.zookeeper.client.session import connected
 from quorate.zookeeper.interface import ConnectSettings
 from quorate.zookeeper.kafka_znodes import paths

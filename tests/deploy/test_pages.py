@@ -13,9 +13,9 @@ from typing import Final
 
 import pytest
 
-from quorate.admin.clusters.kafka_distribution import from_maven
-from quorate.admin.ports import HeldPorts
+from quorate.local.kafka_distribution import from_maven
 from quorate.network.addresses import Address
+from quorate.network.ports import HeldPorts
 from tests import ROOT
 from tests.deploy.site import WITHIN_S, wait_for_site
 from tests.deploy.terminal import Terminal, shows

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 from kazoo.client import KazooClient
 
-from quorate.admin.metadata_logs.backup_file import read_backup_file
+from quorate.disks.metadata_logs.backup_file import read_backup_file
 from tests.deploy.files import CONTROLLERS, MEMBERS, alerts
 from tests.deploy.site import PODS, WITHIN_S, Site, wait_for_site
 from tests.e2e.conftest import full, needs

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.admin.entry import main
-from quorate.admin.ports import HeldPorts
+from quorate.cli.entry import main
 from quorate.metadata.files import failing_storage
+from quorate.network.ports import HeldPorts
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import DirectoryLocked, NotFormatted
 from quorate.server.service_manager import configuration_exit_code

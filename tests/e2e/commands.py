@@ -4,8 +4,8 @@ import random
 import shutil
 from typing import Any
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import ClusterFiles, format_spare
+from quorate.local.cluster import Cluster, NodeProcess
+from quorate.local.cluster_files import ClusterFiles, format_spare
 from tests.rigs.commands import quorate_async
 
 

@@ -14,9 +14,9 @@ from typing import Any, NoReturn
 
 import pytest
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.ports import HeldPorts
+from quorate.local.cluster import Cluster, NodeProcess, running
+from quorate.local.cluster_files import ClusterSpec, lay_out
+from quorate.network.ports import HeldPorts
 from tests.rigs.ports import PORTS
 from tests.rigs.secured import Secured, secured
 from tests.rigs.sizes import FULL
@@ -65,7 +65,7 @@ def started(directory: pathlib.Path, wanted: ClusterSpec) -> Iterator[dict[str, 
     command = [
         sys.executable,
         "-m",
-        "quorate.admin",
+        "quorate",
         "dev",
         "--dir",
         str(directory / "c"),

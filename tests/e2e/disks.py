@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.clusters.cluster_files import NodeFiles
+from quorate.local.cluster_files import NodeFiles
 
 MEBIBYTE: Final = 1024 * 1024
 SNAPSHOT_STEPS: Final = ("open", "write", "flush", "rename")

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 import attrs
 import trio
 
-from quorate.admin.errors import Refused, TimedOut
+from quorate.metadata.command_errors import Refused, TimedOut
 
 DECK: Final = 12
 _T = TypeVar("_T")

@@ -2,8 +2,8 @@
 
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.demos.failover_parts import Writer, replicated_to
+from quorate.cli.demos.failover_parts import Writer, replicated_to
+from quorate.local.cluster import Cluster, NodeProcess
 from tests.e2e.conftest import WITHIN_S
 
 

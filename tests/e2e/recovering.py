@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.demos.failover_parts import replicated_to
+from quorate.cli.demos.failover_parts import replicated_to
+from quorate.local.cluster import Cluster, NodeProcess
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
 from tests.rigs.commands import quorate_async

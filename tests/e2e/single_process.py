@@ -7,9 +7,9 @@ import subprocess
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.clusters.readiness import poll_readiness
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.local.cluster_files import ClusterSpec, lay_out
+from quorate.local.readiness import poll_readiness
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.e2e.conftest import WITHIN_S
 from tests.rigs.waiting import until
 

@@ -11,9 +11,9 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import running
-from quorate.admin.clusters.cluster_files import ClusterFiles, lay_out
 from quorate.cluster.client_settings import load_client_settings
+from quorate.local.cluster import running
+from quorate.local.cluster_files import ClusterFiles, lay_out
 from quorate.metadata.acls.permissions import ANY, Operation, Pattern, Permission, Resource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import acls, brokers, cluster, configs, raft, topics

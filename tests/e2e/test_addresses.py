@@ -6,9 +6,9 @@ import shutil
 
 import pytest
 
-from quorate.admin.clusters.cluster import running
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.ports import HeldPorts
+from quorate.local.cluster import running
+from quorate.local.cluster_files import ClusterSpec, lay_out
+from quorate.network.ports import HeldPorts
 from tests import ROOT
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from quorate.admin.clusters.cluster_files import ClusterSpec
-from tests.admin.command import dev_cluster
+from quorate.local.cluster_files import ClusterSpec
+from tests.cli.command import dev_cluster
 from tests.rigs.commands import quorate
 from tests.rigs.waiting import wait_until
 

@@ -6,10 +6,10 @@ import shutil
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import NodeFiles, format_spare, with_spare_controller
-from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
-from quorate.admin.ports import HeldPorts
+from quorate.cli.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
+from quorate.local.cluster import Cluster, NodeProcess
+from quorate.local.cluster_files import NodeFiles, format_spare, with_spare_controller
+from quorate.network.ports import HeldPorts
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.progress import caught_up, progress
 from tests.e2e.voters import quorum, voters

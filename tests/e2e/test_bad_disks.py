@@ -9,15 +9,15 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
-from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, lay_out
-from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.cli.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
 from quorate.cluster.node_client import RequestOptions, call_node
+from quorate.local.cluster import Cluster, NodeProcess, running
+from quorate.local.cluster_files import ClusterFiles, NodeFiles, lay_out
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.e2e.commands import quorum
 from tests.e2e.conftest import WITHIN_S, MakeCluster, skip
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks, fill

@@ -13,7 +13,6 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.ports import LOOPBACK
 from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, MetadataRequest
@@ -21,6 +20,7 @@ from quorate.metadata.protocol.framing import framed
 from quorate.metadata.protocol.table import API_VERSIONS, decode_response, encode_request
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.network.addresses import Address, parse_servers
+from quorate.network.ports import LOOPBACK
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.texts import check_golden
 

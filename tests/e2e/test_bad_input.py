@@ -1,7 +1,7 @@
 """A node's start on damaged directories. Each is a copy of one that a killed controller left.
 
-`tests/admin/cli/test_errors.py` has the errors that need no used directory, such as an unformatted one, a misspelt key
-or an occupied port. `test_bad_frames` has bad requests, and `test_bad_disks` failing disks.
+`tests/cli/terminal/test_errors.py` has the errors that need no used directory, such as an unformatted one, a misspelt
+key or an occupied port. `test_bad_frames` has bad requests, and `test_bad_disks` failing disks.
 """
 
 import pathlib
@@ -15,17 +15,17 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import NodeProcess, command, running
-from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
-from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.offline_log import LogFiles, Piece
-from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.cluster.node_client import RequestOptions, call_node
+from quorate.disks.metadata_logs.offline_log import LogFiles, Piece
+from quorate.local.cluster import NodeProcess, command, running
+from quorate.local.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.raft.log.layout import (
     FLUSHED,

@@ -11,7 +11,7 @@ from quorate.metadata.protocol.topics import (
     ReassignablePartition,
     ReassignableTopic,
 )
-from tests.admin.commands.documented_json import check_documented
+from tests.cli.commands.documented_json import check_documented
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.commands import call_main
 from tests.rigs.nodes import Kind

@@ -7,10 +7,10 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters.proxy import Network, Party, Rule
-from quorate.admin.ports import LOOPBACK
+from quorate.local.proxy import Network, Party, Rule
 from quorate.network.addresses import Address
-from tests.admin.commands.documented_json import check_documented
+from quorate.network.ports import LOOPBACK
+from tests.cli.commands.documented_json import check_documented
 from tests.e2e.conftest import needs
 from tests.e2e.faults.parties import party_of
 from tests.e2e.scraping import scrape

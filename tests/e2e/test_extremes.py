@@ -6,14 +6,14 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.backups.backup import read_backup
-from quorate.admin.clusters.cluster import NodeProcess, running
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.clusters.readiness import poll_readiness
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.ports import HeldPorts
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.cluster import NodeProcess, running
+from quorate.local.cluster_files import ClusterSpec, lay_out
+from quorate.local.readiness import poll_readiness
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.image.writer import digest
+from quorate.network.ports import HeldPorts
+from quorate.procedures.backups.backup import read_backup
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
 from tests.extremes.client import Client

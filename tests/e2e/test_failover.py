@@ -5,9 +5,9 @@ from functools import partial
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.demos.failover_parts import Writer, create_topics, values_in_log
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.cli.demos.failover_parts import Writer, create_topics, values_in_log
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.cluster import Cluster, NodeProcess
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest

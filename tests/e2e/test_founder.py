@@ -7,8 +7,8 @@ import uuid
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.controller.second_quorum_check import has_lost_its_log, is_own_address
+from quorate.local.cluster import Cluster, NodeProcess
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import ReplicaKey, random_uuid, uuid_to_text
 from quorate.metadata.protocol.configs import (

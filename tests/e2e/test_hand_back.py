@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.server.voter_kinds import is_returning_to_kafka
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.nodes import Kind

@@ -8,11 +8,11 @@ from functools import partial
 import attrs
 import trio
 
-from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.broker.main import run_broker
 from quorate.controller.handlers.policy_checks import NO_POLICIES
 from quorate.controller.main import run_controller
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.server.config.settings import RawSettings
 from quorate.zookeeper.embedded import EmbeddedServer
 from quorate.zookeeper.interface import ZooKeeper

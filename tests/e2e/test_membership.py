@@ -6,10 +6,10 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import with_spare_controller
-from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
-from quorate.admin.ports import HeldPorts
+from quorate.cli.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
+from quorate.local.cluster import Cluster, NodeProcess
+from quorate.local.cluster_files import with_spare_controller
+from quorate.network.ports import HeldPorts
 from tests.e2e import commands
 from tests.e2e.commands import directory_id, put_new_disk
 from tests.e2e.conftest import WITHIN_S, MakeCluster

@@ -8,13 +8,13 @@ import socket
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE, Cluster, NodeProcess, command
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.local.cluster import QUORATE, Cluster, NodeProcess, command
+from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.network.addresses import Address
 from quorate.network.connection import CallFailed, ConnectFailed, connect
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.single_process import process_of, serves, single, wait_while_running

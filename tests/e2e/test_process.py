@@ -12,9 +12,9 @@ import urllib.request
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE, command
-from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.admin.process import stop_signals
+from quorate.local.cluster import QUORATE, command
+from quorate.network.ports import LOOPBACK, HeldPorts
+from quorate.server.process import stop_signals
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.single_process import process_of, serves, single, wait_while_running
 

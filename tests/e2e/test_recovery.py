@@ -8,25 +8,25 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import format_spare, with_spare_controller
-from quorate.admin.demos.failover_parts import (
+from quorate.cli.demos.failover_parts import (
     TOPIC,
     TOPICS,
     Writer,
     create_topics,
     replicated_to,
 )
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.ports import HeldPorts
 from quorate.cluster.client_settings import load_client_settings
 from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.controller.handlers.recovery import KAFKA_BROKERS_BLOCKED
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.cluster import Cluster, NodeProcess
+from quorate.local.cluster_files import format_spare, with_spare_controller
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.protocol import raft
 from quorate.network.addresses import parse_server
-from tests.admin.commands.documented_json import check_documented
+from quorate.network.ports import HeldPorts
+from tests.cli.commands.documented_json import check_documented
 from tests.e2e.commands import directory_id, reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.progress import caught_up, progress

@@ -3,9 +3,9 @@
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.cluster.client_settings import load_client_settings
 from quorate.cluster.node_client import RequestOptions, call_node
+from quorate.local.cluster import Cluster, NodeProcess
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.protocol import raft

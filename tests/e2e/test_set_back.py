@@ -6,7 +6,7 @@ import shutil
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster_files import format_spare
+from quorate.local.cluster_files import format_spare
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.recovering import document_of, kill, settled, topics

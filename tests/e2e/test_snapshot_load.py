@@ -7,17 +7,17 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import NodeProcess, running
-from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
-from quorate.admin.clusters.readiness import poll_readiness
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.cluster import NodeProcess, running
+from quorate.local.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
+from quorate.local.readiness import poll_readiness
 from quorate.metadata.ids import Offset
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.network.addresses import Address, parse_servers
 from quorate.network.cluster_client import open_client
 from quorate.network.connection import ClientSecurity
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.raft.log.layout import segment_base
 from tests.e2e.conftest import WITHIN_S, full
 from tests.rigs.secured import Secured

@@ -8,16 +8,16 @@ import pytest
 import trio
 
 from quorate import __version__
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.metadata_logs.verify import verify_directory
-from quorate.admin.ports import HeldPorts
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.verify import verify_directory
+from quorate.local.cluster import Cluster, NodeProcess
+from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.writer import digest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.network.addresses import parse_servers
 from quorate.network.cluster_client import NoResponse, open_client
+from quorate.network.ports import HeldPorts
 from quorate.server.snapshot_formats import stored_format
 from tests.compatibility.releases import check_out, since
 from tests.e2e.conftest import WITHIN_S, needs

@@ -5,7 +5,7 @@ from typing import Any
 
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
+from quorate.local.cluster import Cluster, NodeProcess
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.network.addresses import parse_servers
 from quorate.network.cluster_client import CONTROLLERS, open_client

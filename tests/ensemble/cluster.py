@@ -11,10 +11,10 @@ from typing import Any
 
 import trio
 
-from quorate.admin.ports import HeldPorts
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import Running, running_member
 from quorate.network.background import background_tasks
+from quorate.network.ports import HeldPorts
 from tests.rigs.commands import quorate
 from tests.rigs.waiting import until
 from tests.rigs.zookeeper_client import PATIENCE_S, Port, RawClient

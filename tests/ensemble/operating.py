@@ -7,8 +7,8 @@ from functools import partial
 
 import trio
 
-from quorate.admin.recovery import recover, sources
-from quorate.admin.recovery.new_ensemble import recover_member
+from quorate.procedures.recovery import recover, sources
+from quorate.procedures.recovery.new_ensemble import recover_member
 from tests.rigs.commands import quorate
 from tests.rigs.zookeeper_client import PATIENCE_S
 

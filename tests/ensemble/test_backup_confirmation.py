@@ -3,11 +3,11 @@
 import pytest
 import trio
 
-from quorate.admin.backups import source as backup_source
-from quorate.admin.entry import main
-from quorate.admin.metadata_logs.backup_file import read_backup_file
-from quorate.admin.metadata_logs.member_log import read_state
+from quorate.cli.entry import main
 from quorate.cluster.log_leader import find_leader
+from quorate.disks.metadata_logs.backup_file import read_backup_file
+from quorate.disks.metadata_logs.member_log import read_state
+from quorate.procedures.backups import source as backup_source
 from tests.ensemble.cluster import members
 from tests.rigs.zookeeper_requests import create
 

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from quorate.admin.clusters.ensemble import MemberProcess, member_files
 from quorate.ensemble.config.ignored_security import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+from quorate.local.ensemble import MemberProcess, member_files
 from quorate.network.security.jaas import DIGEST
 from quorate.server.config.settings import InvalidSettings
 from tests.rigs.commands import call_main
@@ -138,7 +138,7 @@ def test_flags_for_other_programs_and_settings_in_effect_do_not(read, place, tex
 
 def test_a_server_without_a_zoo_cfg_is_refused_before_it_creates_its_directory(tmp_path, monkeypatch):
     monkeypatch.setenv("SERVER_JVMFLAGS", REQUIRE)
-    monkeypatch.setattr("quorate.admin.commands.zookeeper.start.serve", lambda *_, **__: None)
+    monkeypatch.setattr("quorate.cli.commands.zookeeper.start.serve", lambda *_, **__: None)
 
     ran = call_main("zookeeper", "start", "--directory", tmp_path / "data", "--listen", "127.0.0.1:0")
 

@@ -11,11 +11,11 @@ import trio
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import CREATOR_ALL_ACL
 
-from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.verify import verify_directory
+from quorate.disks.metadata_logs.verify import verify_directory
 from quorate.ensemble import metrics, snapshot
 from quorate.ensemble.forward import Forward, Handshake, Touch, Writes, write_forward
+from quorate.local.cluster import QUORATE
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.ensemble import ForwardRequest
 from quorate.network.addresses import Address

@@ -9,17 +9,17 @@ import pytest
 import trio
 from kazoo.protocol import serialization as kazoo
 
-from quorate.admin.backups.backup import read_backup
-from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.member_log import read_state
-from quorate.admin.recovery.recovery_text import loss_warnings
+from quorate.disks.metadata_logs.member_log import read_state
 from quorate.ensemble.settings import LISTENER
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import NodeId
+from quorate.procedures.backups.backup import read_backup
+from quorate.procedures.recovery.recovery_text import loss_warnings
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.zookeeper.znodes import ErrorCode
-from tests.admin.commands.documented_json import check_documented
+from tests.cli.commands.documented_json import check_documented
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import PATIENT, choice_of, document, recover_in_place, run
 from tests.ensemble.storage.artefacts import of_clients, picture

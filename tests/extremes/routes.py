@@ -5,18 +5,18 @@ import uuid
 
 import attrs
 
-from quorate.admin.backups.backup import write_backup
-from quorate.admin.metadata_logs import kraft_import
-from quorate.admin.metadata_logs.image import ImageBuilder
-from quorate.admin.metadata_logs.kraft_export import export_dynamic, export_static
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.recovery import recover, restore
-from quorate.admin.recovery.plan import plan_initial_metadata
+from quorate.disks.metadata_logs import kraft_import
+from quorate.disks.metadata_logs.image import ImageBuilder
+from quorate.disks.metadata_logs.kraft_export import export_dynamic, export_static
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES
+from quorate.procedures.backups.backup import write_backup
+from quorate.procedures.recovery import recover, restore
+from quorate.procedures.recovery.plan import plan_initial_metadata
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.raft.log.initial_voters import InitialVoter
@@ -25,7 +25,7 @@ from quorate.server.image_machine import snapshot_source_of
 from quorate.server.kafka_brokers.fetch import in_kafka_format
 from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.server.snapshot_formats import in_format_1
-from tests.admin.disks import CLUSTER
+from tests.disks.directories import CLUSTER
 from tests.raft.node_rig import core_over
 
 NODE = NodeId(3000)

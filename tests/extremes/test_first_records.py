@@ -2,17 +2,17 @@
 
 import uuid
 
-from quorate.admin.metadata_logs.kraft_directory import KraftPlan, make_kraft_directory
 from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.handlers.credentials import scram_record
+from quorate.disks.metadata_logs.kraft_directory import KraftPlan, make_kraft_directory
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS, decode_batches
 from quorate.metadata.records.features import format_records
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
 from quorate.raft.log.directory import first_snapshot
 from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
-from tests.admin.disks import CLUSTER
 from tests.controller.stepped_controller import SteppedController
+from tests.disks.directories import CLUSTER
 from tests.extremes import routes
 
 

@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
-from quorate.admin import app
+from quorate.cli import app
 from quorate.lab.lessons.menu import lessons
 from quorate.lab.state import State, from_text
 from tests.rigs.browser import served_command

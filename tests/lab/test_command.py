@@ -8,10 +8,10 @@ import textwrap
 
 import pytest
 
-from quorate.admin import app
-from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.lab_page.scenario_file import load_scenario
+from quorate.cli import app
 from quorate.lab.lessons.menu import lessons
+from quorate.lab.page.scenario_file import load_scenario
+from quorate.metadata.command_errors import Refused, WrongUsage
 from tests import ROOT
 from tests.rigs.commands import quorate
 

@@ -16,10 +16,9 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.admin.clusters import cluster as clusters
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.cluster.node_client import RequestOptions, call_node
+from quorate.local import cluster as clusters
+from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import Offset
@@ -34,6 +33,7 @@ from quorate.metadata.records.cbor_rows import FORMS
 from quorate.network.addresses import Address
 from quorate.network.direct_socket import DirectSocket
 from quorate.network.poller import Poller
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.network.security.tls_stream import TlsStream
 from quorate.raft.disk.flush_thread import FlushThread
 from quorate.raft.log.batch_run import BatchRun

@@ -4,7 +4,7 @@ import gc
 import sys
 from unittest.mock import patch
 
-from quorate.admin import entry
+from quorate.cli import entry
 
 _set_threshold = gc.set_threshold
 _DEFAULT_THRESHOLDS = gc.get_threshold()[:2]

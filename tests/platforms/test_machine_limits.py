@@ -8,7 +8,7 @@ import sys
 
 import trio
 
-from quorate.admin.encoding import escape_what_cannot_be_encoded
+from quorate.cli.encoding import escape_what_cannot_be_encoded
 from quorate.ensemble.main import running_server
 from quorate.metadata.files import UNKNOWN_FREE_BYTES, RealFiles
 

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 SENTENCE = "Quorate runs on Linux and macOS, not on {}: use a Linux container, a virtual machine or WSL.\n"
-COMMAND = "from quorate.admin.entry import main; sys.exit(main())"
+COMMAND = "from quorate.cli.entry import main; sys.exit(main())"
 
 
 def run_on(system, code, *words):

@@ -21,10 +21,10 @@ import threading
 import pytest
 import trustme
 
-from quorate.admin.errors import Refused
-from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata import system
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.raft.log.reserve import Reserve
 from tests import PACKAGES, ROOT
 

@@ -18,8 +18,8 @@ import pytest
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
 
-    from quorate.admin.web.server import Served
-    from quorate.admin.web.site import Site
+    from quorate.web.server import Served
+    from quorate.web.site import Site
 
 CHROMIUM: Final = "/usr/bin/chromium"
 PATIENCE_MS: Final = 120_000
@@ -56,7 +56,7 @@ def served_site(site: Site) -> Iterator[Served]:
     """Serves the site on trio in another thread."""
     from anyio.from_thread import start_blocking_portal
 
-    from quorate.admin.web.server import serving
+    from quorate.web.server import serving
 
     with start_blocking_portal("trio") as portal, portal.wrap_async_context_manager(serving(site)) as served:
         yield served
@@ -65,8 +65,8 @@ def served_site(site: Site) -> Iterator[Served]:
 @contextlib.contextmanager
 def served_command(*args: str) -> Iterator[Served]:
     """Runs `quorate ARGS --no-browser` as a process, which must end with code 0 at SIGTERM."""
-    from quorate.admin.clusters.cluster import QUORATE
-    from quorate.admin.web.server import Served
+    from quorate.local.cluster import QUORATE
+    from quorate.web.server import Served
 
     command = [*QUORATE, *args, "--no-browser"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:

@@ -10,8 +10,8 @@ from unittest import mock
 @contextlib.contextmanager
 def caching() -> Iterator[None]:
     """Keeps the parser of each command, and derived keys, which are slow on purpose."""
-    from quorate.admin import app  # conftest.py must first choose frozen values
-    from quorate.admin.cli.lazy import Entry
+    from quorate.cli import app  # conftest.py must first choose frozen values
+    from quorate.cli.terminal.lazy import Entry
 
     with (
         mock.patch.object(app, "root", functools.cache(app.root)),

@@ -18,18 +18,18 @@ from typing import Any, Final, Self
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.readiness import poll_readiness
-from quorate.admin.clusters.server_process import node_settings
-from quorate.admin.metadata_logs.kafka_broker_files import small_broker_settings, write_meta
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.ports import HeldPorts
 from quorate.cluster.node_client import RequestOptions, call_node, failure_text
+from quorate.disks.metadata_logs.kafka_broker_files import small_broker_settings, write_meta
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.cluster import QUORATE
+from quorate.local.readiness import poll_readiness
+from quorate.local.server_process import node_settings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.raft import DescribeQuorumResponsePartitionData
 from quorate.network.connection import ClientSecurity
+from quorate.network.ports import HeldPorts
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.java.jvm import Jvm

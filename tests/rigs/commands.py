@@ -13,8 +13,8 @@ from typing import Any, Final, Self
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.entry import main
+from quorate.cli.entry import main
+from quorate.local.cluster import QUORATE
 
 _WITHIN_S: Final = 600.0
 """A timeout that only a hang exceeds, also on a busy machine."""

@@ -1,4 +1,4 @@
-"""Starts `python -m quorate.admin` as a fork of a process that has already imported the package.
+"""Starts `python -m quorate` as a fork of a process that has already imported the package.
 
 The tests start hundreds of nodes and commands, and imports are most of what a start costs. `Popen` gets a real child
 with its own pid, files, environment and signals: the server forks twice, and the caller adopts the orphan (Linux).
@@ -28,16 +28,16 @@ NEW_INTERPRETER: Final = {"PYTHONHASHSEED": "random"}
 """A command with this in its environment is not forked."""
 
 _PRELOADED: Final = (
-    "admin.cli.explain",
-    "admin.commands.broker",
-    "admin.commands.controller",
-    "admin.commands.dev",
-    "admin.commands.quorum.check_recovery",
-    "admin.commands.quorum.status",
-    "admin.commands.quorum.voters",
-    "admin.commands.storage.recovery",
-    "admin.commands.zookeeper.lock",
-    "admin.commands.zookeeper.start",
+    "cli.terminal.explain",
+    "cli.commands.broker",
+    "cli.commands.controller",
+    "cli.commands.dev",
+    "cli.commands.quorum.check_recovery",
+    "cli.commands.quorum.status",
+    "cli.commands.quorum.voters",
+    "cli.commands.storage.recovery",
+    "cli.commands.zookeeper.lock",
+    "cli.commands.zookeeper.start",
     "broker.main",
     "controller.main",
     "controller.migration.attachment",
@@ -116,7 +116,7 @@ def read_at_start(environment: Mapping[str, str]) -> dict[str, str]:
 def _can_fork(call: Mapping[str, Any], files: list[int]) -> bool:
     args = [arg for arg in call["args"] if arg != "-P"] if isinstance(call["args"], list) else []
     return (
-        args[:3] == [sys.executable, "-m", "quorate.admin"]
+        args[:3] == [sys.executable, "-m", "quorate"]
         and (not _FORKED.isdisjoint(args[3:4]) or not _QUORUM_COMMANDS.isdisjoint(args[4:5]))
         and not any(call[name] for name in ("executable", "preexec_fn", "pass_fds", "shell", "uid", "gid"))
         and call["umask"] == call["process_group"] == -1
@@ -141,7 +141,7 @@ def _preload() -> None:
     gc.disable()
     for name in _PRELOADED:
         importlib.import_module(f"quorate.{name}")
-    from quorate.admin import app
+    from quorate.cli import app
     from quorate.metadata.protocol import schemas, table
 
     with contextlib.redirect_stdout(io.StringIO()):
@@ -200,11 +200,11 @@ def _become_child(files: list[int], command: list[str], environment: dict[str, s
     os.environ.update(environment)
     if command[1] != "-P":
         sys.path.insert(0, directory)
-    sys.argv[1:] = command[command.index("quorate.admin") + 1 :]
+    sys.argv[1:] = command[command.index("quorate") + 1 :]
 
 
 if __name__ == "__main__":
     _preload()
     os.write(1, b"ready\n")
     _serve(socket.socket(fileno=int(sys.argv[1])))
-    runpy.run_module("quorate.admin", run_name="__main__", alter_sys=True)
+    runpy.run_module("quorate", run_name="__main__", alter_sys=True)

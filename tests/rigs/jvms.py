@@ -12,9 +12,9 @@ from typing import Final
 
 import trio
 
-from quorate.admin.clusters.kafka_distribution import from_maven, java
-from quorate.admin.clusters.kafka_process import java_command
-from quorate.admin.clusters.migrating_kafka import Release
+from quorate.local.kafka_distribution import from_maven, java
+from quorate.local.kafka_process import java_command
+from quorate.local.migrating_kafka import Release
 from tests.e2e.java import artifacts
 
 FLAGS: Final = (*artifacts.QUICK_START, "-Xmx256m", "-Xss512k")

@@ -9,11 +9,11 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.clusters.kafka_process import MAIN_CLASS
-from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, start_command
-from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
+from quorate.local.kafka_process import MAIN_CLASS
+from quorate.local.server_process import ServerFiles, ServerProcess, start_command
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK
 from tests.e2e.java.jvm import Jvm
 from tests.rigs import jvms
 from tests.rigs.waiting import until

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.admin.ports import HeldPorts
+from quorate.network.ports import HeldPorts
 
 PORTS = HeldPorts()
 """Those of the running test."""

@@ -16,7 +16,7 @@ import attrs
 import trustme
 from cryptography.hazmat.primitives import serialization
 
-from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.local.cluster_files import ClusterSpec
 
 MODES: Final = ("plaintext", "mtls", "sasl_ssl")
 ADMIN: Final = "admin"

@@ -26,7 +26,7 @@ def test_a_forked_command_has_the_output_and_exit_code_of_a_new_interpreter(tmp_
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the fork server")
 def test_a_forked_command_is_a_child_of_the_caller(tmp_path):
     args = ["dev", "--dir", tmp_path, "--in-process", "--controllers=1", "--brokers=0", "--output=json"]
-    command = [sys.executable, "-m", "quorate.admin", *args]
+    command = [sys.executable, "-m", "quorate", *args]
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment()) as process:
         try:
             assert process.stdout.readline()

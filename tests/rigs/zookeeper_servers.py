@@ -10,8 +10,8 @@ import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from quorate.admin.clusters.server_process import ZOOKEEPER_CLASS, start_command
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.local.server_process import ZOOKEEPER_CLASS, start_command
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.e2e.conftest import needs
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path, zookeeper_class_path
 from tests.rigs.waiting import wait_until

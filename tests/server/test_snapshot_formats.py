@@ -8,8 +8,8 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.broker.state_machine import BrokerMachine
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import Provenance
 from quorate.metadata.image.packed import format_block

@@ -9,9 +9,8 @@ from typing import Final
 
 import trio
 
-from quorate.admin.clusters.cluster import running
-from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
-from quorate.admin.ports import HeldPorts
+from quorate.local.cluster import running
+from quorate.local.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import configs, topics
@@ -19,6 +18,7 @@ from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.table import encode_request
 from quorate.network.addresses import parse_servers
 from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
+from quorate.network.ports import HeldPorts
 from tests.soak.load import TIMEOUT_S, Load
 from tests.soak.running import FETCH_TIMEOUT_MS, RETENTION_BYTES, SEGMENT_BYTES, SNAPSHOT_BYTES, Target
 

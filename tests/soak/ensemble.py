@@ -11,8 +11,8 @@ import trio
 from kazoo.exceptions import NodeExistsError, NoNodeError
 from kazoo.protocol import serialization as kazoo
 
-from quorate.admin.clusters.ensemble import Ensemble, plan_members, write_members
-from quorate.admin.ports import HeldPorts
+from quorate.local.ensemble import Ensemble, plan_members, write_members
+from quorate.network.ports import HeldPorts
 from tests.rigs.zookeeper_client import RawClient
 from tests.rigs.zookeeper_requests import EPHEMERAL, Reply, create, delete, multi, set_data
 from tests.soak.load import Load

@@ -8,7 +8,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import QuorateProcess
+from quorate.local.cluster import QuorateProcess
 from tests.soak.judgement import Bound, Verdict, judge, profile
 from tests.soak.load import Load
 from tests.soak.sampling import DIRECTORY, FILES, MEMORY, MIB, THREADS, Samples

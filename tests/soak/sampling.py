@@ -6,7 +6,7 @@ from typing import Any
 
 import attrs
 
-from quorate.admin.clusters.cluster import QuorateProcess
+from quorate.local.cluster import QuorateProcess
 
 MIB = 1024 * 1024
 MEMORY, FILES, THREADS, DIRECTORY = "memory", "open files", "threads", "directory"

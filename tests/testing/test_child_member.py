@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from quorate.admin.clusters.ensemble import plan_members, write_members
-from quorate.admin.ports import HeldPorts
 from quorate.ensemble.child import MemberError, member
+from quorate.local.ensemble import plan_members, write_members
+from quorate.network.ports import HeldPorts
 from tests.testing.kazoo_client import client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]

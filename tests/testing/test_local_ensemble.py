@@ -6,8 +6,8 @@ import pytest
 import trio
 from kazoo.client import KazooState
 
-from quorate.admin.clusters.ensemble import Ensemble, MemberProcess, member_files
-from quorate.admin.errors import Refused
+from quorate.local.ensemble import Ensemble, MemberProcess, member_files
+from quorate.metadata.command_errors import Refused
 from quorate.testing import ClusterError, ensemble, ensemble_faults
 from quorate.zookeeper.jute import Writer
 from quorate.zookeeper.messages import framed

@@ -8,9 +8,9 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.cli.output import OutputFormat, Printer
-from quorate.admin.cli.tree_command import load_tree_from_options
-from quorate.admin.errors import Refused
+from quorate.cli.terminal.output import OutputFormat, Printer
+from quorate.cli.terminal.tree_command import load_tree_from_options
+from quorate.metadata.command_errors import Refused
 from quorate.zookeeper.acls import OPEN, READ_ONLY, Acl
 from quorate.zookeeper.embedded import EmbeddedServer, EmbeddedZooKeeper
 from quorate.zookeeper.tree_dump import Dump, DumpUnreadable, dump_lines, load_lines

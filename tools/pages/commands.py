@@ -10,12 +10,12 @@ from typing import Any, Final
 
 import typer
 
-from quorate.admin import app
-from quorate.admin.cli.examples import examples_of
-from quorate.admin.cli.help_text import parameter_rows, usage
-from quorate.admin.cli.lazy import Entry
-from quorate.admin.cli.suggestions import walk
 from quorate.admin.text import manual
+from quorate.cli import app
+from quorate.cli.terminal.examples import examples_of
+from quorate.cli.terminal.help_text import parameter_rows, usage
+from quorate.cli.terminal.lazy import Entry
+from quorate.cli.terminal.suggestions import walk
 from tools.pages import ROOT
 
 FOLDER: Final = ROOT / "docs" / "commands"

@@ -20,8 +20,8 @@ from quorate.admin.client.min_isr import read_at_broker
 from quorate.admin.client.partitions import ALL_TOPICS, NO_TOPICS
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
-from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.text.partition_files import TopicPartition
+from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import Kind
 from quorate.metadata.protocol.cluster import MetadataResponse, MetadataResponsePartition

@@ -17,10 +17,10 @@ from quorate.admin.client.partitions import has_leader, read_partitions, topics_
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.errors import Refused
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import first_names, plural
 from quorate.metadata.acls.permissions import ANY, Operation, Permission, Resource
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.protocol.cluster import MetadataResponseTopic

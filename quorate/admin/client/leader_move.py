@@ -14,8 +14,9 @@ from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, 
 from quorate.admin.client.quorum_view import check_reachable, describe_quorum, quorum_view
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session, call_nodes
-from quorate.admin.errors import Refused, TimedOut, belongs_to_ensemble
+from quorate.admin.error_translation import belongs_to_ensemble
 from quorate.cluster.node_client import API_VERSIONS, call_node
+from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.leader_move import MAX_VALID_MS, MoveLeaderRequest
 from quorate.metadata.protocol.raft import VoteRequest

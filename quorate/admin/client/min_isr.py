@@ -22,8 +22,8 @@ from quorate.admin.client.configs import describe_request, described, node_confi
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.errors import Refused
 from quorate.admin.text.wording import node_names
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import parse_min_isr

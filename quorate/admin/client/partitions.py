@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
-from quorate.admin.errors import Refused
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
     MetadataRequest,

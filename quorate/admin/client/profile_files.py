@@ -7,9 +7,9 @@ import re
 import tempfile
 from typing import Final
 
-from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.wording import first_names
 from quorate.metadata import system
+from quorate.metadata.command_errors import Refused, WrongUsage
 
 CREATE_HINT: Final = "`quorate profiles create NAME --bootstrap HOST:PORT`"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")

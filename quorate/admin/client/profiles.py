@@ -17,11 +17,11 @@ from quorate.admin.client.saved_settings import (
     relative_credentials,
     with_paths,
 )
-from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.config_text import properties_text
 from quorate.admin.text.shell import quote
 from quorate.cluster.access import ClientSettings
 from quorate.cluster.client_settings import client_settings_from, examine, is_public
+from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.reporting import Warn
 from quorate.network.security import jaas
 from quorate.network.security.login_entries import JAAS_KEY

@@ -22,7 +22,6 @@ from quorate.admin.client.node_state import NodeState, node_state, seen_by_leade
 from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
 from quorate.admin.client.session import Session, call_nodes
-from quorate.admin.errors import Refused, TimedOut
 from quorate.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.cluster.node_client import (
     API_VERSIONS,
@@ -30,6 +29,7 @@ from quorate.cluster.node_client import (
     failure_text,
 )
 from quorate.cluster.refusals import NoQuorum
+from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, uuid_to_text
 from quorate.metadata.protocol.api_names import OWN_NAMES

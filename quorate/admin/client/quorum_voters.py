@@ -17,8 +17,8 @@ from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView, Replica
 from quorate.admin.client.quorum_view import describe_quorum, is_from_ensemble, quorum_view, replicas_of
 from quorate.admin.client.session import Session, call_nodes
-from quorate.admin.errors import Refused, TimedOut
 from quorate.cluster.node_client import API_VERSIONS, call_node
+from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, uuid_to_text
 from quorate.metadata.protocol.raft import AddRaftVoterRequest, Listener, RemoveRaftVoterRequest

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.errors import Refused, TimedOut
+from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import ExplainedError
 

@@ -14,10 +14,10 @@ import attrs
 
 from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.configs import node_configs_request
+from quorate.admin.client.hold import HOLD, HOLD_MS
 from quorate.admin.client.node_state import listed_registrations, probe_brokers
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session, call_nodes
-from quorate.admin.kafka_disks.hold import HOLD, HOLD_MS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.keys import GUARDRAIL_PREFIX, key_for
 from quorate.metadata.errors import ErrorCode, RequestRejected

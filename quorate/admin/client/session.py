@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol, TypeVar, cast
 import attrs
 import trio
 
-from quorate.admin.errors import belongs_to_ensemble
+from quorate.admin.error_translation import belongs_to_ensemble
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
 from quorate.cluster.access import Access
 from quorate.cluster.node_client import (

@@ -19,9 +19,9 @@ from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.partitions import ALL_TOPICS, topics_request
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
-from quorate.admin.errors import Refused
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.acls.permissions import Operation
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.isr_conditions import is_under_min_isr, is_under_replicated
 from quorate.metadata.protocol.reading import Skimmed

@@ -6,9 +6,9 @@ import pathlib
 
 import attrs
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S, timeout_ms
 from quorate.cluster.zookeeper_settings import zookeeper_settings
+from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.reporting import Warn
 from quorate.server.config.files import read
 from quorate.zookeeper.client.server_addresses import why_invalid_hosts

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from quorate.admin.errors import Refused
+from quorate.metadata.command_errors import Refused
 
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 """Stands for a byte of a path or an argument that is not UTF-8."""

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.text.shell import has_secret_config, in_quotes
+from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.spelling import closest
 
 _QUOTED: Final = re.compile(r'"([^"]*,[^"]*)"(?=\s*(?:,|$))')

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeAlias
 
 import attrs
 
-from quorate.admin.errors import WrongUsage
+from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.spelling import closest
 from quorate.server.config.files import read_text
 from quorate.server.config.settings import InvalidSettings

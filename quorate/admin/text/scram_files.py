@@ -8,8 +8,8 @@ import pathlib
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.text.scram_text import ScramText, user_credential
+from quorate.metadata.command_errors import WrongUsage
 from quorate.server.config import files
 from quorate.server.config.settings import InvalidSettings, Text
 

@@ -15,8 +15,8 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.text import value_warnings
+from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.records.mechanism_names import SCRAM
 from quorate.network.security.salted import salted_password

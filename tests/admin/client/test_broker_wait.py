@@ -12,8 +12,8 @@ from quorate.metadata.protocol.cluster import (
 )
 from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import Failure, FailureKind
-from tests.admin.replicas.rig import LaggingCluster
 from tests.controller.cluster_state import ClusterState
+from tests.procedures.replicas.rig import LaggingCluster
 
 
 @pytest.mark.parametrize(

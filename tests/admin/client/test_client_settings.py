@@ -4,11 +4,11 @@ import pathlib
 
 import pytest
 
-from quorate.admin.cli.output import warn
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
-from quorate.admin.errors import WrongUsage
+from quorate.cli.terminal.output import warn
 from quorate.cluster.access import ClientSettings
 from quorate.cluster.client_settings import load_client_settings
+from quorate.metadata.command_errors import WrongUsage
 from quorate.network.addresses import Address
 from quorate.network.security.settings import ClientSettings as SecuritySettings
 from quorate.server.config.settings import InvalidSettings

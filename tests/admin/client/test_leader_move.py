@@ -8,7 +8,7 @@ import pytest
 from quorate.admin.client import leader_move
 from quorate.admin.client.leader_move import check_voters, pre_vote_warnings
 from quorate.admin.client.quorum_health import Kind, QuorumView, Replica
-from quorate.admin.errors import Refused
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.protocol.raft import VoteRequest
 
 

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from quorate.admin.client import quorum_voters as voters
-from quorate.admin.errors import Refused
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, random_uuid
 from quorate.metadata.protocol.raft import AddRaftVoterRequest, RemoveRaftVoterRequest
 from quorate.network.addresses import Address

@@ -6,14 +6,14 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from quorate.admin.clusters import zookeeper_cluster
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
-from quorate.admin.ports import HeldPorts
 from quorate.admin.text.config_text import properties_text, toml_text
+from quorate.disks.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
+from quorate.local import zookeeper_cluster
+from quorate.local.cluster_files import ClusterSpec, lay_out
+from quorate.metadata.command_errors import Refused
+from quorate.network.ports import HeldPorts
 from quorate.server.config.files import read
-from tests.admin.disks import CLUSTER
+from tests.disks.directories import CLUSTER
 
 AWKWARD = " \"a\" 'b' \\n \\ \x00\t\x7f\u2028é\U0001f600 #!=:\r\nnode.id=7 "
 WRITERS = pytest.mark.parametrize(

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
+from quorate.metadata.command_errors import WrongUsage
 
 
 @pytest.mark.parametrize(

@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.text.partition_files import (
     assignments_document,
     read_partitions_file,
     read_plan,
     read_topics,
 )
+from quorate.metadata.command_errors import WrongUsage
 
 
 def read_assignments(path):

@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.text.scram_files import FileFormat, read_credentials
+from quorate.metadata.command_errors import WrongUsage
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ import base64
 
 import pytest
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.text.scram_text import ScramText, scram_text, user_credential, user_credentials
+from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_512
 
 HASH = base64.b64encode(b"h" * 32).decode()

@@ -7,9 +7,9 @@ import tty
 
 import pytest
 
-from quorate.admin.cli.output import OutputFormat, Printer, say, warn
-from quorate.admin.entry import main
 from quorate.admin.text.wrapping import wrapped
+from quorate.cli.entry import main
+from quorate.cli.terminal.output import OutputFormat, Printer, say, warn
 
 _LONG = "The active controller has not responded for a long time."
 

@@ -5,7 +5,6 @@ import socket
 import pytest
 import structlog.testing
 
-from quorate.admin.metadata_logs.identity import controller_endpoint
 from quorate.controller.advertised_hosts import (
     advertised_endpoints,
     warn_of_loopback_voter,
@@ -13,6 +12,7 @@ from quorate.controller.advertised_hosts import (
     with_advertised_hosts,
 )
 from quorate.controller.config import ControllerConfig
+from quorate.disks.metadata_logs.identity import controller_endpoint
 from quorate.metadata.ids import Endpoint
 from quorate.raft.log.directory import describe_directory
 from quorate.server.config.settings import RawSettings

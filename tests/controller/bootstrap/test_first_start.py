@@ -5,7 +5,7 @@ import random
 import pytest
 import trio
 
-from quorate.admin.clusters.security_files import APP, SecurityFiles
+from quorate.local.security_files import APP, SecurityFiles
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest

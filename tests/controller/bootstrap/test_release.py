@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.controller.config import RELEASE_KEY
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from tests.controller.bootstrap.controllers import controllers
 from tests.rigs.waiting import until
 

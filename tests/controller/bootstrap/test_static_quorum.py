@@ -13,9 +13,9 @@ from quorate.raft.bootstrap.reports import State
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.raft.log.quorum_state_file import QuorumStateFile
-from tests.admin.mixed_quorum.described_kafka import DescribedKafka, replica
 from tests.controller.bootstrap.controllers import controllers
 from tests.controller.recorded_kafka import CLUSTER_ID
+from tests.procedures.mixed_quorum.described_kafka import DescribedKafka, replica
 from tests.rigs.ports import free_port
 
 

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from quorate.admin.metadata_logs.image import ImageBuilder
+from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, features, topics
 from quorate.metadata.records import NO_LEADER, RECOVERED, PartitionRecord, RecoveryStateRecord

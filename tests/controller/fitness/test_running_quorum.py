@@ -9,18 +9,18 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from quorate.admin.clusters.in_process import NodeTask
-from quorate.admin.ports import HeldPorts
 from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.controller import main
 from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.mixed.compared_settings import OBSERVED_REPORT, NodeReport, settings_request
+from quorate.local.in_process import NodeTask
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import encode_request
 from quorate.network.addresses import parse_server
 from quorate.network.background import background_tasks
+from quorate.network.ports import HeldPorts
 from quorate.network.security.client_authentication import ClientAuthenticator
 from quorate.network.security.jaas import LoginEntry
 from quorate.network.security.settings import ClientSettings, SaslClientSettings
@@ -407,5 +407,5 @@ async def test_a_voter_that_has_taken_part_cannot_repeat_the_restore(tmp_path, m
         assert "has taken part" in (await restore(3)).err
         await quorum.tasks[2].stop(30)
         await quorum.restart(1, {})
-        monkeypatch.setattr("quorate.admin.recovery.takeover._LEADER_TIMEOUT_MS", 500)
+        monkeypatch.setattr("quorate.procedures.recovery.takeover._LEADER_TIMEOUT_MS", 500)
         assert "No leader confirms" in (await restore(3)).err

@@ -6,7 +6,6 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.metadata_logs.new_directory import sealed
 from quorate.controller.handlers.producer_ids import BLOCK_SIZE, allocate_producer_ids, init_producer_id
 from quorate.controller.handlers.registration import (
     register_broker,
@@ -14,6 +13,7 @@ from quorate.controller.handlers.registration import (
     unregister_broker,
     unregister_controller,
 )
+from quorate.disks.metadata_logs.new_directory import sealed
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image.loading import SnapshotLoad

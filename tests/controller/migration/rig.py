@@ -258,7 +258,7 @@ class QuorumView:
 
 
 async def _no_voters_settings():
-    """tests/admin/commands/migrate/test_settings.py has the comparison, with real controllers."""
+    """tests/cli/commands/migrate/test_settings.py has the comparison, with real controllers."""
     return {}
 
 

@@ -9,10 +9,10 @@ from quorate.controller.mixed.peer_settings import PeerSettings, ask_controller
 from quorate.metadata.ids import Endpoint, ReplicaKey
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, DescribeClusterResponse
 from quorate.network.connection import Plaintext
-from tests.admin.mixed_quorum.described_kafka import DescribedKafka
 from tests.controller.cluster_state import config
 from tests.controller.recorded_kafka import CLUSTER_ID, standby_of
 from tests.network.names import NAME, SlowHandshake, Stub, names
+from tests.procedures.mixed_quorum.described_kafka import DescribedKafka
 
 __all__ = ["names"]
 

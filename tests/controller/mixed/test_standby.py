@@ -3,8 +3,8 @@
 import pytest
 import structlog.testing
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
 from quorate.controller.mixed import peer_settings
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.image.writer import digest
 from quorate.metadata.protocol import brokers
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
@@ -13,8 +13,8 @@ from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.network.cluster_client import open_client
 from quorate.server.kafka_brokers.fetch import in_kafka_format
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
-from tests.admin.standby_directories import append, append_unknown, make_static
 from tests.controller.recorded_kafka import RecordedKafka, caught_up, fetches, standby_of
+from tests.disks.standby_directories import append, append_unknown, make_static
 from tests.metadata.records.kafka_logs import ARTEFACTS, load
 from tests.rigs.waiting import until
 

@@ -5,9 +5,9 @@ import pytest
 from quorate.controller.mixed.voter_metrics import reported_samples
 from quorate.metadata.protocol.raft import DescribeQuorumReplicaState, DescribeQuorumResponsePartitionData
 from quorate.network.addresses import Address
-from tests.admin.standby_directories import make_static
 from tests.controller.recorded_kafka import LEADER_ID, RecordedKafka, caught_up, standby_of
 from tests.deploy.monitoring import screen_of
+from tests.disks.standby_directories import make_static
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import until
 

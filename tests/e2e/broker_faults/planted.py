@@ -4,7 +4,7 @@ import sys
 from typing import Final
 from unittest import mock
 
-from quorate.admin.entry import main
+from quorate.cli.entry import main
 from quorate.controller.engine.early_fencing import evidence
 from quorate.controller.handlers import partition_change
 

@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from quorate.admin.clusters.proxy import Network, Party
+from quorate.local.proxy import Network, Party
 from tests.rigs.firewall import redirect
 from tests.rigs.nodes import Place
 

@@ -5,7 +5,7 @@ import json
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE
+from quorate.local.cluster import QUORATE
 from tests.compatibility.releases import check_out, command_of
 from tests.e2e.broker_faults.clients import running_clients
 from tests.e2e.broker_faults.drawing import ORDERS, Fault, Kind, Schedule

@@ -12,7 +12,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 
-from quorate.admin.clusters.proxy import Rule
+from quorate.local.proxy import Rule
 from tests.e2e.contest.contender import FORMS, KINDS, LOCK, RUNTIMES, now, runtime_of
 from tests.e2e.contest.history import CLOSE_TIMEOUT_S, EXIT_CODES, SHORT_CLOSE_TIMEOUT_S, STALL_S, End
 from tests.e2e.contest.processes import Contenders

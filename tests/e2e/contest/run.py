@@ -12,7 +12,7 @@ import attrs
 import trio
 from kazoo.exceptions import ConnectionLoss, NoNodeError, SessionExpiredError
 
-from quorate.admin.clusters.proxy import Rule
+from quorate.local.proxy import Rule
 from tests.e2e.contest.contender import HEAVY, KINDS, LOCK, OTHER_LOCKS, now, session_of
 from tests.e2e.contest.ends import Ending, Witness, drawn_endings, end_program, member_clients
 from tests.e2e.contest.history import (

@@ -8,10 +8,10 @@ from typing import Final
 
 import trio
 
-from quorate.admin.clusters.ensemble import party_of
-from quorate.admin.clusters.proxy import Network, Party, Rule
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.local.ensemble import party_of
+from quorate.local.proxy import Network, Party, Rule
 from quorate.network.background import background_tasks
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.testing.isolation import in_thread
 from tests.e2e.contest.contender import HEAVY, KINDS
 from tests.rigs import zookeeper_servers

@@ -6,8 +6,8 @@ import threading
 import pytest
 from kazoo.protocol.states import KazooState
 
-from quorate.admin.clusters.proxy import Rule
-from quorate.admin.ports import LOOPBACK
+from quorate.local.proxy import Rule
+from quorate.network.ports import LOOPBACK
 from quorate.testing import ensemble
 from tests.e2e.contest.stage import running_links
 from tests.testing.kazoo_client import WITHIN_S, client_of

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 import trio
 
-from quorate.admin.clusters.proxy import Rule
+from quorate.local.proxy import Rule
 from quorate.zookeeper.client.session import connected
 from quorate.zookeeper.interface import ConnectSettings
 from quorate.zookeeper.znodes import SessionState

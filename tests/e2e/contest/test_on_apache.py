@@ -8,7 +8,7 @@ import pytest
 from kazoo.security import ACL, Id, Permissions, make_digest_acl
 
 import quorate
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.rigs import pki
 from tests.rigs.waiting import wait_until
 from tests.rigs.zookeeper_servers import WITHIN_S, Server, apache

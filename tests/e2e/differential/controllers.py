@@ -16,16 +16,16 @@ from unittest import mock
 
 import trio
 
-from quorate.admin.clusters.cluster_files import ClusterSpec, NodeFiles, lay_out
-from quorate.admin.clusters.in_process import NodeTask
-from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.controller import main
 from quorate.controller.engine import active, tasks
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.policies import ConfigsToAlter, PolicyViolation, TopicToCreate
+from quorate.local.cluster_files import ClusterSpec, NodeFiles, lay_out
+from quorate.local.in_process import NodeTask
 from quorate.metadata.clock import now_ms
 from quorate.metadata.records.features import METADATA_VERSIONS
 from quorate.network.background import background_tasks
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.e2e.differential.plan import CONTROLLER_ID, TICK_MS, Plan
 from tests.e2e.java.artifacts import QUICK_START, class_path
 from tests.rigs.waiting import until

@@ -7,12 +7,11 @@ from uuid import UUID
 
 import trio
 
-from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.client.session import Session
-from quorate.admin.metadata_logs.image import ImageBuilder
-from quorate.admin.ports import LOOPBACK
+from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.protocol import topics
@@ -20,6 +19,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import open_client
 from quorate.network.connection import Plaintext
+from quorate.network.ports import LOOPBACK
 from tests.e2e.differential.controllers import PATIENCE_S, KafkaController, OurController
 from tests.e2e.differential.plan import CONTROLLER_ID
 from tests.e2e.differential.wire import CLIENT_ID, Route, Wire

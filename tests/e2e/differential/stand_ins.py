@@ -5,9 +5,9 @@ from uuid import UUID
 
 import attrs
 
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.protocol import brokers
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, METADATA_VERSION
+from quorate.network.ports import LOOPBACK
 from tests.e2e.differential.controllers import CLUSTER_ID
 from tests.e2e.differential.side import Side
 

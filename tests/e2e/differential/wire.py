@@ -7,13 +7,13 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.principal import encode_principal
 from quorate.metadata.protocol.sizes import MAX_RESPONSE_BYTES
 from quorate.metadata.protocol.table import decode_response, encode_request
+from quorate.network.ports import LOOPBACK
 from tests.e2e.differential.controllers import PATIENCE_S
 
 CLIENT_ID: Final = "differential"

@@ -11,7 +11,7 @@ import sys
 
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE
+from quorate.local.cluster import QUORATE
 from tests.e2e.disasters import planted
 from tests.e2e.disasters.disaster import CLIENT_RELEASE, run_disaster
 from tests.e2e.disasters.drawing import SERIES, draw

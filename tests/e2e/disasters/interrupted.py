@@ -6,7 +6,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 
-from quorate.admin.entry import main
+from quorate.cli.entry import main
 
 
 def launcher(flush: int) -> tuple[str, ...]:

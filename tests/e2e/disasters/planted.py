@@ -11,11 +11,11 @@ from unittest import mock
 
 import attrs
 
-from quorate.admin.entry import main
-from quorate.admin.recovery import disks_comparison, outdated
+from quorate.cli.entry import main
 from quorate.controller.handlers import absence, former_isr, recovery
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records import PartitionRecord
+from quorate.procedures.recovery import disks_comparison, outdated
 from quorate.raft.core.safeguards import recovery_ids
 
 

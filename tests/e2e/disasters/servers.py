@@ -11,7 +11,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.clusters.proxy import CLIENTS, Network, Party, Rule
+from quorate.local.proxy import CLIENTS, Network, Party, Rule
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.records import NO_LEADER
 from tests.e2e.disasters.drawing import Drawn

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from quorate.admin.recovery.remarks import Kind
+from quorate.procedures.recovery.remarks import Kind
 from tests.e2e.disasters.judge import OTHER_DECISIONS, RISKS, Message, Promises
 
 CONSUMED = Message(topic="orders", partition=0, offset=0, value="consumed")

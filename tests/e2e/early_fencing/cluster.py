@@ -3,9 +3,9 @@
 import pathlib
 from typing import Final
 
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK
 from tests.e2e.mixed.cluster import Cell, MixedCluster
 from tests.e2e.scraping import scrape
 from tests.rigs.nodes import Kind, Node

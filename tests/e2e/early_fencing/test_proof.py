@@ -8,8 +8,8 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters.proxy import Network, Party, Rule
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.local.proxy import Network, Party, Rule
 from quorate.metadata.records import RegisterBrokerRecord
 from tests.compatibility.releases import check_out, command_of
 from tests.e2e.conftest import needs

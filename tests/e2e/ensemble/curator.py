@@ -21,7 +21,7 @@ import threading
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 from tests.rigs.fork_server import forking
 from tests.rigs.zookeeper_servers import Command, Server, apache, quorate

@@ -23,7 +23,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.protocol.connection import ConnectionHandler
 
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.rigs import pki
 from tests.rigs.fork_server import forking
 from tests.rigs.zookeeper_servers import Server

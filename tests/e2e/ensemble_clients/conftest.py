@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.admin.ports import HeldPorts
+from quorate.network.ports import HeldPorts
 from tests.e2e.ensemble_clients.members import Members, running
 from tests.e2e.ensemble_clients.program import Program
 

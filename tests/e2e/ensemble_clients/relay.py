@@ -7,7 +7,7 @@ import threading
 from collections.abc import Iterator
 from typing import Final, Self
 
-from quorate.admin.ports import LOOPBACK
+from quorate.network.ports import LOOPBACK
 
 
 class Relay(socketserver.ThreadingTCPServer):

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from quorate.admin.ports import LOOPBACK
+from quorate.network.ports import LOOPBACK
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import Members

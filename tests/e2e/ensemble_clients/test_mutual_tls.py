@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from quorate.admin.ports import LOOPBACK
+from quorate.network.ports import LOOPBACK
 from tests.e2e.ensemble_clients import software
 from tests.e2e.ensemble_clients.members import running
 from tests.e2e.ensemble_clients.program import Program

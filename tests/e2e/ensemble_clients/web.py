@@ -4,7 +4,7 @@ import urllib.error
 import urllib.request
 from typing import Final
 
-from quorate.admin.ports import LOOPBACK
+from quorate.network.ports import LOOPBACK
 from tests.rigs.zookeeper_servers import WITHIN_S
 
 _WITHOUT_PROXY: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -10,7 +10,7 @@ import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from quorate.admin.clusters.cluster_files import NodeFiles
+from quorate.local.cluster_files import NodeFiles
 from quorate.metadata.files import RealFiles
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.layout import segment_base

@@ -16,15 +16,15 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import Cluster
-from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
-from quorate.admin.clusters.proxy import Network, Party
-from quorate.admin.demos.failover_parts import replicated_to
-from quorate.admin.errors import Refused, TimedOut
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.cli.demos.failover_parts import replicated_to
+from quorate.local.cluster import Cluster
+from quorate.local.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
+from quorate.local.proxy import Network, Party
+from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.records.batch import RecordBatch
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.sim.images import ClientChanges
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks
 from tests.e2e.faults import settings, verdict

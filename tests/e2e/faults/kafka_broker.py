@@ -12,9 +12,8 @@ from typing import Any, Final
 
 import trio
 
-from quorate.admin.clusters.proxy import Party
-from quorate.admin.metadata_logs.image import ImageBuilder
-from quorate.admin.ports import LOOPBACK
+from quorate.disks.metadata_logs.image import ImageBuilder
+from quorate.local.proxy import Party
 from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, OffsetAndEpoch, random_uuid
 from quorate.metadata.image.delta import MetadataDelta
@@ -29,6 +28,7 @@ from quorate.metadata.records.kafka_format import checked_snapshot, read_batches
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.network.connection import ClientSecurity
+from quorate.network.ports import LOOPBACK
 from quorate.server.startup import registered_features
 
 BROKER_ID: Final = 201

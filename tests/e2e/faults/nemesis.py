@@ -13,10 +13,10 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import Cluster
-from quorate.admin.clusters.proxy import CLIENTS, Network, Party, Rule
-from quorate.admin.clusters.readiness import poll_readiness
 from quorate.cluster.node_client import API_VERSIONS, RequestOptions, call_node, failure_text
+from quorate.local.cluster import Cluster
+from quorate.local.proxy import CLIENTS, Network, Party, Rule
+from quorate.local.readiness import poll_readiness
 from tests.e2e.disks import FaultyFsync, empty
 from tests.e2e.faults.archive import Archive
 from tests.e2e.faults.clients import Record

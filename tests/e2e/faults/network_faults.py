@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from quorate.admin.clusters.proxy import CLIENTS, Rule
+from quorate.local.proxy import CLIENTS, Rule
 from tests.e2e.faults.nemesis import Deed, Nemesis, names
 
 

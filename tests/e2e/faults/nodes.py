@@ -10,10 +10,10 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import NodeProcess
-from quorate.admin.clusters.cluster_files import NodeFiles
-from quorate.admin.ports import LOOPBACK
+from quorate.local.cluster import NodeProcess
+from quorate.local.cluster_files import NodeFiles
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK
 
 _FILLER: Final = b"\0"
 _REFUSES_WITHIN_S: Final = 10.0

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from quorate.admin.clusters.proxy import CLIENTS, Party
+from quorate.local.proxy import CLIENTS, Party
 
 LAST_CONTROLLER: Final = 100
 """Brokers of a cluster on loopback have higher ids."""

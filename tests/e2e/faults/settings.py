@@ -15,9 +15,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.clusters.cluster_files import NodeFiles
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
+from quorate.local.cluster_files import NodeFiles
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.validators import InRange
 from quorate.server.config.settings import settings_of

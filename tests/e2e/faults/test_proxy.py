@@ -8,10 +8,10 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.admin.clusters.proxy import CLIENTS, Admission, Network, Party, Rule, client_id_of
-from quorate.admin.ports import LOOPBACK
+from quorate.local.proxy import CLIENTS, Admission, Network, Party, Rule, client_id_of
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import encode_request
+from quorate.network.ports import LOOPBACK
 from tests.e2e.faults.parties import party_of
 from tests.rigs.ports import free_port
 

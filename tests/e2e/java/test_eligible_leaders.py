@@ -5,7 +5,7 @@ import functools
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
+from quorate.local.cluster import Cluster, NodeProcess
 from tests.e2e.conftest import WITHIN_S, MakeCluster, needs
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.java.jvm import Jvm, Ran

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from tests.e2e.conftest import WITHIN_S, needs, started
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS

@@ -13,8 +13,8 @@ from typing import Any, Final
 import attrs
 import pytest
 
-from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.cluster.client_settings import load_client_settings
+from quorate.local.cluster_files import ClusterSpec
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import full, needs, started
 from tests.e2e.java.artifacts import VERSIONS

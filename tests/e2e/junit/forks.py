@@ -16,7 +16,7 @@ from tests.rigs.fork_server import forking
 def _respond(children: dict[str, subprocess.Popen[bytes]], verb: str, subject: str, *words: str) -> object:
     if verb == "run":
         with open(subject, "ab") as log:
-            command = [sys.executable, "-m", "quorate.admin", *words]
+            command = [sys.executable, "-m", "quorate", *words]
             child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         children[str(child.pid)] = child
         return child.pid

@@ -8,7 +8,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import credentials_from
+from quorate.cli.terminal.command import credentials_from
 from quorate.network.connection import ClientSecurity
 from tests.e2e.java.jvm import Jvm
 from tests.rigs.cluster import Cluster, Layout

@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.admin.cli.command import credentials_from
 from quorate.admin.text.config_text import properties_text
+from quorate.cli.terminal.command import credentials_from
 from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
 from tests.e2e.conftest import needs
 from tests.e2e.java.artifacts import VERSIONS

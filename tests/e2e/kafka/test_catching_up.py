@@ -10,13 +10,13 @@ import random
 import pytest
 import trio
 
-from quorate.admin.metadata_logs.kraft_directory import PARTITION
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.ports import HeldPorts
+from quorate.disks.metadata_logs.kraft_directory import PARTITION
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC
 from quorate.metadata.protocol import brokers, raft, topics
 from quorate.network.cluster_client import ClusterClient, open_client
+from quorate.network.ports import HeldPorts
 from quorate.sim.history import Ending, History, Kind
 from quorate.sim.sessions import ending_of, request_of
 from tests.e2e.conftest import needs

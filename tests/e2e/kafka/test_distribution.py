@@ -6,9 +6,9 @@ import pathlib
 import pytest
 import trio
 
-from quorate.admin.clusters.kafka_distribution import from_home, java
-from quorate.admin.clusters.kafka_process import KafkaProcess
-from quorate.admin.metadata_logs.kafka_broker_files import KafkaBrokerFiles
+from quorate.disks.metadata_logs.kafka_broker_files import KafkaBrokerFiles
+from quorate.local.kafka_distribution import from_home, java
+from quorate.local.kafka_process import KafkaProcess
 from tests.e2e.conftest import needs
 from tests.e2e.java.artifacts import VERSIONS, class_path
 

@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE
+from quorate.local.cluster import QUORATE
 from tests.e2e.conftest import needs
 from tests.e2e.kafka.cluster import FIRST_ID, NEWEST, OLDEST, Cell, KafkaCluster, kafka_cluster
 from tests.e2e.kafka.messages import everything, produce

@@ -13,7 +13,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE
+from quorate.local.cluster import QUORATE
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka.kraft import Kraft, kraft_cluster
 from tests.rigs.cluster import JOINING

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE
+from quorate.local.cluster import QUORATE
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 from tests.e2e.conftest import needs
 from tests.e2e.kafka.messages import Stream, everything, produce

@@ -9,7 +9,7 @@ from typing import Any, Final
 import pytest
 import trio
 
-from quorate.admin.metadata_logs.kraft_directory import PARTITION
+from quorate.disks.metadata_logs.kraft_directory import PARTITION
 from tests.e2e.conftest import full, needs
 from tests.e2e.java.artifacts import class_path
 from tests.e2e.java.jvm import Jvm

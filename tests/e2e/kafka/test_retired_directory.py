@@ -9,8 +9,8 @@ import pytest
 from quorate.admin.text.config_text import properties_text
 from quorate.raft.log.identity import read_swap_mark
 from quorate.raft.log.retired import HAND_BACK, TAKE_OVER
-from tests.admin.metadata_logs.crash_states import crash_states, read_tree, restore
-from tests.admin.metadata_logs.swap_rig import Host
+from tests.disks.metadata_logs.crash_states import crash_states, read_tree, restore
+from tests.disks.metadata_logs.swap_rig import Host
 from tests.e2e.java.artifacts import VERSIONS
 from tests.rigs import jvms
 

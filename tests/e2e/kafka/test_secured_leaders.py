@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.cli.command import credentials_from
-from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
+from quorate.cli.terminal.command import credentials_from
 from quorate.network.connection import ClientSecurity
+from quorate.network.ports import LOOPBACK
 from tests.e2e.conftest import needs
 from tests.e2e.kafka.leaders import LONGEST_LOG, expect
 from tests.e2e.kafka.messages import produce

@@ -5,7 +5,7 @@ import contextlib
 import pytest
 import trio
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.explained import ExplainedError
 from tests.e2e.conftest import needs
 from tests.e2e.kafka.kraft import FIRST_BROKER, kraft_cluster

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.cluster_files import ClusterSpec
-from tests.admin.commands.documented_json import check_documented
+from quorate.local.cluster import QUORATE
+from quorate.local.cluster_files import ClusterSpec
+from tests.cli.commands.documented_json import check_documented
 from tests.e2e.conftest import needs, started
 from tests.e2e.kafka.messages import everything, produce
 

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from quorate.admin.metadata_logs.kraft_directory import PARTITION
+from quorate.disks.metadata_logs.kraft_directory import PARTITION
 from quorate.raft.log.layout import snapshot_id_of
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka import scenes

@@ -10,7 +10,10 @@ from tests.e2e.junit.worker import shim_command
 
 PARTS: Final = ("gate", "sample", "kills", "whole")
 CODE: Final = (
-    *(f"quorate/{folder}/**/*.py" for folder in ("admin", "network", "server", "zookeeper")),
+    *(
+        f"quorate/{folder}/**/*.py"
+        for folder in ("admin", "cli", "disks", "local", "network", "server", "zookeeper")
+    ),
     "raft/**/*.py",
     "controller/**/*.py",
     "metadata/**/*.py",

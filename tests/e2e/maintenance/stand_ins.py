@@ -20,7 +20,7 @@ _WITHOUT_THE_MARK: Final = """
 import runpy
 import quorate.broker.main
 quorate.broker.main.features.LIGHTWEIGHT = "stand.in"
-runpy.run_module("quorate.admin", run_name="__main__")
+runpy.run_module("quorate", run_name="__main__")
 """
 LAUNCHER: Final = (sys.executable, "-P", "-c", _WITHOUT_THE_MARK)
 _PARTITIONS_PER_ROUND: Final = 5_000

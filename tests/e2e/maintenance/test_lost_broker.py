@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.admin.commands.documented_json import check_documented
+from tests.cli.commands.documented_json import check_documented
 from tests.e2e.conftest import needs
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.nodes import Kind

@@ -9,9 +9,9 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import credentials_from
-from quorate.admin.clusters.proxy import Network, Party
 from quorate.admin.text.config_text import properties_text
+from quorate.cli.terminal.command import credentials_from
+from quorate.local.proxy import Network, Party
 from quorate.network.connection import ClientSecurity
 from tests.e2e.faults.parties import party_of
 from tests.rigs import jvms

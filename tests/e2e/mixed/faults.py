@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.clusters.proxy import Rule
+from quorate.local.proxy import Rule
 from tests.e2e.mixed import manual, stand_ins
 from tests.e2e.mixed.cluster import Cell, MixedCluster, background, mixed_cluster, party
 from tests.e2e.mixed.elections import hand_over

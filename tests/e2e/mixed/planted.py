@@ -4,11 +4,11 @@ import sys
 from typing import Any, Final
 from unittest import mock
 
-from quorate.admin.entry import main
-from quorate.admin.metadata_logs import diff
+from quorate.cli.entry import main
 from quorate.controller import server
 from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.handlers.context import Context
+from quorate.disks.metadata_logs import diff
 from quorate.metadata.protocol import error_responses
 from quorate.raft.core import elections
 from quorate.raft.core.events import Fitness, FitnessChanged, PeerFailure

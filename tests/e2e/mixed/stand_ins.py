@@ -7,12 +7,12 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.metadata_logs.image import ImageBuilder
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.ports import LOOPBACK
+from quorate.disks.metadata_logs.image import ImageBuilder
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, topics
+from quorate.network.ports import LOOPBACK
 from tests.e2e.mixed.cluster import MixedCluster
 from tests.rigs.nodes import WITHIN_S, Node
 

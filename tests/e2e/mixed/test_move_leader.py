@@ -5,7 +5,7 @@ import pathlib
 import pytest
 import trio
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata import records
 from tests.compatibility.releases import check_out, command_of
 from tests.e2e.mixed import manual

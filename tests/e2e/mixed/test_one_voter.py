@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.server.snapshot_formats import stored_format
 from tests.compatibility.releases import check_out, command_of

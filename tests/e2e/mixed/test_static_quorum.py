@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from quorate.admin.metadata_logs.offline_log import describe_any_directory
+from quorate.disks.metadata_logs.offline_log import describe_any_directory
 from quorate.metadata.ids import uuid_to_text
 from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import Cell, MixedCluster, mixed_cluster

@@ -8,9 +8,9 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.clusters.migrating_kafka import initial_controllers
-from quorate.admin.clusters.server_process import ServerFiles
-from quorate.admin.errors import Refused
+from quorate.local.migrating_kafka import initial_controllers
+from quorate.local.server_process import ServerFiles
+from quorate.metadata.command_errors import Refused
 from tests.e2e.offline import judge, steps
 from tests.e2e.offline.drawing import Mishap, WayBack
 from tests.e2e.offline.drawn_site import DrawnSite

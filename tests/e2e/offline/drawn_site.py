@@ -17,15 +17,15 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from quorate.admin.clusters.migrating_kafka import (
+from quorate.admin.text.config_text import properties_text
+from quorate.local.migrating_kafka import (
     MigratingKafkaCluster,
     Release,
     open_migrating_cluster,
     output_of,
 )
-from quorate.admin.clusters.server_process import ServerFiles
-from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.admin.text.config_text import properties_text
+from quorate.local.server_process import ServerFiles
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.e2e.offline import drawing, judge
 from tests.e2e.offline.drawing import FIRST_PASSWORD, PLAIN, SCRAM, USERS, Drawn, Security
 from tests.e2e.offline.judge import View

@@ -14,17 +14,17 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 from kazoo.client import KazooClient
 
-from quorate.admin.clusters import certificates
-from quorate.admin.clusters.migrating_kafka import (
+from quorate.admin.text.config_text import properties_text
+from quorate.local import certificates
+from quorate.local.migrating_kafka import (
     MigratingKafkaCluster,
     Release,
     open_migrating_cluster,
     output_of,
 )
-from quorate.admin.clusters.server_process import ServerFiles
-from quorate.admin.errors import Refused
-from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.admin.text.config_text import properties_text
+from quorate.local.server_process import ServerFiles
+from quorate.metadata.command_errors import Refused
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.rigs.commands import quorate_async
 from tests.rigs.jvms import release
 

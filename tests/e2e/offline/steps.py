@@ -3,9 +3,9 @@
 import json
 from typing import Any, Final
 
-from quorate.admin.clusters.migrating_kafka import initial_controllers
-from quorate.admin.clusters.server_process import ServerFiles
-from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, read_manifest
+from quorate.local.migrating_kafka import initial_controllers
+from quorate.local.server_process import ServerFiles
+from quorate.procedures.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, read_manifest
 from tests.e2e.offline.site import Site
 from tests.rigs.jvms import release
 

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from quorate.admin.demos.kafka_migration import Order, check_orders
-from quorate.admin.errors import Refused
+from quorate.cli.demos.kafka_migration import Order, check_orders
+from quorate.metadata.command_errors import Refused
 from tests.e2e.conftest import needs
 from tests.rigs.commands import Ran, quorate
 

@@ -8,8 +8,8 @@ import pytest
 import trio
 from kazoo.exceptions import NoAuthError
 
-from quorate.admin.errors import Refused
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.metadata.command_errors import Refused
+from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.e2e.conftest import needs
 from tests.e2e.offline import steps
 from tests.e2e.offline.site import PASSWORD, Site, new_site

@@ -8,10 +8,10 @@ PLAINTEXT    the broker's listener; its anonymous clients have rights on one top
 import pathlib
 from typing import Final
 
-from quorate.admin.cli.command import credentials_from
-from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
+from quorate.cli.terminal.command import credentials_from
 from quorate.network.addresses import Address
+from quorate.network.ports import LOOPBACK
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import Cell, MixedCluster

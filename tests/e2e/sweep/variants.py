@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from quorate.admin.ports import LOOPBACK
+from quorate.network.ports import LOOPBACK
 from tests.e2e.sweep.cluster import LOGINS_KEY, SweptCluster
 from tests.rigs.nodes import Kind
 

@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.ensemble import Ensemble
-from quorate.admin.clusters.zookeeper_cluster import CHROOT, lay_out, running_on_zookeeper
-from quorate.admin.ports import HeldPorts
+from quorate.local.cluster import Cluster, NodeProcess
+from quorate.local.ensemble import Ensemble
+from quorate.local.zookeeper_cluster import CHROOT, lay_out, running_on_zookeeper
+from quorate.network.ports import HeldPorts
 from quorate.zookeeper.client.session import connected
 from quorate.zookeeper.interface import ConnectSettings
 from quorate.zookeeper.kafka_znodes import paths

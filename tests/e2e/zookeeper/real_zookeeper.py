@@ -7,15 +7,15 @@ from collections.abc import AsyncIterator
 
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import ClusterFiles
-from quorate.admin.clusters.ensemble import Ensemble, member_files
-from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, node_files
-from quorate.admin.demos import migration_parts as parts
-from quorate.admin.demos.migration_parts import Deployment
-from quorate.admin.ports import HeldPorts
 from quorate.admin.text.config_text import toml_text
+from quorate.cli.demos import migration_parts as parts
+from quorate.cli.demos.migration_parts import Deployment
+from quorate.local.cluster import Cluster, NodeProcess
+from quorate.local.cluster_files import ClusterFiles
+from quorate.local.ensemble import Ensemble, member_files
+from quorate.local.zookeeper_cluster import CHROOT, SESSION_MS, node_files
 from quorate.metadata.ids import NodeId
+from quorate.network.ports import HeldPorts
 from quorate.zookeeper.client.session import connected
 from quorate.zookeeper.interface import ConnectSettings
 from tests.e2e.conftest import WITHIN_S

@@ -7,7 +7,7 @@ import sys
 import pytest
 import trio
 
-from quorate.admin.demos.failover_parts import Writer, create_topics
+from quorate.cli.demos.failover_parts import Writer, create_topics
 from quorate.metadata.findings import Severity
 from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper.kafka_znodes.configs import decode_config

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from quorate.admin.demos import migration_parts as parts
-from quorate.admin.demos.failover_parts import KEY, TOPIC
+from quorate.cli.demos import migration_parts as parts
+from quorate.cli.demos.failover_parts import KEY, TOPIC
 from quorate.metadata.protocol import migration
 from quorate.zookeeper.kafka_znodes.configs import decode_config
 from quorate.zookeeper.kafka_znodes.paths import topic_config

@@ -19,13 +19,13 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import QUORATE, Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.demos import migration_parts as parts
-from quorate.admin.demos.migration_parts import Deployment
+from quorate.cli.demos import migration_parts as parts
+from quorate.cli.demos.migration_parts import Deployment
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.verify import Phase, VerifyOptions
 from quorate.controller.migration.verify import verify as compare
+from quorate.local.cluster import QUORATE, Cluster, NodeProcess
+from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage

@@ -10,7 +10,10 @@ from tests.e2e.junit import verdicts
 from tests.e2e.junit.worker import CannotRunError, shim_command
 
 CODE: Final = (
-    *(f"quorate/{folder}/**/*.py" for folder in ("admin", "ensemble", "network", "server", "zookeeper")),
+    *(
+        f"quorate/{folder}/**/*.py"
+        for folder in ("admin", "cli", "disks", "local", "ensemble", "network", "server", "zookeeper")
+    ),
     "raft/**/*.py",
     "metadata/**/*.py",
     "tests/e2e/junit/*.java",

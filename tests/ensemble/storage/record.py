@@ -19,7 +19,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.security import READ_ACL_UNSAFE, make_acl, make_digest_acl
 
-from quorate.admin.ports import HeldPorts
+from quorate.network.ports import HeldPorts
 from quorate.zookeeper.acls import OPEN
 from quorate.zookeeper.jute import Writer
 from tests.ensemble.storage.artefacts import DIRECTORY, client, served_by

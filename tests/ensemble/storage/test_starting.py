@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.ports import HeldPorts
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.main import Running, running_member, running_server
@@ -19,11 +18,12 @@ from quorate.ensemble.storage.conversion import PRE_CONVERSION_DIR, prepare_dire
 from quorate.ensemble.storage.old_journal import FENCE
 from quorate.metadata.ids import NodeId
 from quorate.network.addresses import Address
+from quorate.network.ports import HeldPorts
 from quorate.zookeeper.acls import OPEN
 from quorate.zookeeper.transactions import Created, Transaction
-from tests.admin.command import check_golden
-from tests.admin.commands.documented_json import EXAMPLES
-from tests.admin.commands.zookeeper.server_process import server
+from tests.cli.command import check_golden
+from tests.cli.commands.documented_json import EXAMPLES
+from tests.cli.commands.zookeeper.server_process import server
 from tests.compatibility.record import members
 from tests.e2e.releases import release  # noqa: F401
 from tests.ensemble.storage import artefacts

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs import kraft_log
-from quorate.admin.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs import kraft_log
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records import ControlRecord, kafka_format, kafka_records
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
@@ -139,6 +139,6 @@ TARGET: Final = Target(
         "metadata/records/kafka_",
         "raft/core/voters.py",
         *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions", "delta")),
-        *(f"admin/metadata_logs/{name}.py" for name in ("kraft_log", "offline_log")),
+        *(f"disks/metadata_logs/{name}.py" for name in ("kraft_log", "offline_log")),
     ),
 )

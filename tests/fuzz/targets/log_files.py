@@ -12,10 +12,9 @@ from typing import Final
 
 from crc32c import crc32c
 
-from quorate.admin.backups.backup import read_backup
-from quorate.admin.errors import Refused
-from quorate.admin.metadata_logs.offline_log import LogFiles
-from quorate.admin.metadata_logs.verify import verify_directory
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.disks.metadata_logs.verify import verify_directory
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
@@ -23,6 +22,7 @@ from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records import SnapshotFooterRecord
 from quorate.metadata.records.batch import HEADER_BYTES, CorruptBatch, RecordBatch, decode_batches
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
+from quorate.procedures.backups.backup import read_backup
 from quorate.raft.log import layout
 from quorate.raft.log.directory import open_directory
 from quorate.raft.log.errors import StorageRefused
@@ -197,8 +197,8 @@ TARGET: Final = Target(
         "raft/core/voters.py",
         "metadata/records/batch.py",
         *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions")),
-        "admin/backups/backup.py",
-        *(f"admin/metadata_logs/{name}.py" for name in ("verify", "offline_log", "quorate_log")),
+        "procedures/backups/backup.py",
+        *(f"disks/metadata_logs/{name}.py" for name in ("verify", "offline_log", "quorate_log")),
     ),
     _mutate,
 )

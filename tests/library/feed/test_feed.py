@@ -10,9 +10,9 @@ import sys
 import pytest
 
 import quorate
-from quorate.admin.clusters.security_files import FOLDER, SecurityFiles
 from quorate.cluster.log_identity import LogIdentity
 from quorate.library.feed.positions import Position, parse_position
+from quorate.local.security_files import FOLDER, SecurityFiles
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.network.security import tls_contexts
 from quorate.testing import cluster, ensemble
@@ -258,7 +258,7 @@ assert threading.active_count() == 1
 with feed:
     assert next(feed).reason == "start"
     assert settings() == before and not logging.root.handlers
-assert not loaded("typer", "quorate.admin", "quorate.controller", "quorate.broker", "quorate.ensemble")
+assert not loaded("typer", "quorate.cli", "quorate.admin", "quorate.controller", "quorate.broker", "quorate.ensemble")
 """
 
 

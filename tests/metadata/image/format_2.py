@@ -4,7 +4,7 @@ import struct
 from collections import defaultdict
 from itertools import count
 
-from quorate.admin.metadata_logs.stored_index import _keys
+from quorate.disks.metadata_logs.stored_index import _keys
 from quorate.metadata.image.chunks import CHUNK_SLOTS, chunk_contents
 from quorate.metadata.image.packed import BLOCK_BYTES, format_block
 from quorate.metadata.image.writer import packed_snapshot_records

@@ -7,8 +7,6 @@ import pytest
 from structlog.testing import capture_logs
 
 from quorate.admin.client import profiles
-from quorate.admin.mixed_quorum.file_check import load_file
-from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.text.config_text import properties_text
 from quorate.cluster.client_settings import client_settings_from
 from quorate.cluster.zookeeper_settings import zookeeper_settings
@@ -19,6 +17,8 @@ from quorate.network.security.jaas import KERBEROS, PLAIN, SCRAM
 from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
 from quorate.network.security.settings import KEY_ALIAS, StoreSource, TlsSettings
 from quorate.network.security.tls import TlsConfigError, read_stores
+from quorate.procedures.mixed_quorum.file_check import load_file
+from quorate.procedures.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.server.config.jaas_file import FLAG_VARIABLES
 from quorate.server.config.settings import InvalidSettings, RawSettings
 from quorate.server.node_certificates import NodeCertificates

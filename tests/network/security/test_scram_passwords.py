@@ -5,9 +5,9 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from quorate.admin.errors import WrongUsage
 from quorate.admin.text.scram_text import ScramText, salt_and_hash
 from quorate.ensemble.peer_logins.settings import JaasSections, account_by_password, admission_by_password
+from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256
 from quorate.network import hosts
 from quorate.network.addresses import Address, SecurityProtocol

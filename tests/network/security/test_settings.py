@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from quorate.admin.cli.command import credentials_from
+from quorate.cli.terminal.command import credentials_from
 from quorate.cluster.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY

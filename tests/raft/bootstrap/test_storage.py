@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.admin.metadata_logs.new_directory import creating_directory
-from quorate.admin.metadata_logs.set_aside import set_aside
+from quorate.disks.metadata_logs.new_directory import creating_directory
+from quorate.disks.metadata_logs.set_aside import set_aside
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import quorum_name, random_uuid
 from quorate.metadata.records.features import format_records

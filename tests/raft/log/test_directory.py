@@ -10,7 +10,7 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.metadata_logs.new_directory import creating_directory
+from quorate.disks.metadata_logs.new_directory import creating_directory
 from quorate.metadata.files import File, Mode, RealFiles
 from quorate.metadata.ids import LOG_START, Endpoint, Epoch, NodeId, Offset, ReplicaKey
 from quorate.raft.core.election_state import ElectionState

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from quorate.admin.commands.zookeeper.lock import TOKEN, ZNODE
+from quorate.cli.commands.zookeeper.lock import TOKEN, ZNODE
 from quorate.metadata.configs.codes import ConfigType
 from quorate.server.config import settings
 from quorate.server.config.settings import (

@@ -8,9 +8,9 @@ import trio
 import trio.testing
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.admin.backups import rotation
 from quorate.ensemble import metrics as member_metrics
 from quorate.metadata.image.image import MetadataImage
+from quorate.procedures.backups import rotation
 from quorate.raft.disk.histogram import Histogram
 from quorate.server.metrics.families import (
     Kind,

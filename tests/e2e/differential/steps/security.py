@@ -2,10 +2,10 @@
 
 from typing import Any, Final
 
-from quorate.admin.ports import LOOPBACK
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import acls, credentials, quotas, tokens
+from quorate.network.ports import LOOPBACK
 from tests.e2e.differential.side import Side
 from tests.e2e.differential.world import World
 from tests.rigs.waiting import until

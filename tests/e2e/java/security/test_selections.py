@@ -14,7 +14,6 @@ import attrs
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.text.config_text import properties_text
 from quorate.cluster.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
@@ -25,6 +24,7 @@ from quorate.network.security.kerberos.sasl import KerberosError
 from quorate.network.security.oauth_settings import OAUTH_MODULE, TOKEN_URL
 from quorate.network.security.settings import KEY_ALIAS
 from quorate.network.security.tls import TlsConfigError, make_context, read_stores
+from quorate.procedures.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.server.config.files import read
 from quorate.server.config.settings import InvalidSettings
 from tests.e2e.conftest import needs

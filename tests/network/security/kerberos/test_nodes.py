@@ -6,14 +6,12 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.mixed_quorum.file_check import load_file
-from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.text.config_text import properties_text
 from quorate.cluster.client_settings import client_settings_from
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.controller.mixed.settings_check import settings_findings
+from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
 from quorate.network.addresses import Address
@@ -22,6 +20,8 @@ from quorate.network.security import jaas
 from quorate.network.security.kerberos import library, quorum_port, sasl
 from quorate.network.security.sasl_server import SaslServer
 from quorate.network.security.settings import KERBEROS_RULES, KERBEROS_SERVICE
+from quorate.procedures.mixed_quorum.file_check import load_file
+from quorate.procedures.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.server.config.settings import RawSettings
 from quorate.server.node_certificates import NodeCertificates
 from quorate.server.startup import make_listeners

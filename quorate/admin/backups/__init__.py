@@ -1,5 +1,0 @@
-"""Takes, verifies and rotates backups of a cluster's metadata and of a ZooKeeper ensemble's tree.
-
-The file format is in `admin/metadata_logs/backup_file.py`, because the readers of logs recognize backups too.
-`admin/recovery/` creates a new quorum or ensemble from a backup.
-"""

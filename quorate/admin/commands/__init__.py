@@ -1,6 +1,0 @@
-"""A module or package for each group of commands: its options, its requests and its output.
-
-Logic that only one group needs is here too, such as the lock recipe and its guard process in `zookeeper/`. Groups do
-not import each other; what they share is in `admin/cli/`. Three large subjects have
-their own packages: `admin/demos/`, `admin/offline_migration/` and `admin/recovery/`.
-"""

@@ -1,5 +1,0 @@
-"""`quorate cluster`. For `health`, `survey` queries the cluster, `causes` diagnoses it, and `report` words it."""
-
-from quorate.admin.commands.cluster.group import app
-
-__all__ = ["app"]

@@ -1,5 +1,0 @@
-"""`quorate partitions`: the commands that reassign partitions and elect leaders."""
-
-from quorate.admin.commands.partitions.group import app
-
-__all__ = ["app"]

@@ -1,0 +1,644 @@
+"""`quorate acls`: list, add and remove ACLs; the options are those of kafka-acls."""
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Annotated, Any, Final
+
+import attrs
+import typer
+
+from quorate.admin.client.impact import Impact
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import first_names, plural, printable
+from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.given_values import is_empty, reject_empty
+from quorate.cli.terminal.impact import show_impact
+from quorate.cli.terminal.make_command import OptionGroup, check_can_confirm, confirm
+from quorate.cli.terminal.options import command_group
+from quorate.metadata.acls.conversion import convert_acl
+from quorate.metadata.acls.hosts import unmatched_host_warnings
+from quorate.metadata.acls.permissions import (
+    ANY,
+    CLUSTER_NAME,
+    WILDCARD,
+    Acl,
+    Operation,
+    Pattern,
+    Permission,
+    Resource,
+)
+from quorate.metadata.command_errors import Refused, WrongUsage
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.acls import (
+    AclCreation,
+    CreateAclsRequest,
+    DeleteAclsFilter,
+    DeleteAclsRequest,
+    DescribeAclsRequest,
+)
+from quorate.metadata.topic_names import is_topic_name
+
+app = command_group("List, add and remove ACLs.")
+
+_TITLES: Final = ("RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "OPERATION", "PERMISSION")
+
+
+@attrs.frozen
+class _Target:
+    """A resource that ACLs apply to."""
+
+    type: Resource
+    name: str
+
+    def trimmed(self) -> "_Target":
+        """Trims the name as kafka-acls does, which leaves transactional ids as they are."""
+        return self if self.type is Resource.TRANSACTIONAL_ID else _Target(self.type, parsing.trim(self.name))
+
+
+@attrs.frozen
+class _Resources(OptionGroup):
+    """The options that select the resources of ACLs."""
+
+    topic: Annotated[
+        list[str] | None,
+        typer.Option("--topic", metavar="NAME", help="ACLs of this topic; * means all topics."),
+    ] = None
+    group: Annotated[
+        list[str] | None,
+        typer.Option("--group", metavar="NAME", help="ACLs of this consumer group; * means all groups."),
+    ] = None
+    cluster: Annotated[bool, typer.Option("--cluster", help="ACLs of the cluster itself.")] = False
+    transactional_id: Annotated[
+        list[str] | None,
+        typer.Option("--transactional-id", metavar="ID", help="ACLs of this transactional id."),
+    ] = None
+    delegation_token: Annotated[
+        list[str] | None,
+        typer.Option("--delegation-token", metavar="ID", help="ACLs of this delegation token."),
+    ] = None
+    user_principal: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--user-principal",
+            metavar="USER",
+            help="ACLs of this user as a resource (for delegation tokens).",
+        ),
+    ] = None
+    resource_pattern_type: Annotated[
+        str,
+        typer.Option(
+            "--resource-pattern-type",
+            metavar="TYPE",
+            help="Pattern type: literal or prefixed. `list` and `remove` also accept match (every ACL that "
+            "applies to the name) and any.",
+        ),
+    ] = "literal"
+
+
+@attrs.frozen
+class _Access(OptionGroup):
+    """The options that select the principals, hosts and operations of ACLs."""
+
+    allow_principal: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-principal", metavar="TYPE:NAME", help="Principal to allow; User:* means all users."
+        ),
+    ] = None
+    deny_principal: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--deny-principal", metavar="TYPE:NAME", help="Principal to deny. Deny overrides allow."
+        ),
+    ] = None
+    allow_host: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-host",
+            metavar="HOST",
+            help="Host to allow: an address or a network. Default: all hosts.",
+        ),
+    ] = None
+    deny_host: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--deny-host",
+            metavar="HOST",
+            help="Host to deny: an address or a network. Default: all hosts.",
+        ),
+    ] = None
+    operation: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--operation", metavar="OPERATION", help="Read, Write, Describe, …; comma-separated or repeated."
+        ),
+    ] = None
+    producer: Annotated[
+        bool,
+        typer.Option(
+            "--producer",
+            help="ACLs for a producer: Write, Describe, Create on --topic; Write, Describe on --transactional-id.",
+        ),
+    ] = False
+    consumer: Annotated[
+        bool,
+        typer.Option("--consumer", help="ACLs for a consumer: Read, Describe on --topic, Read on --group."),
+    ] = False
+    idempotent: Annotated[
+        bool,
+        typer.Option("--idempotent", help="With --producer: also IdempotentWrite on the cluster."),
+    ] = False
+
+
+# --- list
+
+
+@app.command("list")
+@cluster_command
+async def list_acls(
+    session: CommandSession,
+    resources: _Resources,
+    principal: Annotated[
+        list[str] | None,
+        typer.Option("--principal", metavar="TYPE:NAME", help="Only ACLs of this principal."),
+    ] = None,
+) -> None:
+    """Lists all ACLs, or those that match the options."""
+    targets = _targets(resources)
+    pattern = _pattern(resources.resource_pattern_type)
+    filters = list(_list_filters(targets, pattern, _principals("--principal", principal)))
+    stored = await _as_stored(session, filters)
+    acls = await _describe_acls(session, dict.fromkeys([*stored, *map(_trimmed_filter, filters)]))
+    session.printer.warn(unmatched_host_warnings(acls, at_most=len(acls)))
+    session.printer.show(
+        {"acls": [_document(acl) for acl in acls]},
+        _table(acls),
+        plural(len(acls), "ACL") if acls else "No ACLs.",
+    )
+
+
+async def _describe_acls(session: CommandSession, filters: Iterable[DeleteAclsFilter]) -> list[Acl]:
+    """Returns the distinct ACLs that match the filters, in sorted order."""
+    acls: dict[Acl, None] = {}
+    for acl_filter in filters:
+        response = await session.read(DescribeAclsRequest(**attrs.asdict(acl_filter)))
+        check_response("The ACLs were not listed.", response.error_code, response.error_message)
+        for resource in response.resources:
+            for entry in resource.acls:
+                acl = Acl(
+                    resource_type=resource.resource_type,
+                    resource_name=resource.resource_name,
+                    pattern_type=resource.pattern_type,
+                    principal=entry.principal,
+                    host=entry.host,
+                    operation=entry.operation,
+                    permission_type=entry.permission_type,
+                )
+                acls[acl] = None
+    return sorted(acls, key=attrs.astuple)
+
+
+def _list_filters(
+    targets: Sequence[_Target], pattern: int, principals: Sequence[str]
+) -> Iterable[DeleteAclsFilter]:
+    for target in targets or (None,):
+        for principal in principals or (None,):
+            yield DeleteAclsFilter(
+                resource_type_filter=ANY if target is None else target.type,
+                resource_name_filter=None if target is None else target.name,
+                pattern_type_filter=ANY if target is None else pattern,
+                principal_filter=principal,
+                operation=ANY,
+                permission_type=ANY,
+            )
+
+
+# --- add
+
+
+@app.command("add")
+@cluster_command
+async def add_acls(
+    session: CommandSession,
+    resources: _Resources,
+    access: _Access,
+    as_typed: Annotated[
+        bool, typer.Option("--as-typed", help="Add a DENY even if it seems to match nothing.")
+    ] = False,
+) -> None:
+    """Adds ACLs. Existing ones are left unchanged.
+
+    Adds an ACL for each operation, principal and host, on each resource. Default operation: All.
+    --topic a,b names two topics.
+    """
+    pattern = _pattern(resources.resource_pattern_type)
+    if pattern not in (Pattern.LITERAL, Pattern.PREFIXED):
+        raise WrongUsage("Invalid --resource-pattern-type.", why="a new ACL must be literal or prefixed")
+    grantees = list(
+        dict.fromkeys(
+            (permission, parsing.trim(principal), parsing.trim(host))
+            for permission, principal, host in _grantees(access)
+        )
+    )
+    for permission, principal, _ in grantees:
+        parsing.principal(f"--{permission.name.lower()}-principal", principal)
+    if not grantees:
+        raise WrongUsage(
+            "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
+        )
+    named = (new for target in _targets(resources) for new in _new_targets(target.trimmed(), pattern))
+    targets = _required(list(dict.fromkeys(named)))
+    rights = _resource_operations(targets, access)
+    acls = _build_acls(rights, pattern, grantees)
+    denied = [grantee for grantee in grantees if grantee[0] is Permission.DENY]
+    if denied and not as_typed and (doubts := dict.fromkeys(_warnings(rights, pattern, denied))):
+        raise WrongUsage(
+            "This DENY would probably protect nothing.",
+            why="\n".join(doubts),
+            remedy="correct it, or add --as-typed if it is intended",
+        )
+    session.printer.warn(_warnings(rights, pattern, grantees))
+    response = await session.write(
+        CreateAclsRequest(creations=tuple(convert_acl(acl, AclCreation) for acl in acls))
+    )
+    documents, added, errors = [], [], []
+    for acl, result in zip(acls, response.results, strict=True):
+        documents.append(_document(acl) | {"error": error_document(result.error_code, result.error_message)})
+        if result.error_code is ErrorCode.none:
+            added.append(acl)
+        else:
+            errors.append(ItemError(item=_text(acl), code=result.error_code, message=result.error_message))
+    session.printer.show(
+        {"acls": documents}, _table(added), *([f"Added {plural(len(added), 'ACL')}."] if added else [])
+    )
+    check_items("added", errors, len(acls))
+
+
+def _new_targets(target: _Target, pattern: int) -> list[_Target]:
+    """Splits a list of topics, and rejects a name or prefix that no topic can have."""
+    if target.type is not Resource.TOPIC:
+        return [target]
+    names = [parsing.trim(name) for name in parsing.names([target.name])] or [target.name]
+    also_valid = (WILDCARD,) if pattern == Pattern.LITERAL else (".", "..")
+    for name in names:
+        if not is_topic_name(name) and name not in also_valid:
+            raise WrongUsage(
+                "Invalid --topic.",
+                why=f"no topic can have the {'name' if pattern == Pattern.LITERAL else 'prefix'} {name!a}",
+                remedy="for all topics, use --topic '*' without --resource-pattern-type. For a prefix, give it "
+                "without a *, and add --resource-pattern-type prefixed",
+            )
+    return [_Target(target.type, name) for name in names]
+
+
+# --- remove
+
+
+@app.command("remove")
+@cluster_command
+async def remove_acls(
+    session: CommandSession,
+    resources: _Resources,
+    access: _Access,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would be removed; change nothing.")
+    ] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", "--force", help="Do not ask for confirmation.")] = False,
+) -> None:
+    """Removes the ACLs that `add` creates with the same options.
+
+    Without a principal, removes all ACLs of the given resources. Names are literal, so repeat --topic for several.
+    """
+    pattern = _pattern(resources.resource_pattern_type)
+    targets = _required(_targets(resources))
+    grantees = _grantees(access)
+    if grantees:
+        rights = _resource_operations(targets, access)
+        filters = tuple(convert_acl(acl, DeleteAclsFilter) for acl in _build_acls(rights, pattern, grantees))
+    elif access.operation or access.producer or access.consumer or access.idempotent:
+        raise WrongUsage(
+            "No principal given.",
+            why="without a principal, all ACLs of a resource are removed, whatever the operation",
+            remedy="add --allow-principal or --deny-principal, or omit the operations",
+        )
+    else:
+        filters = tuple(_resource_filter(target, pattern) for target in targets)
+    filters = await _as_stored(session, filters)
+    if dry_run:
+        acls = await _describe_acls(session, filters)
+        session.printer.warn(map(printable, _impact(acls, targets).warnings))
+        session.printer.show(
+            {"acls": [_document(acl) for acl in acls]},
+            _table(acls),
+            f"Would remove {plural(len(acls), 'ACL')}.",
+        )
+        return
+
+    async def read() -> Impact:
+        return _impact(await _describe_acls(session, filters), targets)
+
+    if not yes:
+        check_can_confirm()
+    impact = await show_impact(session, read)
+    if not yes:
+        named = ", ".join(f"{target.type.name.lower()} {printable(target.name)}" for target in targets)
+        what = "the given ACLs" if grantees else "ALL ACLs"
+        heading = f"This removes {what} of: {named} (pattern type {resources.resource_pattern_type})."
+        matched = [] if impact is None else impact.targets or ["remove no ACL, since none matches"]
+        confirm([heading, *(f"Would {printable(target)}." for target in matched)], "Remove them?")
+        if impact is not None and not {*(await read()).targets} <= {*impact.targets}:
+            raise Refused(
+                "Nothing was changed.", why="more ACLs match than were shown", remedy="repeat the command"
+            )
+    await _remove(session, filters)
+
+
+def _impact(acls: Sequence[Acl], targets: Sequence[_Target]) -> Impact:
+    named = {(int(target.type), name) for target in targets for name in (target.name, target.trimmed().name)}
+    warnings = []
+    if wider := [_entry(acl) for acl in acls if (acl.resource_type, acl.resource_name) not in named]:
+        warnings.append(f"this also removes ACLs of resources that you did not name: {first_names(wider)}")
+    if denials := [_entry(acl) for acl in acls if acl.permission_type == Permission.DENY]:
+        warnings.append(f"removing a DENY can grant access: {first_names(denials)}")
+    return Impact(targets=[f"remove {_entry(acl)}" for acl in acls], warnings=warnings)
+
+
+def _entry(acl: Acl) -> str:
+    right = f"{Permission(acl.permission_type).name} {_camel(Operation(acl.operation))}"
+    kind = f"{Pattern(acl.pattern_type).name} {Resource(acl.resource_type).name}".lower()
+    return f"{right} on {kind} {acl.resource_name} for {acl.principal} from host {acl.host}"
+
+
+async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]) -> None:
+    response = await session.write(DeleteAclsRequest(filters=filters))
+    removed: dict[Acl, None] = {}
+    errors = []
+    for acl_filter, result in zip(filters, response.filter_results, strict=True):
+        if result.error_code is not ErrorCode.none:
+            item = f"the ACLs of {acl_filter.resource_name_filter}"
+            errors.append(
+                ItemError(item=item, code=result.error_code, message=result.error_message, many=True)
+            )
+        removed.update((convert_acl(match, Acl), None) for match in result.matching_acls)
+    acls = sorted(removed, key=attrs.astuple)
+    absent = ["No ACL matched."] if not errors else []
+    session.printer.show(
+        {"acls": [_document(acl) for acl in acls]},
+        _table(acls),
+        *([f"Removed {plural(len(acls), 'ACL')}."] if acls else absent),
+    )
+    check_items("removed", errors, len(filters))
+
+
+# --- untrimmed names
+
+
+async def _as_stored(
+    session: CommandSession, filters: Sequence[DeleteAclsFilter]
+) -> tuple[DeleteAclsFilter, ...]:
+    """Trims the names in each filter as `add` does, unless an ACL has them exactly as they were given.
+
+    Such an ACL comes from an earlier release or another client. Its removal must spare the ACL that replaces it.
+    """
+    chosen = []
+    for exact in filters:
+        trimmed, name = _trimmed_filter(exact), exact.resource_name_filter
+        is_blank = name is not None and is_empty(name)
+        is_unusual = trimmed != exact or is_blank or is_empty(exact.host_filter or WILDCARD)
+        matches = await _describe_acls(session, [exact]) if is_unusual else []
+        if is_blank or name != trimmed.resource_name_filter:  # the pattern type `match` also finds wildcards
+            matches = [acl for acl in matches if acl.resource_name == name]
+        if not matches:
+            _reject_blank_names(trimmed)
+        if exact.resource_type_filter == Resource.TOPIC and name and "," in name:
+            session.printer.warn([f"{name!a} is read as one name. For several topics, repeat --topic"])
+        chosen.append(exact if matches else trimmed)
+    return tuple(dict.fromkeys(chosen))
+
+
+def _trimmed_filter(exact: DeleteAclsFilter) -> DeleteAclsFilter:
+    name, principal, host = exact.resource_name_filter, exact.principal_filter, exact.host_filter
+    return attrs.evolve(
+        exact,
+        resource_name_filter=name and _Target(Resource(exact.resource_type_filter), name).trimmed().name,
+        principal_filter=principal and parsing.trim(principal),
+        host_filter=host and parsing.trim(host),
+    )
+
+
+def _reject_blank_names(acl_filter: DeleteAclsFilter) -> None:
+    if acl_filter.resource_name_filter is not None:
+        option = value_warnings.resource_option(Resource(acl_filter.resource_type_filter))
+        reject_empty(option, acl_filter.resource_name_filter, WrongUsage)
+    if acl_filter.host_filter is not None:
+        reject_empty(
+            f"--{Permission(acl_filter.permission_type).name.lower()}-host",
+            acl_filter.host_filter,
+            WrongUsage,
+        )
+
+
+# --- options
+
+
+def _targets(resources: _Resources) -> list[_Target]:
+    """Returns the resources that the options name. Names are not split, because some kinds may contain commas."""
+    named = (
+        (Resource.TOPIC, resources.topic),
+        (Resource.GROUP, resources.group),
+        (Resource.CLUSTER, [CLUSTER_NAME] if resources.cluster else None),
+        (Resource.TRANSACTIONAL_ID, resources.transactional_id),
+        (Resource.DELEGATION_TOKEN, resources.delegation_token),
+        (Resource.USER, resources.user_principal),
+    )
+    return list(dict.fromkeys(_Target(kind, name) for kind, names in named for name in names or ()))
+
+
+def _required(targets: list[_Target]) -> list[_Target]:
+    if not targets:
+        raise WrongUsage(
+            "No resource given.",
+            remedy="add --topic NAME, --group NAME, --cluster, or --transactional-id ID",
+        )
+    return targets
+
+
+def _pattern(text: str) -> int:
+    patterns = {"any": ANY} | {member.name.lower(): int(member) for member in Pattern}
+    pattern = patterns.get(text.lower())
+    if pattern is None:
+        raise WrongUsage(
+            "Invalid --resource-pattern-type.",
+            why=f"{text!r} is not a pattern type",
+            remedy=f"use one of {', '.join(patterns)}",
+        )
+    return pattern
+
+
+def _operation(text: str) -> Operation:
+    """Parses an operation in any spelling of Kafka's tools: DescribeConfigs, describe-configs, DESCRIBE_CONFIGS."""
+    operations = {member.name.replace("_", "").lower(): member for member in Operation}
+    operation = operations.get(text.replace("_", "").replace("-", "").lower())
+    if operation is None:
+        raise WrongUsage(
+            "Invalid --operation.",
+            why=f"{text!r} is not an operation",
+            remedy=f"use one of {', '.join(_camel(member) for member in Operation)}",
+        )
+    return operation
+
+
+def _camel(operation: Operation) -> str:
+    return "".join(part.capitalize() for part in operation.name.split("_"))
+
+
+def _principals(option: str, texts: list[str] | None) -> list[str]:
+    for text in texts or ():
+        if not re.fullmatch(r"\w+:\s+", text):  # a stored ACL may have a blank name
+            parsing.principal(option, text)
+    return list(dict.fromkeys(texts or ()))
+
+
+def _grantees(access: _Access) -> list[tuple[Permission, str, str]]:
+    """Returns each (permission, principal, host) that the options name."""
+    allow, deny = access.allow_principal, access.deny_principal
+    for hosts, principals, name in ((access.allow_host, allow, "allow"), (access.deny_host, deny, "deny")):
+        if hosts and not principals:
+            raise WrongUsage(
+                f"--{name}-host requires --{name}-principal.",
+                why="every ACL has a principal",
+                remedy=f"add --{name}-principal; User:* means all users",
+            )
+    allowed = _principals("--allow-principal", allow)
+    denied = _principals("--deny-principal", deny)
+    return [
+        (permission, principal, host)
+        for permission, principals, hosts in (
+            (Permission.ALLOW, allowed, access.allow_host),
+            (Permission.DENY, denied, access.deny_host),
+        )
+        for principal in principals
+        for host in dict.fromkeys(hosts or (WILDCARD,))
+    ]
+
+
+def _resource_operations(targets: Sequence[_Target], access: _Access) -> list[tuple[_Target, Operation]]:
+    """Returns each (resource, operation) that the options name. The default operation is All, as in Kafka."""
+    named = [_operation(text) for text in parsing.names(access.operation or ())]
+    producer, consumer = access.producer, access.consumer
+    if not (producer or consumer):
+        if access.idempotent:
+            raise WrongUsage("--idempotent requires --producer.", remedy="add --producer")
+        return [(target, operation) for target in targets for operation in named or (Operation.ALL,)]
+    if named:
+        raise WrongUsage("Invalid --operation.", why="--producer and --consumer imply their operations")
+    kinds = {target.type for target in targets}
+    _check_short_forms(kinds, producer=producer, consumer=consumer)
+    needed: list[tuple[Resource, Operation]] = []
+    if producer:
+        on_topic = (Operation.WRITE, Operation.DESCRIBE, Operation.CREATE)
+        needed += [(Resource.TOPIC, operation) for operation in on_topic]
+        needed += [
+            (Resource.TRANSACTIONAL_ID, operation) for operation in (Operation.WRITE, Operation.DESCRIBE)
+        ]
+    if consumer:
+        needed += [(Resource.TOPIC, operation) for operation in (Operation.READ, Operation.DESCRIBE)]
+        needed += [(Resource.GROUP, Operation.READ)]
+    rights = [(target, operation) for kind, operation in needed for target in targets if target.type is kind]
+    if access.idempotent:
+        rights.append((_Target(Resource.CLUSTER, CLUSTER_NAME), Operation.IDEMPOTENT_WRITE))
+    return list(dict.fromkeys(rights))
+
+
+def _check_short_forms(kinds: set[Resource], *, producer: bool, consumer: bool) -> None:
+    if Resource.TOPIC not in kinds:
+        raise WrongUsage("No topic given.", remedy="add --topic NAME to --producer or --consumer")
+    if consumer and Resource.GROUP not in kinds:
+        raise WrongUsage("No group given.", remedy="add --group NAME to --consumer")
+    applicable = {Resource.TOPIC} | ({Resource.TRANSACTIONAL_ID} if producer else set())
+    applicable |= {Resource.GROUP} if consumer else set()
+    inapplicable = sorted(kind.name.lower().replace("_", "-") for kind in kinds - applicable)
+    if inapplicable:
+        raise WrongUsage(
+            f"Invalid --{inapplicable[0]}.",
+            why="--producer and --consumer do not use this resource",
+        )
+
+
+def _warnings(
+    rights: Sequence[tuple[_Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
+) -> Iterable[str]:
+    for target, operation in rights:
+        if target.type is not Resource.CLUSTER:
+            yield from value_warnings.for_resource(target.type, target.name, pattern)
+        yield from value_warnings.for_operation(target.type, operation)
+    for permission, principal, host in grantees:
+        prefix = permission.name.lower()
+        yield from value_warnings.for_principal(f"--{prefix}-principal", principal)
+        yield from value_warnings.for_host(f"--{prefix}-host", host)
+
+
+def _build_acls(
+    rights: Sequence[tuple[_Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
+) -> list[Acl]:
+    return [
+        Acl(
+            resource_type=int(target.type),
+            resource_name=target.name,
+            # The cluster resource has one fixed name.
+            pattern_type=int(Pattern.LITERAL) if target.type is Resource.CLUSTER else pattern,
+            principal=principal,
+            host=host,
+            operation=int(operation),
+            permission_type=int(permission),
+        )
+        for target, operation in rights
+        for permission, principal, host in grantees
+    ]
+
+
+# --- requests and responses
+
+
+def _resource_filter(target: _Target, pattern: int) -> DeleteAclsFilter:
+    return DeleteAclsFilter(
+        resource_type_filter=int(target.type),
+        resource_name_filter=target.name,
+        pattern_type_filter=int(Pattern.LITERAL) if target.type is Resource.CLUSTER else pattern,
+        operation=ANY,
+        permission_type=ANY,
+    )
+
+
+# --- output
+
+
+def _enum_name(kind: type[Resource] | type[Pattern] | type[Operation] | type[Permission], number: int) -> str:
+    """Returns the name of an enum value, or its number if a newer Kafka sent one that is unknown here."""
+    return next((member.name for member in kind if member == number), str(number))
+
+
+def _document(acl: Acl) -> dict[str, Any]:
+    return {
+        "resource_type": _enum_name(Resource, acl.resource_type),
+        "resource_name": acl.resource_name,
+        "pattern_type": _enum_name(Pattern, acl.pattern_type),
+        "principal": acl.principal,
+        "host": acl.host,
+        "operation": _enum_name(Operation, acl.operation),
+        "permission": _enum_name(Permission, acl.permission_type),
+    }
+
+
+def _text(acl: Acl) -> str:
+    fields = _document(acl)
+    return (
+        f"{fields['permission']} {fields['principal']} {fields['operation']} on {fields['resource_type']} "
+        f"{fields['resource_name']}"
+    )
+
+
+def _table(acls: Sequence[Acl]) -> Table:
+    return Table(_TITLES, [tuple(_document(acl).values()) for acl in acls])

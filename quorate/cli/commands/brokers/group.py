@@ -1,0 +1,249 @@
+"""Implements `quorate brokers list`, `describe` and `unregister`, and adds `demote`, `drain` and `wait` from their
+own modules to the group.
+"""
+
+import contextlib
+from collections import Counter
+from functools import partial
+from typing import Annotated, Any, Final
+
+import attrs
+import typer
+
+from quorate.admin.client import early_fencing, impact
+from quorate.admin.client.adding_replicas import try_read_adding_replicas
+from quorate.admin.client.authorized_operations import is_allowed_on_cluster
+from quorate.admin.client.brokers import UNFENCED_BROKERS, BrokerList, read_brokers
+from quorate.admin.client.configs import node_configs_request
+from quorate.admin.client.marks import read_marks
+from quorate.admin.client.partitions import ALL_TOPICS
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.text import parsing
+from quorate.admin.text.broker_state import broker_state
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
+from quorate.cli.commands.brokers.demote import demote_brokers
+from quorate.cli.commands.brokers.drain import drain_brokers
+from quorate.cli.commands.brokers.wait import wait_for_broker
+from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.impact import DryRunOption, show_impact
+from quorate.cli.terminal.options import command_group
+from quorate.cluster.node_client import API_VERSIONS, call_node
+from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
+from quorate.metadata.acls.permissions import Operation
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.guardrails import BROKER_KINDS
+from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
+from quorate.metadata.protocol.cluster import DescribeClusterBroker
+from quorate.network.addresses import Address
+from quorate.network.cluster_client import NeedsBroker, NoResponse
+from quorate.network.connection import Failure
+from quorate.procedures.replicas.disks import has_cordons, lift_cordon, read_disks, uncordon_hint
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.server.shared_ids import (
+    OBSERVED_DELAYED_SHUTDOWNS,
+    OBSERVED_REFUSED_BROKERS,
+    OBSERVED_SHARED_IDS,
+    read_observed,
+)
+
+app = command_group("List, describe, demote, drain and unregister brokers.")
+
+_PROBE_TIMEOUT_MS: Final = 2_000
+"""The timeout of optional requests. It is short, because brokers are also described without an active controller."""
+
+IdsOption = Annotated[
+    list[str] | None,
+    typer.Option("--id", "-i", metavar="ID", help="Broker id; comma-separated or repeated."),
+]
+
+
+@app.command("list")
+@cluster_command
+async def list_brokers(session: CommandSession) -> None:
+    """Lists the registered brokers, including fenced ones."""
+    brokers = (await _registered(session)).by_id.values()
+    rows = [
+        (
+            broker.broker_id,
+            f"{broker.host}:{broker.port}",
+            broker.rack,
+            broker_state(fenced=broker.is_fenced),
+            broker.kind or None,
+        )
+        for broker in brokers
+    ]
+    fenced = sum(broker.is_fenced for broker in brokers)
+    session.printer.show(
+        {"brokers": [_document(broker) for broker in brokers]},
+        Table(("BROKER", "ADDRESS", "RACK", "STATE", "KIND"), rows),
+        f"{plural(len(brokers), 'broker')}, {fenced} fenced" if brokers else "No registered brokers.",
+    )
+
+
+@app.command("describe")
+@cluster_command
+async def describe_brokers(session: CommandSession, id: IdsOption = None) -> None:
+    """Describes all or the given brokers, and their partitions."""
+    requested = parsing.broker_ids("--id", id) if id else None
+    listed = await _registered(session)
+    registered = listed.by_id
+    cordoned = await _cordoned(session, listed)
+    metadata = await session.read(ALL_TOPICS)
+    partitions = [partition for topic in metadata.topics for partition in topic.partitions]
+    leads = Counter(partition.leader_id for partition in partitions)
+    holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
+    observed = await _controller_reports(session)
+    problems = _problems(observed)
+    reported = observed.get(OBSERVED_EARLY_FENCING, {})
+    adding = await try_read_adding_replicas(session) if reported else {}
+    fencing = early_fencing.states_by_broker(reported, metadata.topics, adding)
+    shown = sorted(registered) if requested is None else requested
+    marks = await _marks(session, shown)
+    documents: list[dict[str, Any]] = []
+    rows, errors = [], []
+    for broker_id in shown:
+        broker = registered.get(broker_id)
+        if broker is None:
+            code = ErrorCode.broker_id_not_registered
+            why = " ".join(problems.get(broker_id, ())) or None
+            errors.append(ItemError(item=f"broker {broker_id}", code=code, message=why))
+            documents.append({"id": broker_id, "error": error_document(code, why)})
+            continue
+        details = {
+            "leads": leads[broker_id],
+            "holds": holds[broker_id],
+            "marks": marks[broker_id],
+            "cordoned": broker_id in cordoned,
+            "early_fencing": fencing.get(broker_id),
+            "problems": problems.get(broker_id, []),
+            "error": None,
+        }
+        documents.append({**_document(broker), **details})
+        address = f"{broker.host}:{broker.port}"
+        state = broker_state(fenced=broker.is_fenced, cordoned=broker_id in cordoned)
+        counts = leads[broker_id], holds[broker_id]
+        rows.append((broker_id, address, broker.rack, state, *counts, fencing.get(broker_id)))
+    session.printer.show(
+        {"brokers": documents},
+        Table(("BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "EARLY-FENCING"), rows),
+        *_marks_text(marks),
+        *early_fencing.explanations(map(fencing.get, shown)),
+        *(
+            text
+            for id, texts in sorted(problems.items())
+            if id in registered and id in shown
+            for text in texts
+        ),
+    )
+    check_items("described", errors, len(shown))
+
+
+app.command("demote")(demote_brokers)
+app.command("drain")(drain_brokers)
+app.command("wait")(wait_for_broker)
+
+
+@app.command("unregister")
+@cluster_command
+async def unregister_broker(
+    session: CommandSession,
+    id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The broker's id.")],
+    dry_run: DryRunOption = False,
+) -> None:
+    """Lifts a broker's cordon, and removes its registration.
+
+    Stop the broker first: a running broker registers again.
+    """
+    with contextlib.suppress(NeedsBroker):
+        unfenced = await session.read(UNFENCED_BROKERS)  # every release supports this
+        session.printer.warn(
+            f"broker {id} is running and will register again: stop it, then repeat this command"
+            for broker in unfenced.brokers
+            if broker.broker_id == id
+        )
+    await show_impact(session, partial(impact.unregistration_impact, session, id), dry_run=dry_run)
+    # The cordon would outlive the registration, and could then not be lifted until the id is used again.
+    if await has_cordons(session) and await is_allowed_on_cluster(session.read, Operation.ALTER):
+        why = await lift_cordon(session, id, validate_only=dry_run)
+        if why is not None:
+            risk = f"If it has one, the next broker with this id starts cordoned. {uncordon_hint(id)}"
+            session.printer.warn([f"could not lift the cordon of broker {id}: {why.rstrip('.')}. {risk}"])
+    if dry_run:
+        return
+    response = await session.write(UnregisterBrokerRequest(broker_id=id))
+    document = {"id": id, "error": error_document(response.error_code, response.error_message)}
+    ok = response.error_code is ErrorCode.none
+    session.printer.show({"brokers": [document]}, *([f"Broker {id} is no longer registered."] if ok else []))
+    check_response(f"Broker {id} was not unregistered.", response.error_code, response.error_message)
+
+
+async def _registered(session: CommandSession) -> BrokerList:
+    brokers = await read_brokers(session)
+    if not brokers.has_fenced and await _has_quorum(session):
+        session.printer.warn(
+            ["this release does not list fenced brokers; `quorate image cat /cluster/brokers` has them"]
+        )
+    return brokers
+
+
+async def _has_quorum(session: CommandSession) -> bool:
+    """Returns False in ZooKeeper mode, which has neither fenced brokers nor a metadata log."""
+    versions = await session.read(API_VERSIONS)
+    return any(api.api_key == DESCRIBE_QUORUM.api_key for api in versions.api_keys)
+
+
+async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
+    """Returns the brokers that report being cordoned within the probe timeout."""
+    probe_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
+    disks = await read_disks(probe_session, brokers.running_with_data, with_replicas=False)
+    return {id for id, report in disks.items() if report.is_cordoned}
+
+
+async def _controller_reports(session: CommandSession) -> dict[str, dict[int, str]]:
+    """Returns the active controller's reports, by config key and broker id; empty if it does not respond."""
+    try:
+        quorum = await session.client.call_controller(
+            DESCRIBE_QUORUM, min(session.timeout_ms, _PROBE_TIMEOUT_MS)
+        )
+    except (NoResponse, RequestRejected):
+        return {}
+    leader = quorum.topics[0].partitions[0].leader_id if quorum.topics else None
+    listeners = [node.listeners[0] for node in quorum.nodes if node.node_id == leader and node.listeners]
+    if not listeners:
+        return {}  # there is no quorum in ZooKeeper mode
+    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS, OBSERVED_EARLY_FENCING)
+    address = Address(listeners[0].host, listeners[0].port)
+    response = await call_node(address, node_configs_request(str(leader), *keys), session.request_options)
+    configs = () if isinstance(response, Failure) else response.results[0].configs
+    return {config.name: read_observed(config.value) for config in configs}
+
+
+def _problems(observed: dict[str, dict[int, str]]) -> dict[int, list[str]]:
+    """Returns the active controller's reports of duplicate ids, rejected brokers and delayed shutdowns, by node id."""
+    problems: dict[int, list[str]] = {}
+    for key in (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS):
+        for node_id, text in observed.get(key, {}).items():
+            problems.setdefault(node_id, []).append(text)
+    return problems
+
+
+async def _marks(session: CommandSession, ids: list[int]) -> dict[int, list[str]]:
+    """Returns the names of each broker's marks. Any node can tell them, also without an active controller."""
+    marks = await read_marks(lambda request: session.client.call_any(request, session.timeout_ms), ids)
+    return {id: [kind.value for kind in BROKER_KINDS if str(id) in marks.subjects(kind)] for id in ids}
+
+
+def _marks_text(marks: dict[int, list[str]]) -> list[str]:
+    return [f"Broker {id} is marked {' and '.join(names)}." for id, names in marks.items() if names]
+
+
+def _document(broker: DescribeClusterBroker) -> dict[str, Any]:
+    return {
+        "id": broker.broker_id,
+        "host": broker.host,
+        "port": broker.port,
+        "rack": broker.rack,
+        "fenced": broker.is_fenced,
+        "kind": broker.kind or None,
+    }

@@ -1,0 +1,96 @@
+"""`quorate brokers wait`: waits during a rolling restart until the restarted broker is back and all replicas are in
+sync, so that the next one can be stopped. With `--elect`, it then runs preferred leader elections for that broker.
+"""
+
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from quorate.admin.client import broker_wait, elections
+from quorate.admin.client.marks import read_preferred_leaders
+from quorate.admin.client.results import ItemError, check_items
+from quorate.admin.client.session import Session
+from quorate.admin.text.partition_files import TopicPartition
+from quorate.admin.text.wording import plural
+from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.move_steps import partition_documents
+from quorate.cli.terminal.output import announce
+from quorate.metadata.command_errors import TimedOut
+from quorate.procedures.replicas.reorder import wait_until_visible
+
+
+@cluster_command
+async def wait_for_broker(
+    session: CommandSession,
+    id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The restarted broker's id.")],
+    stable: Annotated[
+        int,
+        typer.Option(
+            "--stable", metavar="SECONDS", min=0, max=3600, help="How long all replicas must stay in sync."
+        ),
+    ] = 5,
+    elect: Annotated[
+        bool, typer.Option("--elect", help="Then elect the broker wherever it is the preferred replica.")
+    ] = False,
+) -> None:
+    """Waits until a restarted broker is back in sync.
+
+    The brokers must respond, and all replicas of the cluster must be in sync. The next broker can then be stopped.
+    Gives up with exit code 3 after --timeout, which is one hour by default.
+    """
+    wait_s = session.given_timeout_s or broker_wait.DEFAULT_WAIT_S
+    observe = partial(broker_wait.observe_broker, session, id)
+    observation = await broker_wait.wait_until_stable(observe, announce, wait_s=wait_s, stable_s=stable)
+    warnings = await broker_wait.min_isr_warnings(session, observation)
+    session.printer.warn(warnings)
+    document = {
+        "id": id,
+        "ready": not observation.obstacles,
+        "obstacles": [*observation.obstacles],
+        "warnings": warnings,
+    }
+    if elect:
+        document["elected"] = []
+    if observation.obstacles:
+        session.printer.show(document)
+        raise TimedOut(
+            f"After {wait_s:g} s, the next broker must not stop yet.",
+            why="\n".join(observation.obstacles),
+            remedy="start or drain the brokers that are down, and repeat the command. "
+            "If a running broker does not respond, use --bootstrap and --command-config of a broker's listener",
+        )
+    in_sync = sum(id in partition.isr_nodes for partition in observation.partitions.values())
+    lines = [f"Broker {id} has {plural(in_sync, 'replica')} in sync. The next broker may stop."]
+    if not elect:
+        session.printer.show(document, *lines)
+        return
+    elected, errors = await return_leaderships(session, id, observation)
+    if in_sync and id not in (await read_preferred_leaders(session, observation.partitions)).values():
+        lines.insert(0, "It is not the preferred replica of any partition. If it is demoted, undo that.")
+    if errors:
+        lines = []
+        document |= {
+            "ready": False,
+            "obstacles": [f"broker {id} could not take over {plural(len(errors), 'partition')}"],
+        }
+    document["elected"] = partition_documents(elected)
+    session.printer.show(document, f"Elected broker {id} in {plural(len(elected), 'partition')}.", *lines)
+    remedy = "repeat the command before you stop the next broker"
+    check_items(f"given back to broker {id}", errors, len(elected) + len(errors), remedy)
+
+
+async def return_leaderships(
+    session: Session, broker: int, observation: broker_wait.Observation
+) -> tuple[list[TopicPartition], list[ItemError]]:
+    """Elects the broker where it is the preferred replica and in sync. Returns those partitions, and the errors."""
+    preferred = await read_preferred_leaders(session, observation.partitions)
+    topic_partitions = [
+        topic_partition
+        for topic_partition, partition in observation.partitions.items()
+        if preferred[topic_partition] == broker != partition.leader_id and broker in partition.isr_nodes
+    ]
+    errors = await elections.elect_preferred(session, topic_partitions)
+    accepted = [topic_partition for topic_partition in topic_partitions if topic_partition not in errors]
+    elected = await wait_until_visible(session, accepted, lambda _, partition: partition.leader_id == broker)
+    return sorted(elected), [*errors.values()]

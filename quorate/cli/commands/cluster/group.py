@@ -1,0 +1,45 @@
+"""`quorate cluster`: checks a cluster's health, and prints its id for scripts that format Kafka brokers."""
+
+from quorate.admin.client.quorum_view import check_reachable
+from quorate.cli.commands.cluster import report
+from quorate.cli.commands.cluster.survey import survey_cluster
+from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.options import command_group
+from quorate.metadata.command_errors import Refused, Unhealthy
+
+app = command_group("Check the cluster's health, or print its id.")
+
+
+@app.command("id")
+@cluster_command
+async def cluster_id(session: CommandSession) -> None:
+    """Prints the cluster id.
+
+    Waits up to --timeout for an active controller, so a script can run it while a new quorum is still bootstrapping.
+    """
+    view = await session.client.describe(session.timeout_ms, needs_controller=True)
+    view.check_has_id()
+    session.printer.show({"cluster_id": view.cluster_id}, view.cluster_id or "")
+
+
+@app.command("health")
+@cluster_command
+async def health(session: CommandSession) -> None:
+    """Shows whether anything is wrong with the cluster.
+
+    Checks the voters, the brokers and their disks, the partitions and the running moves. Each problem is a cause, with
+    its consequences and a remedy. A running broker that this host cannot reach makes the check incomplete.
+
+    Exit code 10 if there is a problem, 1 if none was found but a check was incomplete, and 3 if no node responds.
+    """
+    survey = await survey_cluster(session)
+    if survey.quorum is not None:
+        check_reachable(survey.quorum)
+    problems = report.problems_of(survey)
+    session.printer.show(report.document(survey, problems), *report.lines(survey, problems))
+    if problems:
+        raise Unhealthy("The cluster is not healthy.")
+    if not survey.is_complete:
+        is_unreachable = survey.diagnosis and survey.diagnosis.unreachable
+        why = "a broker is unreachable from this host" if is_unreachable else "a check was incomplete"
+        raise Refused(f"The cluster's health is unknown, because {why}.")

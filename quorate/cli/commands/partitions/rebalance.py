@@ -1,0 +1,42 @@
+"""`quorate partitions rebalance`: spreads replicas evenly over the brokers."""
+
+from quorate.admin.client.impact import hidden_topic_warnings
+from quorate.admin.client.partitions import require_topics
+from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.move_options import MoveOptions, PlanOnly
+from quorate.cli.terminal.move_steps import MoveCommand
+from quorate.cli.terminal.options import YesOption
+from quorate.cli.terminal.topic_names import TopicsOption, literal_names
+from quorate.procedures.replicas.goals import Rebalance
+
+
+@cluster_command
+async def rebalance(
+    session: CommandSession,
+    *,
+    topic: TopicsOption = None,
+    options: MoveOptions,
+    dry_run: PlanOnly = False,
+    yes: YesOption = False,
+) -> None:
+    """Spreads replicas evenly. Applies to all topics, or the given ones. Repeat the command to resume."""
+    topics = frozenset(await literal_names(session, topic, if_exists=False)) if topic else None
+    await rebalance_topics(session, topics, options, dry_run=dry_run, yes=yes)
+
+
+async def rebalance_topics(
+    session: CommandSession, topics: frozenset[str] | None, options: MoveOptions, *, dry_run: bool, yes: bool
+) -> None:
+    command = MoveCommand(
+        session=session,
+        goal=Rebalance(topics),
+        options=options,
+        default_file="rebalance-state.json",
+        subject={},
+    )
+    # A topic that was deleted during the move must not keep the throttle from being removed.
+    if topics is not None and not command.path.exists():
+        await require_topics(session, topics)
+    if topics is None and not options.cancel:
+        session.printer.warn(await hidden_topic_warnings(session))
+    await command.perform("Nothing is left to move.", dry_run=dry_run, yes=yes)

@@ -1,0 +1,260 @@
+"""`quorate quotas`: describe and alter client quotas; the options are those of kafka-configs."""
+
+from collections.abc import Iterable, Sequence
+from itertools import product
+from typing import Annotated, Any, Final, TypeAlias
+
+import attrs
+import typer
+
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
+from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.make_command import OptionGroup
+from quorate.cli.terminal.options import ValidateOnly, command_group
+from quorate.metadata.command_errors import WrongUsage
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.quotas import (
+    AlterClientQuotasRequest,
+    AlteredEntry,
+    ComponentData,
+    DescribeClientQuotasRequest,
+    DescribedEntry,
+    EntityData,
+    OpData,
+)
+
+app = command_group("Describe and alter client quotas.")
+
+_USER: Final = "user"
+_CLIENT: Final = "client-id"
+_IP: Final = "ip"
+_DEFAULT: Final = "<default>"
+_KEYS: Final = (
+    "producer_byte_rate",
+    "consumer_byte_rate",
+    "request_percentage",
+    "controller_mutation_rate",
+    "connection_creation_rate",
+)
+_EXACT: Final = 0
+_DEFAULT_MATCH: Final = 1
+
+_Parts: TypeAlias = tuple[tuple[str, str | None], ...]
+"""A quota entity as (type, name) pairs. A name of None means the default entity of that type."""
+
+
+@attrs.frozen
+class _EntityOptions(OptionGroup):
+    """The options that name entities."""
+
+    user: Annotated[
+        list[str] | None, typer.Option("--user", metavar="NAME", help="User name without type: alice.")
+    ] = None
+    user_defaults: Annotated[bool, typer.Option("--user-defaults", help="The default for all users.")] = False
+    client: Annotated[
+        list[str] | None,
+        typer.Option("--client", metavar="ID", help="Client id. With --user: only for that user's client."),
+    ] = None
+    client_defaults: Annotated[
+        bool, typer.Option("--client-defaults", help="The default for all client ids.")
+    ] = False
+    ip: Annotated[
+        list[str] | None, typer.Option("--ip", metavar="ADDRESS", help="IP address of the clients.")
+    ] = None
+    ip_defaults: Annotated[bool, typer.Option("--ip-defaults", help="The default for all IP addresses.")] = (
+        False
+    )
+
+
+# --- list, describe
+
+
+@app.command("list")
+@cluster_command
+async def list_quotas(session: CommandSession) -> None:
+    """Lists all quotas."""
+    await _show(session, [])
+
+
+@app.command("describe")
+@cluster_command
+async def describe_quotas(session: CommandSession, named: _EntityOptions) -> None:
+    """Describes all quotas, or those of the given entities.
+
+    A quota of a user and client id is shown only if both are given.
+    """
+    await _show(session, _entities(named))
+
+
+async def _show(session: CommandSession, named: Sequence[_Parts]) -> None:
+    entries: dict[_Parts, DescribedEntry] = {}
+    for parts in named or [()]:
+        components = tuple(
+            ComponentData(entity_type=kind, match_type=_DEFAULT_MATCH if name is None else _EXACT, match=name)
+            for kind, name in parts
+        )
+        response = await session.read(DescribeClientQuotasRequest(components=components, strict=bool(parts)))
+        check_response("Could not describe the quotas.", response.error_code, response.error_message)
+        entries.update((_parts(entry.entity), entry) for entry in response.entries or ())
+    shown = sorted(entries.items(), key=repr)
+    if not shown:
+        session.printer.warn(_warnings(named))
+    session.printer.show(
+        {"quotas": [_described(parts, entry) for parts, entry in shown]},
+        Table(("ENTITY", "QUOTA", "VALUE"), list(_rows(shown))),
+        plural(len(shown), "entity has quotas.", "entities have quotas.") if shown else "No quotas.",
+    )
+
+
+def _described(parts: _Parts, entry: DescribedEntry) -> dict[str, Any]:
+    return {"entity": _document(parts), "quotas": {value.key: value.value for value in entry.values}}
+
+
+def _rows(shown: Sequence[tuple[_Parts, DescribedEntry]]) -> list[tuple[str, str, str]]:
+    return [
+        (_text(parts), value.key, _number(value.value)) for parts, entry in shown for value in entry.values
+    ]
+
+
+# --- alter
+
+
+@app.command("alter")
+@cluster_command
+async def alter_quotas(
+    session: CommandSession,
+    named: _EntityOptions,
+    add_config: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="QUOTA=NUMBER,…",
+            help="Set quotas: producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate; "
+            "for IP addresses connection_creation_rate.",
+        ),
+    ] = None,
+    delete_config: Annotated[
+        list[str] | None, typer.Option(metavar="QUOTA,…", help="Remove values; the defaults apply again.")
+    ] = None,
+    validate_only: ValidateOnly = False,
+) -> None:
+    """Alters quotas. Other quotas keep their values."""
+    entities = _entities(named)
+    if not entities:
+        raise WrongUsage(
+            "No entity given.",
+            remedy="add --user, --client, both, or --ip; or --user-defaults, --client-defaults, --ip-defaults",
+        )
+    ops = (*_set("--add-config", add_config), *_removed(delete_config))
+    _check_ops(ops)
+    if add_config:
+        session.printer.warn(_warnings(entities))
+    response = await session.write(
+        AlterClientQuotasRequest(
+            entries=tuple(AlteredEntry(entity=_entity(parts), ops=ops) for parts in entities),
+            validate_only=validate_only,
+        )
+    )
+    documents, lines, errors = [], [], []
+    for result in response.entries:
+        parts = _parts(result.entity)
+        error = error_document(result.error_code, result.error_message)
+        documents.append({"entity": _document(parts), "error": error})
+        if result.error_code is ErrorCode.none:
+            lines.append(f"{'Could alter' if validate_only else 'Altered'} the quotas of {_text(parts)}.")
+        else:
+            item = f"the quotas of {_text(parts)}"
+            message = result.error_message
+            errors.append(ItemError(item=item, code=result.error_code, message=message, many=True))
+    session.printer.show({"quotas": documents, "validate_only": validate_only}, *lines)
+    check_items("altered", errors, len(entities))
+
+
+def _warnings(entities: Sequence[_Parts]) -> Iterable[str]:
+    options = {_USER: "--user", _CLIENT: "--client"}
+    for kind, name in (part for parts in entities for part in parts):
+        if kind in options and name is not None:
+            yield from value_warnings.for_user(options[kind], name, defaults=True)
+
+
+def _set(option: str, texts: list[str] | None) -> list[OpData]:
+    ops = []
+    for key, text in parsing.many_pairs(option, texts or ()).items():
+        try:
+            value = float(text)
+        except ValueError:
+            if key not in _KEYS:
+                raise parsing.unknown(option, "quota", key, _KEYS) from None
+            raise WrongUsage(
+                f"Invalid {option}.",
+                why=f"{key} must be a number, not {text!r}",
+                remedy="give the number without a unit; rates are in bytes per second, such as 1048576",
+            ) from None
+        ops.append(OpData(key=key, value=value))
+    return ops
+
+
+def _removed(texts: list[str] | None) -> list[OpData]:
+    keys = parsing.names(texts or ())
+    for key in keys:
+        if key not in _KEYS:  # controllers accept the removal of any key, as Kafka's do
+            raise parsing.unknown("--delete-config", "quota", key, _KEYS)
+    return [OpData(key=key, remove=True) for key in keys]
+
+
+def _check_ops(ops: Sequence[OpData]) -> None:
+    if not ops:
+        raise WrongUsage("No change given.", remedy="add --add-config QUOTA=NUMBER or --delete-config QUOTA")
+    parsing.reject_duplicates([op.key for op in ops])
+
+
+# --- quota entities
+
+
+def _entities(named: _EntityOptions) -> list[_Parts]:
+    """Returns the quota entities that the options name, pairing each user with each client id.
+
+    Names are taken literally, because they may contain commas.
+    """
+    named_users = _named(named.user, named.user_defaults)
+    named_clients = _named(named.client, named.client_defaults)
+    named_ips = _named(named.ip, named.ip_defaults)
+    if named_ips and (named_users or named_clients):
+        raise WrongUsage(
+            "Invalid --ip.", why="a quota applies to an IP address, or to a user, a client id, or both"
+        )
+    groups = (
+        [(_IP, name) for name in named_ips],
+        [(_USER, name) for name in named_users],
+        [(_CLIENT, name) for name in named_clients],
+    )
+    filled = [group for group in groups if group]
+    return list(dict.fromkeys(product(*filled))) if filled else []
+
+
+def _named(names: list[str] | None, default: bool) -> list[str | None]:
+    return [*(names or ()), *([None] if default else ())]
+
+
+def _entity(parts: _Parts) -> tuple[EntityData, ...]:
+    return tuple(EntityData(entity_type=kind, entity_name=name) for kind, name in parts)
+
+
+def _parts(entity: Sequence[EntityData]) -> _Parts:
+    """Returns an entity's (type, name) pairs in the order of the options: the user before the client id."""
+    ordered = sorted(entity, key=lambda part: part.entity_type, reverse=True)
+    return tuple((part.entity_type, part.entity_name) for part in ordered)
+
+
+def _document(parts: _Parts) -> list[dict[str, Any]]:
+    return [{"type": kind, "name": name} for kind, name in parts]
+
+
+def _text(parts: _Parts) -> str:
+    return ", ".join(f"{kind} {_DEFAULT if name is None else name}" for kind, name in parts)
+
+
+def _number(value: float) -> str:
+    return str(int(value)) if value.is_integer() else str(value)

@@ -1,0 +1,316 @@
+"""`quorate storage format`: formats a node's metadata directory; the options are those of kafka-storage."""
+
+import random
+from typing import Annotated
+
+import typer
+
+from quorate.admin.text import parsing
+from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
+from quorate.cli.commands.storage.kafka_broker import show_formatted_broker
+from quorate.cli.container.earlier_data import check_controller_volumes
+from quorate.cli.terminal.initial_voter_options import (
+    InitialControllersOption,
+    initial_voters,
+    warn_about_voters,
+)
+from quorate.cli.terminal.make_command import offline_command
+from quorate.cli.terminal.node_files import load_either
+from quorate.cli.terminal.options import ConfigArgument
+from quorate.cli.terminal.output import Printer, warn
+from quorate.controller.config import ControllerConfig
+from quorate.controller.handlers.credentials import scram_record
+from quorate.controller.mixed.scram_restriction import check_voter_authentication
+from quorate.disks.metadata_logs.identity import check_cluster_id, controller_endpoint
+from quorate.disks.metadata_logs.kafka_storage import format_kafka_broker
+from quorate.metadata.command_errors import WrongUsage, option_value
+from quorate.metadata.ids import NodeId, uuid_to_text
+from quorate.metadata.records import UserScramCredentialRecord
+from quorate.metadata.records.control import KRAFT_VERSION
+from quorate.metadata.records.features import (
+    METADATA_VERSION,
+    NEEDED_METADATA_VERSION,
+    NEW_CLUSTER_METADATA_VERSION,
+    SUPPORTED,
+    default_features,
+    describe_level,
+    format_records,
+    parse_metadata_version,
+)
+from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.server.config.node import NodeConfig
+
+ClusterIdOption = Annotated[
+    str, typer.Option("--cluster-id", "-t", metavar="ID", help="Cluster id, the same for every node.")
+]
+StandaloneOption = Annotated[
+    bool, typer.Option("--standalone", "-s", help="This controller is the only voter.")
+]
+NoInitialControllersOption = Annotated[
+    bool,
+    typer.Option(
+        "--no-initial-controllers",
+        "-N",
+        help="Format without voters: for brokers, and for controllers that will join an existing quorum.",
+    ),
+]
+ReleaseOption = Annotated[
+    str | None,
+    typer.Option(
+        "--release-version",
+        "-r",
+        metavar="VERSION",
+        help="The initial metadata.version, such as 21, 3.9 or 3.9-IV0. Name the release of the oldest broker. "
+        "Default: quorate.bootstrap.release.version, which defaults to the newest.",
+    ),
+]
+FeatureOption = Annotated[
+    list[str] | None,
+    typer.Option("--feature", "-f", metavar="NAME=LEVEL", help="A feature's level; may be repeated."),
+]
+AddScramOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--add-scram",
+        "-S",
+        metavar="MECHANISM=[…]",
+        help="SCRAM credential of the new cluster: SCRAM-SHA-256=[name=alice,password=secret]; may be repeated. Use "
+        "the same for all initial controllers.",
+    ),
+]
+IgnoreFormattedOption = Annotated[
+    bool,
+    typer.Option(
+        "--ignore-formatted", "-g", help="Succeed if the directory is already formatted for this node."
+    ),
+]
+
+KafkaBrokerOption = Annotated[
+    bool,
+    typer.Option(
+        "--kafka-broker",
+        help="Format the log directories of the Apache Kafka broker that CONFIG describes.",
+    ),
+]
+
+
+@offline_command
+def format_storage(
+    printer: Printer,
+    config: ConfigArgument,
+    cluster_id: ClusterIdOption,
+    standalone: StandaloneOption = False,
+    initial_controllers: InitialControllersOption = None,
+    no_initial_controllers: NoInitialControllersOption = False,
+    release_version: ReleaseOption = None,
+    feature: FeatureOption = None,
+    add_scram: AddScramOption = None,
+    ignore_formatted: IgnoreFormattedOption = False,
+    kafka_broker: KafkaBrokerOption = False,
+) -> None:
+    """Formats a metadata directory for its first start.
+
+    The directory is the metadata.log.dir of CONFIG. After a crash it can be formatted again.
+
+    Never format a voter whose disk was lost with --initial-controllers again. It would get its old directory id and
+    vote without its old votes and log: committed records could be lost. Format it with --no-initial-controllers: it
+    then starts as an observer. Then use `quorate quorum replace-controller`.
+    """
+    check_cluster_id(cluster_id, printer.warn)
+    if kafka_broker:
+        _reject_quorum_options(
+            standalone, initial_controllers, no_initial_controllers, release_version, feature, add_scram
+        )
+        rng = random.SystemRandom()
+        broker = format_kafka_broker(config, cluster_id, ignore_formatted=ignore_formatted, rng=rng)
+        show_formatted_broker(printer, broker, cluster_id)
+        return
+    node = load_either(config)
+    _check_same_cluster(node, cluster_id)
+    metadata_version, others = _features(node, release_version, feature)
+    plan = FormatPlan(
+        directory=node.metadata_log_dir,
+        cluster_id=cluster_id,
+        node_id=node.node_id,
+        listener=node.controller_listener_names[0],
+        is_controller=isinstance(node, ControllerConfig),
+        quorum=_quorum(node, standalone, initial_controllers, no_initial_controllers),
+        endpoint=controller_endpoint(node),
+        initial=initial_voters(initial_controllers),
+        first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram)),
+        ignore_formatted=ignore_formatted,
+        static_voters=_static_voters(node),
+    )
+    _check_initial_voter(printer, node, plan)
+    formatted = format_directory(plan, random.SystemRandom())
+    if not formatted.already:
+        warn_about_voters(plan.initial, node)
+    document = {
+        "directory": str(plan.directory),
+        "role": node.ROLE,
+        "node_id": formatted.meta.node_id,
+        "cluster_id": formatted.meta.cluster_id,
+        "directory_id": uuid_to_text(formatted.meta.directory_id),
+        "metadata_version": metadata_version if plan.is_controller else None,
+        "already_formatted": formatted.already,
+    }
+    printer.show(document, _formatted_text(node, plan, metadata_version, already=formatted.already))
+
+
+def _static_voters(node: NodeConfig) -> tuple[NodeId, ...]:
+    return tuple(voter.id for voter in node.static_voters) if isinstance(node, ControllerConfig) else ()
+
+
+def _check_initial_voter(printer: Printer, node: NodeConfig, plan: FormatPlan) -> None:
+    if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
+        check_voter_authentication(node)
+        check_controller_volumes(node, printer.warn)
+
+
+def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:
+    if node.cluster_id not in (None, cluster_id):
+        raise WrongUsage(
+            "Invalid --cluster-id.",
+            why=f"the configuration has cluster.id={node.cluster_id}, and --cluster-id is {cluster_id}",
+            remedy="correct one of them; the file may omit cluster.id",
+        )
+
+
+def _reject_quorum_options(*values: object) -> None:
+    if any(values):
+        raise WrongUsage(
+            "--kafka-broker excludes the quorum's options.",
+            why="a broker's directories hold only its identity; voters, features and users are in the metadata log",
+            remedy="omit all but --cluster-id and --ignore-formatted",
+        )
+
+
+def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *, already: bool) -> str:
+    subject = f"{node.metadata_log_dir} for {node.ROLE} {node.node_id}"
+    if already:
+        return f"{subject} is already formatted; nothing was changed."
+    if not plan.is_controller:
+        return f"Formatted {subject}."
+    if plan.static_voters:
+        return (
+            f"Formatted {subject}, to replace a lost disk in a static quorum.\n"
+            "It votes only after it has caught up with a leader, so it cannot start a new cluster.\n"
+            "If this voter's Kafka directory still exists, use `quorate storage take-over` instead."
+        )
+    if plan.quorum is Quorum.NONE:
+        return f"Formatted {subject}. It gets its feature levels and users from the quorum that it joins."
+    return f"Formatted {subject} with metadata.version {describe_level(metadata_version)}."
+
+
+def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool) -> Quorum:
+    selected = [
+        quorum
+        for quorum, is_given in (
+            (Quorum.STANDALONE, standalone),
+            (Quorum.INITIAL_CONTROLLERS, initial is not None),
+            (Quorum.NONE, none),
+        )
+        if is_given
+    ]
+    if len(selected) > 1:
+        raise WrongUsage(
+            f"{' and '.join(quorum.value for quorum in selected)} exclude each other.",
+            remedy="give one of them",
+        )
+    if _static_voters(node):
+        if standalone or initial is not None:
+            raise WrongUsage(
+                f"{selected[0].value} and controller.quorum.voters exclude each other.",
+                why="the option creates a new quorum, and the setting joins a static quorum that Kafka has created",
+                remedy="to replace a lost disk, omit the option. For a new cluster, replace the setting with\n"
+                "controller.quorum.bootstrap.servers",
+            )
+        return Quorum.NONE
+    if selected:
+        return selected[0]
+    if isinstance(node, ControllerConfig):
+        raise WrongUsage(
+            "No initial voters given.",
+            why="a controller needs one of three options",
+            remedy="if the cluster has run before: --no-initial-controllers to join its quorum, or, if that is lost,\n"
+            "see docs/recovery.md. Only if it has never run: --standalone for a single voter, or\n"
+            "--initial-controllers with the same list on each of the initial voters",
+        )
+    return Quorum.NONE
+
+
+def _features(
+    node: NodeConfig, release: str | None, texts: list[str] | None
+) -> tuple[int, list[tuple[str, int]]]:
+    """Returns the initial metadata.version, and the levels of the other features."""
+    levels = parsing.one_pair_each("--feature", texts or ())
+    if release is not None and METADATA_VERSION in levels:
+        raise WrongUsage(
+            "--release-version and --feature metadata.version exclude each other.", remedy="give one of them"
+        )
+    default = (
+        node.first_metadata_version if isinstance(node, ControllerConfig) else NEW_CLUSTER_METADATA_VERSION
+    )
+    version_text = release or levels.pop(METADATA_VERSION, str(default))
+    with option_value("metadata.version"):
+        metadata_version = parse_metadata_version(version_text)
+    _check_offered(METADATA_VERSION, metadata_version)
+    others = []
+    for name, text in levels.items():
+        if name not in SUPPORTED or not text.isdecimal():
+            feature_names = ", ".join(sorted(SUPPORTED))
+            why = f"{name}={text}: the features are {feature_names}, and a level is a number"
+            raise WrongUsage("Invalid --feature.", why=why)
+        _check_offered(name, int(text))
+        others.append((name, int(text)))
+    if (KRAFT_VERSION, 0) in others:
+        raise WrongUsage(
+            "kraft.version 0 cannot be formatted.",
+            why="Quorate joins static quorums, but creates only dynamic ones, which have kraft.version 1",
+            remedy="omit it",
+        )
+    wanted_levels = {**default_features(metadata_version), **dict(others)}
+    for name, level in wanted_levels.items():
+        _check_dependencies(name, level, metadata_version)
+    return metadata_version, [(name, level) for name, level in wanted_levels.items() if name != KRAFT_VERSION]
+
+
+def _credentials(texts: list[str] | None) -> list[UserScramCredentialRecord]:
+    """The initial SCRAM credentials. Brokers may be formatted with the same command line; they ignore these."""
+    records: dict[tuple[str, int], UserScramCredentialRecord] = {}
+    for text in texts or ():
+        credential = scram_text("--add-scram", text)
+        if not credential.name:
+            raise WrongUsage("Invalid --add-scram.", why="the user's name is missing", remedy="add name=")
+        if (credential.name, credential.mechanism) in records:
+            raise WrongUsage("Invalid --add-scram.", why=f"user {credential.name} is given twice")
+        warn(password_warnings(credential))
+        salt, salted = salt_and_hash(credential)
+        records[credential.name, credential.mechanism] = scram_record(
+            credential.name,
+            credential.mechanism,
+            salt=salt,
+            salted_password=salted,
+            iterations=credential.iterations,
+        )
+    return list(records.values())
+
+
+def _check_dependencies(name: str, level: int, metadata_version: int) -> None:
+    for since, needed in NEEDED_METADATA_VERSION.get(name, ()):
+        if level >= since and metadata_version < needed:
+            raise WrongUsage(
+                f"{name} {level} cannot be formatted.",
+                why=f"it requires metadata.version {describe_level(needed)} or newer, not "
+                f"{describe_level(metadata_version)}",
+                remedy=f"give --feature {METADATA_VERSION}={needed}",
+            )
+
+
+def _check_offered(name: str, level: int) -> None:
+    offered = SUPPORTED[name]
+    if level not in offered:
+        raise WrongUsage(
+            f"{name} {level} is not supported.",
+            why=f"the supported levels are {offered.lowest} to {offered.highest}",
+        )

@@ -1,0 +1,151 @@
+"""Prints a command's result as text tables or JSON, and its warnings and progress bars.
+
+A command builds its document first and the text from the same values. With `--output json` the
+document is the only thing on stdout, also when the command fails: then it has an "error" member. Everything
+else, progress and errors, goes to stderr. The shapes are described in docs/json.md.
+"""
+
+import contextlib
+import enum
+import json
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, TextIO
+
+import attrs
+
+from quorate.admin.text.table import Table
+from quorate.cli.terminal.command_line import with_target
+
+Document = Mapping[str, Any]
+
+_MAX_STYLED_ROWS: Final = 1_000
+"""A longer table is plain text in a terminal too, because rich needs about a millisecond for each row."""
+
+
+class OutputFormat(enum.StrEnum):
+    """The choices of --output."""
+
+    TABLE = "table"
+    JSON = "json"
+
+
+@attrs.define
+class Printer:
+    """Prints a command's result as text or JSON. `printed` is set once a result has been printed."""
+
+    form: OutputFormat
+    printed: bool = False
+
+    @property
+    def is_text(self) -> bool:
+        return self.form is OutputFormat.TABLE
+
+    def show(self, document: Document, *parts: str | Table, verbatim: bool = False) -> None:
+        """Prints the whole result: the JSON document, or the parts in order. `verbatim` data is never wrapped."""
+        self.printed = True
+        if self.form is OutputFormat.JSON:
+            sys.stdout.write(json.dumps(_with_targets(document), indent=2, ensure_ascii=False) + "\n")
+        else:
+            _print_parts(parts, verbatim=verbatim)
+        sys.stdout.flush()
+
+    def line(self, document: Document, text: str, *, verbatim: bool = False) -> None:
+        """Prints one of several results: a JSON document in one line, or a line of text."""
+        self.printed = True
+        text = text if verbatim else fitted(text, sys.stdout)
+        compact = json.dumps(document, ensure_ascii=False, separators=(", ", ": "))
+        sys.stdout.write((compact if self.form is OutputFormat.JSON else text) + "\n")
+        sys.stdout.flush()
+
+    def warn(self, warnings: Iterable[str]) -> None:
+        """Prints warnings about probable mistakes to stderr, each once. They do not change the result."""
+        warn(warnings)
+
+    @contextlib.contextmanager
+    def progress(self, title: str, total: int | None = None) -> Iterator[Callable[[int], None]]:
+        """Yields a function that takes the progress so far.
+
+        The progress bar is hidden with JSON output, and if stderr is not a terminal.
+        """
+        if self.form is OutputFormat.JSON or not sys.stderr.isatty():
+            yield lambda completed: None
+            return
+        from rich.console import Console
+        from rich.progress import Progress
+
+        with Progress(console=Console(stderr=True), transient=True) as bar:
+            task = bar.add_task(title, total=total)
+            yield lambda completed: bar.update(task, completed=completed)
+
+
+def _with_targets(document: Document) -> Document:
+    """Completes the commands that a result's warnings suggest, as `warn` does."""
+    if not isinstance(warnings := document.get("warnings"), list | tuple):
+        return document
+    return {
+        **document,
+        "warnings": [with_target(text) if isinstance(text, str) else text for text in warnings],
+    }
+
+
+def _print_parts(parts: Sequence[str | Table], *, verbatim: bool) -> None:
+    for part in parts:
+        match part:
+            case str():
+                sys.stdout.write((part if verbatim else fitted(part, sys.stdout)) + "\n")
+            case Table():
+                _print_table(part)
+
+
+def _print_table(table: Table) -> None:
+    if not table.rows:
+        return
+    if not sys.stdout.isatty() or len(table.rows) > _MAX_STYLED_ROWS:
+        sys.stdout.writelines(line + "\n" for line in table.lines())
+        return
+    from rich import box
+    from rich.console import Console
+    from rich.table import Table as RichTable
+
+    console = Console(highlight=False)
+    if table.has_config_keys():  # rich would split them, and they could not be copied or searched for
+        margins = 3 * len(table.titles) - 1
+        wrapped = table.wrapped(console.width - margins)
+        if wrapped is None:
+            say("\n".join(table.stacked_lines()))
+            return
+        table = wrapped
+    grid = RichTable(box=box.SIMPLE_HEAD, pad_edge=False, header_style="bold")
+    for title in table.titles:
+        grid.add_column(title, overflow="fold")
+    for row in table.cells():
+        grid.add_row(*(cell.replace("[", "\\[") for cell in row))
+    console.print(grid)
+
+
+def warn(warnings: Iterable[object]) -> None:
+    """Prints warnings to stderr, each once."""
+    for warning in dict.fromkeys(map(str, warnings)):
+        announce(f"warning: {warning}")
+
+
+def announce(sentence: str) -> None:
+    """Prints a sentence to stderr, since stdout is for the result."""
+    sys.stderr.write(fitted(with_target(sentence), sys.stderr) + "\n")
+
+
+def say(text: str = "", *, err: bool = False) -> None:
+    """Prints a line of narration or progress at once, to stdout or stderr."""
+    stream = sys.stderr if err else sys.stdout
+    stream.write(fitted(text, stream) + "\n")
+    stream.flush()
+
+
+def fitted(text: str, stream: TextIO) -> str:
+    """Wraps a text between words if the stream is a terminal."""
+    if not stream.isatty():
+        return text
+    from quorate.admin.text.wrapping import for_stream
+
+    return for_stream(text, stream)

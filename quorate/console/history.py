@@ -1,0 +1,329 @@
+"""Replays a metadata log for the web console, and keeps the cluster's state after each change, within a memory
+budget. Past states are looked up by offset or time (pure).
+
+States share all that did not change, so no view of the past needs a replay.
+One thread may add batches while others read a `Window`.
+"""
+
+import bisect
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from functools import cached_property
+from typing import Final
+
+import attrs
+
+from quorate.admin.text.record_text import time_text
+from quorate.console.changes import Change, changes_between, topic_of
+from quorate.console.memory import unshared_bytes
+from quorate.console.state import Quorum, State, advance, first_state
+from quorate.console.subjects import Subject
+from quorate.metadata import records as r
+from quorate.metadata.command_errors import Refused, WrongUsage
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import Provenance
+from quorate.metadata.image.layout import INDEX, TOPIC_ID
+from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.image.runs import Run, records_and_runs
+from quorate.metadata.image.transactions import TransactionReader
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.declare import REDACTED
+from quorate.metadata.records.redaction import without_secrets
+
+_Records = Sequence[tuple[int, r.AnyRecord | Run]]
+"""Records with their offsets. A run of partition records has the offset of its first."""
+
+_STEP_BYTES: Final = 300
+"""The size of a `Step` without its state and its changes."""
+
+
+@attrs.frozen(kw_only=True)
+class Step:
+    """The records of one batch, and the state after them."""
+
+    first: int
+    last: int
+    time_ms: int
+    """The append time by the leader's clock, which may be earlier than that of the previous step."""
+    state: State
+    changes: Sequence[Change] = ()
+    size: int = 0
+    """The bytes that are freed when the previous step is dropped."""
+    election: r.LeaderChangeRecord | None = None
+    silence_ms: int = 0
+    """The time since the batch before, which may have changed nothing."""
+
+
+@attrs.frozen(slots=False)
+class Window:
+    """An immutable view of the history. The first step is only a state, because its changes are no longer known."""
+
+    steps: Sequence[Step]
+    end_offset: int
+    end_ms: int
+    is_partial: bool = False
+    """Whether earlier steps are still loading."""
+
+    @property
+    def start_ms(self) -> int:
+        return min(next((step.time_ms for step in self.steps if step.time_ms > 0), 0), self.end_ms)
+
+    @cached_property
+    def _by_time(self) -> list[tuple[int, int]]:
+        """The time and index of each step, and of the log's end. Sorted, so that a wrong clock hides no other step."""
+        times = [(step.time_ms, index) for index, step in enumerate(self.steps)]
+        return sorted([*times, (self.end_ms, len(self.steps) - 1)])
+
+    def _index_at_time(self, time_ms: int) -> int:
+        """Returns the index of the step in effect at this time, or -1 for a time before all steps."""
+        if time_ms > self._by_time[-1][0]:
+            return len(self.steps) - 1
+        position = bisect.bisect_right(self._by_time, (time_ms, len(self.steps)))
+        return self._by_time[position - 1][1] if position else -1
+
+    def index_at(self, moment: str) -> int:
+        """Returns the index of the step in effect at an offset ("120"), a time ("t" and ms), or the log's end ("")."""
+        if not moment:
+            return len(self.steps) - 1
+        is_time = moment.startswith("t")
+        try:
+            number = int(moment.removeprefix("t"))
+        except ValueError:
+            raise WrongUsage(f"{moment!r} is neither an offset nor a time.") from None
+        if not is_time and number > self.end_offset:
+            raise Refused(f"The log has no offset {number}.", why=f"it ends at offset {self.end_offset}")
+        if is_time:
+            index = self._index_at_time(number)
+        else:
+            index = bisect.bisect_right(self.steps, number, key=lambda step: step.first) - 1
+        if index < 0 and self.is_partial:
+            raise Refused("The history of that moment is still loading.", remedy="leave this page open")
+        if index < 0:
+            raise Refused(
+                "The history does not reach back that far.",
+                why=f"it begins at offset {max(0, self.steps[0].last)}, {time_text(self.start_ms)}",
+                remedy="choose a later moment, or see the note at the end of the page",
+            )
+        return index
+
+
+class History:
+    """The states of a metadata log after each change. The oldest are dropped to stay within the memory budget."""
+
+    def __init__(self, budget_bytes: int, *, is_partial: bool = False) -> None:
+        """Creates an empty history. A partial one is shown only until the whole log has been replayed."""
+        self.budget_bytes = budget_bytes
+        self.is_partial = is_partial
+        self._restart(State(), -1, 0)
+
+    def _restart(self, state: State, offset: int, time_ms: int) -> None:
+        self._state = state
+        self._steps = [Step(first=offset, last=offset, time_ms=time_ms, state=state)]
+        self._transactions = TransactionReader()
+        self._pending_records: list[tuple[int, r.AnyRecord | Run]] = []
+        self._size = 0
+        self.end_offset, self._end_ms = offset, time_ms
+        self.trimmed = False
+
+    def window(self) -> Window:
+        """Returns the whole history. This copies the list of steps, so do not call it on the event loop."""
+        return self._window(self._steps.copy())
+
+    def ends(self) -> Window:
+        """Returns a window with only the first and the last steps, in constant time."""
+        steps = self._steps
+        return self._window([*steps[:2], steps[-1]])
+
+    def _window(self, steps: Sequence[Step]) -> Window:
+        last = steps[-1]
+        if last.last > self.end_offset:  # another thread is still adding its batch
+            return Window(steps, last.last, last.time_ms, self.is_partial)
+        return Window(steps, self.end_offset, self._end_ms, self.is_partial)
+
+    @property
+    def last_change(self) -> int:
+        return self._steps[-1].last
+
+    def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
+        """Discards the history, and restarts it from a snapshot. Raises `CannotReplay` if that is damaged."""
+        loader, quorum = SnapshotLoad(id, _redacted), Quorum(epoch=id.epoch)
+        control: list[RecordBatch] = []
+
+        def keeping_control() -> Iterator[RecordBatch]:
+            for batch in batches:
+                if batch.is_control:
+                    control.append(batch)
+                yield batch
+
+        for _ in loader.steps(keeping_control()):
+            pass
+        for batch in control:
+            for record in batch.records():
+                quorum = _after_control(quorum, record, id.epoch)
+        image = loader.image()
+        self._restart(first_state(image, quorum), id.offset - 1, image.provenance.append_time_ms)
+
+    def add(self, batch: RecordBatch) -> None:
+        """Replays the next batch.
+
+        Raises:
+            ReplayError, MalformedRecord: the history stays readable up to this batch.
+        """
+        if batch.is_control:
+            records = batch.records()
+            quorum = self._state.quorum
+            for record in records:
+                quorum = _after_control(quorum, record, batch.epoch)
+            numbered = list(enumerate(records, batch.base_offset))
+            self._append(batch, numbered, attrs.evolve(self._state, quorum=quorum), [("quorum", "")])
+        else:
+            for part in _split_at_overwrites(self._visible_records(batch)):
+                self._replay(batch, part)
+        self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
+
+    def _visible_records(self, batch: RecordBatch) -> _Records:
+        """Returns the records that take effect with this batch. A transaction's records wait until it ends."""
+        visible: list[tuple[int, r.AnyRecord | Run]] = []
+        for part, first, _, records in self._transactions.split(batch.base_offset, records_and_runs(batch)):
+            self._pending_records += _numbered(records, first)
+            if part in ("visible", "end"):
+                visible += self._pending_records
+            if part != "held":
+                self._pending_records = []
+        return visible
+
+    def _replay(self, batch: RecordBatch, records: _Records) -> None:
+        delta = MetadataDelta(self._state.image)
+        for offset, record in records:
+            delta.replay(record, offset)
+        image = delta.apply(
+            Provenance(offset=_last_offset(records), epoch=batch.epoch, append_time_ms=batch.append_time_ms)
+        )
+        subjects = set(_subjects(delta))
+        topics = {name for subject in subjects if (name := topic_of(*subject))}
+        self._append(batch, records, advance(self._state, image, topics), subjects)
+
+    def _append(
+        self, batch: RecordBatch, records: _Records, state: State, subjects: Iterable[Subject]
+    ) -> None:
+        before, self._state = self._state, state
+        changes = changes_between(before, state, subjects)
+        if not changes:
+            return
+        previous, time_ms = self._steps[-1], batch.append_time_ms
+        step = Step(
+            first=max(records[0][0], self.last_change + 1),  # a transaction may span an election
+            last=max(_last_offset(records), self.last_change + 1),
+            time_ms=time_ms,
+            state=state,
+            changes=changes,
+            size=_STEP_BYTES + unshared_bytes((previous.state, previous.changes), (state, changes)),
+            election=next(
+                (record for _, record in records if isinstance(record, r.LeaderChangeRecord)), None
+            ),
+            silence_ms=max(0, time_ms - (self._end_ms or time_ms)),
+        )
+        self._steps.append(step)
+        self._size += step.size
+        while self._size > self.budget_bytes:
+            del self._steps[0]
+            self._size -= self._steps[0].size
+            self.trimmed = True
+
+
+def _redacted(records: Sequence[r.AnyRecord | Run]) -> list[r.AnyRecord | Run]:
+    return [record if isinstance(record, Run) else without_secrets(record) for record in records]
+
+
+def _numbered(records: Iterable[r.AnyRecord | Run], offset: int) -> Iterator[tuple[int, r.AnyRecord | Run]]:
+    """Yields each record with its offset, and without its secrets."""
+    for record in records:
+        if isinstance(record, Run):
+            yield offset, record
+            offset += len(record.flats)
+        else:
+            yield offset, _with_offset_for_secrets(record, offset)
+            offset += 1
+
+
+def _last_offset(records: _Records) -> int:
+    offset, record = records[-1]
+    return offset + len(record.flats) - 1 if isinstance(record, Run) else offset
+
+
+def _with_offset_for_secrets(record: r.AnyRecord, offset: int) -> r.AnyRecord:
+    """Replaces the record's secrets by a placeholder with its offset, so that a new password shows as a change."""
+    return without_secrets(record, lambda _secret: f"{REDACTED} set at offset {offset}")
+
+
+def _after_control(quorum: Quorum, record: r.AnyRecord, epoch: int) -> Quorum:
+    if isinstance(record, r.LeaderChangeRecord):
+        quorum = attrs.evolve(quorum, leader=record.leader_id, epoch=epoch)
+    if isinstance(record, r.LeaderChangeRecord | r.VotersRecord):
+        quorum = attrs.evolve(quorum, voters=tuple(sorted(voter.voter_id for voter in record.voters)))
+    if isinstance(record, r.KRaftVersionRecord):
+        quorum = attrs.evolve(quorum, kraft_version=record.k_raft_version)
+    return quorum
+
+
+def _split_at_overwrites(records: _Records) -> Iterator[_Records]:
+    """Splits a batch where it writes a value for the second time: one step would hide the first value."""
+    part: list[tuple[int, r.AnyRecord | Run]] = []
+    written: set[Hashable] = set()
+    for first, item in records:
+        if isinstance(item, Run):
+            keys = {(flat[TOPIC_ID], flat[INDEX]) for flat in item.flats}
+            if len(keys) == len(item.flats) and written.isdisjoint(keys):
+                part.append((first, item))
+                written.update(keys)
+                continue
+        singles: Iterable[r.AnyRecord] = item.records() if isinstance(item, Run) else [item]
+        for offset, record in enumerate(singles, first):
+            if isinstance(record, r.NoOpRecord):
+                continue
+            key = _written_key(record)
+            if key in written:
+                yield part
+                part, written = [], set()
+            part.append((offset, record))
+            written.add(key)
+    if part:
+        yield part
+
+
+def _written_key(record: r.AnyRecord) -> Hashable:
+    """Returns a key for the value that a record writes, such as a partition or a config."""
+    match record:
+        case r.PartitionRecord() | r.PartitionChangeRecord():
+            return record.topic_id.bytes, record.partition_id
+        case r.TopicRecord() | r.RemoveTopicRecord():
+            return record.topic_id
+        case r.ConfigRecord():
+            return record.resource_type, record.resource_name, record.name
+        case r.RegisterBrokerRecord() | r.BrokerRegistrationChangeRecord() | r.UnregisterBrokerRecord():
+            return record.broker_id
+        case r.AccessControlEntryRecord() | r.RemoveAccessControlEntryRecord():
+            return record.id
+        case r.UserScramCredentialRecord() | r.RemoveUserScramCredentialRecord():
+            return record.name, record.mechanism
+        case r.ClientQuotaRecord():
+            return record.entity, record.key
+        case r.FeatureLevelRecord():
+            return record.name
+        case _:
+            return None
+
+
+def _subjects(delta: MetadataDelta) -> Iterator[Subject]:
+    written = delta.changes()
+    yield from ((kind, name) for name in delta.changed_topic_names for kind in ("topic", "partition"))
+    yield from (("broker", id) for id in written.changed_brokers)
+    yield from (("controller", id) for id in written.changed_controllers)
+    yield from (("config", resource) for resource in written.changed_configs)
+    yield from (("feature", name) for name in written.changed_features)
+    yield from (("quota", entity) for entity in written.changed_quotas)
+    yield from (("acl", acl or delta.image.acls.by_id[id]) for id, acl in written.changed_acls.items())
+    yield from (("user", name) for name, _ in written.changed_credentials)
+    yield from (("token", id) for id in written.changed_tokens)
+    if written.producer_ids_changed or written.migration_changed or written.recoveries_changed:
+        yield "cluster", ""

@@ -1,0 +1,92 @@
+"""Defines the web console's HTTP routes: its status, the views of current and past metadata, and, if changes are
+allowed, their preview and execution.
+"""
+
+import pathlib
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+import trio
+
+from quorate.admin.client.quorum_health import DISPLAY_NAMES
+from quorate.console import config_views, history_views, partition_list, state_views
+from quorate.console.actions import Actions
+from quorate.console.query import Document, Query
+from quorate.console.sources import Source
+from quorate.console.subjects import KINDS
+from quorate.metadata.command_errors import WrongUsage
+from quorate.web.site import Handler, Site
+
+_MAX_CONCURRENT_VIEWS: Final = 4
+"""The most views that are computed at once. Each needs memory and a thread. Replay threads have another limiter."""
+
+
+def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
+    """Builds the console's site. Without `actions`, it has no route that changes anything."""
+    limiter = trio.CapacityLimiter(_MAX_CONCURRENT_VIEWS)
+    by_number = {str(number): source for number, source in enumerate(sources)}
+    constants = {
+        "sources": [source.name for source in sources],
+        "allow_changes": actions is not None,
+        "words": DISPLAY_NAMES,
+    }
+
+    def source_of(parameters: dict[str, Any]) -> Source:
+        if source := by_number.get(parameters.get("source", "0")):
+            return source
+        raise WrongUsage("The address names a directory that this console has not opened.")
+
+    async def status(parameters: dict[str, Any]) -> Document:
+        source = source_of(parameters)
+        if parameters.get("seen") == str(source.version):
+            await source.wait_for_change()
+        return source.status() | constants
+
+    async def samples(parameters: dict[str, Any]) -> object:
+        return list(source_of(parameters).samples)
+
+    def in_thread(view: Callable[[Query], Document]) -> Handler:
+        async def handler(parameters: dict[str, Any]) -> Document:
+            history = source_of(parameters).history
+            return await trio.to_thread.run_sync(
+                lambda: view(Query(history.window(), parameters)), limiter=limiter, abandon_on_cancel=True
+            )
+
+        return handler
+
+    search = state_views.Search()
+    views: dict[str, Callable[[Query], Document]] = {
+        "overview": state_views.overview,
+        "topic": state_views.topic,
+        "broker": state_views.broker,
+        "partitions": partition_list.partitions,
+        "keys": config_views.editable_keys,
+        "topics": search.topics,
+        "table": search.table,
+        "history": history_views.history,
+        "compare": history_views.compare,
+        "timeline": history_views.timeline,
+        "quorum": history_views.quorum,
+    }
+    return Site(
+        name="console",
+        folder=pathlib.Path(__file__).parent / "page",
+        template="console.html",
+        context={"kinds": sorted(KINDS)},
+        reads={
+            "status": status,
+            "samples": samples,
+            **{name: in_thread(view) for name, view in views.items()},
+        },
+        changes=_changes(actions, sources[0]) if actions else {},
+    )
+
+
+def _changes(actions: Actions, source: Source) -> dict[str, Handler]:
+    async def preview(values: dict[str, Any]) -> object:
+        return await actions.preview(values, await source.current_image())
+
+    async def apply(values: dict[str, Any]) -> object:
+        return await actions.apply(values, await source.current_image())
+
+    return {"preview": preview, "apply": apply}

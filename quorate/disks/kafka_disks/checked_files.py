@@ -1,0 +1,89 @@
+"""Writes and reads the checksummed files that operators copy between hosts in a migration or recovery, such as a
+broker's replica inventory. Each is one JSON object:
+
+    {"quorate_inventory": 1, "sha256": …, "content": {…}}
+
+The SHA-256 covers the content, so a file that was damaged or edited is refused. No file has a password. Ids are in
+Kafka's text form. Equal values give equal bytes.
+"""
+
+import hashlib
+import json
+import pathlib
+from collections.abc import Hashable
+from typing import Any, Final, TypeVar, cast
+
+from quorate.disks.kafka_disks.typed_json import Mismatch, decoder, plain
+from quorate.metadata.command_errors import Refused
+from quorate.metadata.files import RealFiles, replace_file
+
+_VERSION: Final = 1
+_MAX_BYTES: Final = 256 * 1024 * 1024
+_T = TypeVar("_T")
+
+
+def content_digest(value: object) -> str:
+    """Returns the SHA-256 that the value's file would contain. A manifest's digest identifies a conversion."""
+    return hashlib.sha256(_canonical(value)).hexdigest()
+
+
+def _canonical(value: Any) -> bytes:
+    return json.dumps(value, default=plain, sort_keys=True, separators=(",", ":")).encode()
+
+
+def write_checked(path: pathlib.Path, noun: str, value: object) -> None:
+    """Writes a value with its checksum, replacing the file atomically. `noun` names the kind of file."""
+    content = _canonical(value)
+    head = f'{{"quorate_{noun}": {_VERSION}, "sha256": "{hashlib.sha256(content).hexdigest()}", "content":\n'
+    replace_file(RealFiles(), path.absolute(), head.encode() + content + b"}\n")
+
+
+def has_file_header(path: pathlib.Path, noun: str) -> bool:
+    """Tells whether the path is a file that begins like one of this kind."""
+    if not path.is_file():
+        return False
+    beginning = f'{{"quorate_{noun}"'.encode()
+    with path.open("rb") as file:
+        return file.read(len(beginning)) == beginning
+
+
+def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) -> _T:
+    """Reads a file, and raises `Refused` unless it is intact and of this kind. `command` writes such files."""
+    try:
+        with path.open("rb") as file:
+            data = file.read(_MAX_BYTES + 1)
+    except OSError as error:
+        raise invalid_file(path, noun, command, error.strerror or str(error)) from None
+    try:
+        if len(data) > _MAX_BYTES:
+            raise Mismatch(f"it is larger than {_MAX_BYTES:,} bytes")
+        decoded: _T = decoder(cast(Hashable, kind))(_content(json.loads(data), noun))
+    except Mismatch as error:
+        location = f"content{error.json_path}: " if error.json_path else ""
+        raise invalid_file(path, noun, command, location + error.why) from None
+    except (ValueError, RecursionError) as error:
+        raise invalid_file(path, noun, command, f"it is not JSON, or it is truncated ({error})") from None
+    return decoded
+
+
+def _content(document: Any, noun: str) -> Any:
+    """Verifies a file's kind, format version and checksum, and returns its content."""
+    head = f"quorate_{noun}"
+    if type(document) is not dict or head not in document:
+        raise Mismatch(f'it is another kind of file: it has no member "{head}"')
+    if type(document[head]) is not int or document[head] != _VERSION:
+        raise Mismatch(f"it has format {document[head]!r:.20}, and this release reads {_VERSION}")
+    if document.keys() != {head, "sha256", "content"}:
+        raise Mismatch(f"its members are not {head}, sha256 and content")
+    if hashlib.sha256(_canonical(document["content"])).hexdigest() != document["sha256"]:
+        raise Mismatch("its SHA-256 does not match: it was damaged or edited")
+    return document["content"]
+
+
+def invalid_file(path: pathlib.Path, noun: str, command: str, why: str) -> Refused:
+    return Refused(
+        f"The {noun} cannot be read.",
+        where=str(path),
+        why=why,
+        remedy=f"copy the file that `quorate {command}` wrote; use one release on all hosts",
+    )

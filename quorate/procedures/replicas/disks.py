@@ -1,0 +1,154 @@
+"""Reads the brokers' replicas, sizes and cordon state with DescribeLogDirs, and cordons a broker's log directories
+so that it gets no new replicas (KIP-1066).
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+import attrs
+
+from quorate.admin.client.guardrails import leader_address
+from quorate.admin.client.partitions import by_topic
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.text.partition_files import TopicPartition
+from quorate.cluster.node_client import API_VERSIONS
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.log_dirs import (
+    DescribableLogDirTopic,
+    DescribeLogDirsRequest,
+    DescribeLogDirsResponse,
+    DescribeLogDirsResult,
+)
+from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE, METADATA_VERSION
+from quorate.network.addresses import Address
+from quorate.network.connection import Failure
+from quorate.procedures.replicas.throttle import configs_request
+
+CORDON: Final = "cordoned.log.dirs"
+
+
+@attrs.frozen(kw_only=True)
+class Disks:
+    """The log directories of one broker."""
+
+    sizes: Mapping[TopicPartition, int] = attrs.field(factory=dict)
+    """The size of each replica, including those of topics that the principal may not describe."""
+    contents: Mapping[str, Collection[TopicPartition]] = attrs.field(factory=dict)
+    """The replicas in each working directory."""
+    is_cordoned: bool | None = None
+    """Whether all working log directories are cordoned, or None if the broker did not report it."""
+    failed: Collection[str] = ()
+    """The directories that are offline."""
+    why_incomplete: str | None = None
+    """Why `sizes` may lack replicas."""
+
+
+async def read_disks(
+    session: Session, addresses: Mapping[int, Address], *, with_replicas: bool
+) -> dict[int, Disks]:
+    request = DescribeLogDirsRequest(topics=None if with_replicas else ())
+    responses = await session.call_each(addresses, lambda _: request)
+    return {broker: _disks(response) for broker, response in responses.items()}
+
+
+async def read_replica_sizes(
+    session: Session, addresses: Mapping[int, Address], partitions: Mapping[int, Collection[TopicPartition]]
+) -> dict[int, Disks]:
+    """Reads the log directories of these brokers, with only the given partitions of each."""
+
+    def request(broker: int) -> DescribeLogDirsRequest:
+        topics = by_topic(partitions[broker]).items()
+        return DescribeLogDirsRequest(
+            topics=tuple(
+                DescribableLogDirTopic(topic=name, partitions=(*indexes,)) for name, indexes in topics
+            )
+        )
+
+    responses = await session.call_each(addresses, request)
+    return {broker: _disks(response) for broker, response in responses.items()}
+
+
+async def read_cordons(session: Session, addresses: Mapping[int, Address]) -> dict[int, Disks]:
+    """Reads whether these brokers are cordoned. It sends them nothing if the cluster does not support cordons."""
+    if not addresses or not await has_cordons(session):
+        return {}
+    return await read_disks(session, addresses, with_replicas=False)
+
+
+async def has_cordons(session: Session) -> bool:
+    """Tells whether the cluster's metadata.version lets a broker be cordoned."""
+    versions = await session.write(API_VERSIONS)
+    levels: dict[str, int] = {
+        feature.name: feature.max_version_level for feature in versions.finalized_features
+    }
+    return levels.get(METADATA_VERSION, 0) >= CORDONED_DIRECTORIES_SINCE
+
+
+async def cordon(session: Session, broker: int, address: Address, *, validate_only: bool) -> None:
+    """Cordons all log directories of a broker. Only that broker accepts the request."""
+    request = configs_request(ResourceType.BROKER, str(broker), {CORDON: "*"})
+    request = attrs.evolve(request, validate_only=validate_only)
+    (result,) = (await session.client.call_at(address, request, session.timeout_ms)).responses
+    check_response(f"Could not cordon broker {broker}.", result.error_code, result.error_message)
+
+
+async def lift_cordon(session: Session, broker: int, *, validate_only: bool) -> str | None:
+    """Deletes the cordon that a stopped broker may have. Returns the reason if that fails."""
+    request = configs_request(ResourceType.BROKER, str(broker), {CORDON: None})
+    request = attrs.evolve(request, validate_only=validate_only)
+    (result,) = (await session.write(request)).responses
+    if (
+        result.error_code is ErrorCode.invalid_request
+    ):  # a Kafka broker does not forward another broker's configs
+        for response in (await session.call_each(await leader_address(session), lambda _: request)).values():
+            if isinstance(response, Failure):
+                return f"only the controller can do that, and {response.text}"
+            (result,) = response.responses
+    if result.error_code in (ErrorCode.none, ErrorCode.broker_id_not_registered):
+        return None
+    return result.error_message or result.error_code.name.upper()
+
+
+def uncordon_hint(broker: int) -> str:
+    return f"To lift that, run `quorate configs alter --broker {broker} --delete-config {CORDON}`."
+
+
+def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
+    if isinstance(response, Failure):
+        return Disks(why_incomplete=response.text)
+    if response.error_code is not ErrorCode.none:
+        return Disks(why_incomplete=response.error_code.name.upper())
+    working = [log_dir for log_dir in response.results if log_dir.error_code is ErrorCode.none]
+    return Disks(
+        sizes={
+            (topic.name, partition.partition_index): partition.partition_size
+            for directory in working
+            for topic in directory.topics
+            for partition in topic.partitions
+        },
+        contents={
+            directory.log_dir: {
+                (topic.name, partition.partition_index)
+                for topic in directory.topics
+                for partition in topic.partitions
+                if not partition.is_future_key
+            }
+            for directory in working
+        },
+        is_cordoned=bool(working) and all(directory.is_cordoned for directory in working),
+        failed=tuple(
+            log_dir.log_dir
+            for log_dir in response.results
+            if log_dir.error_code is ErrorCode.kafka_storage_error
+        ),
+        why_incomplete=_why_incomplete(response.results),
+    )
+
+
+def _why_incomplete(directories: Collection[DescribeLogDirsResult]) -> str | None:
+    if not directories:
+        return "it lists no log directory"
+    failed = [log_dir.log_dir for log_dir in directories if log_dir.error_code is not ErrorCode.none]
+    return f"it cannot read {', '.join(failed)}" if failed else None

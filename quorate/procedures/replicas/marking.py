@@ -1,0 +1,23 @@
+"""Sets and lifts the broker marks of `brokers drain` and `brokers demote`."""
+
+from collections.abc import Collection
+
+import attrs
+
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.image.guardrails import ON, Kind
+from quorate.procedures.replicas.checks import broker_names
+from quorate.procedures.replicas.throttle import configs_request
+
+
+async def change_marks(
+    session: Session, kind: Kind, brokers: Collection[int], *, lift: bool, validate_only: bool = False
+) -> None:
+    """Sets or lifts one mark of these brokers."""
+    values = {kind.key(broker): None if lift else ON for broker in sorted(brokers)}
+    request = attrs.evolve(configs_request(ResourceType.BROKER, "", values), validate_only=validate_only)
+    (result,) = (await session.write(request)).responses
+    failure = f"Could not {'lift' if lift else 'set'} the mark {kind} of broker {broker_names(brokers)}."
+    check_response(failure, result.error_code, result.error_message)

@@ -1,0 +1,101 @@
+"""Says what a running reassignment waits for: a broker, a leader, or bytes to copy (pure)."""
+
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING
+
+import attrs
+
+from quorate.admin.text.broker_state import FENCED, NOT_REGISTERED
+from quorate.admin.text.wording import node_names, plural
+from quorate.procedures.replicas.progress import duration_text
+
+if TYPE_CHECKING:
+    from quorate.metadata.image.image import MetadataImage
+    from quorate.metadata.image.partition import PartitionRegistration
+
+
+@attrs.frozen
+class Moving:
+    """A partition that is being reassigned."""
+
+    leader: int | None
+    isr: Collection[int]
+    replicas: Collection[int]
+    adding: Collection[int]
+    removing: Collection[int]
+    offline: Collection[int] = ()
+
+    @property
+    def awaited(self) -> list[int]:
+        """The brokers that must catch up: the new replicas, and after them the others that stay."""
+        behind = {*self.replicas} - {*self.removing, *self.isr}
+        return sorted(behind.intersection(self.adding) or behind)
+
+
+@attrs.frozen(kw_only=True)
+class Wait:
+    """What a move waits for. `text` completes "It waits for". A number is None if it is unknown."""
+
+    text: str
+    is_stuck: bool = False
+    bytes_left: int | None = None
+    is_throttled: bool = False
+    throttle: int | None = None
+
+
+def obstacle(move: Moving, why_stopped: Callable[[int], str | None]) -> Wait | None:
+    """Returns what keeps a move from copying, if anything does. `why_stopped` is None for a broker that serves."""
+    reasons = ["a partition leader"] if move.leader is None else []
+    for broker in move.awaited if move.leader is None else (move.leader, *move.awaited):
+        if broker >= 0 and (why := why_stopped(broker)):
+            reasons.append(f"broker {broker} ({why})")
+        elif broker in move.offline:
+            reasons.append(f"broker {broker} (offline log directory)")
+    return Wait(text=" and ".join(reasons), is_stuck=True) if reasons else None
+
+
+def copying(move: Moving, lags: Collection[int] | None, rates: Collection[int | None]) -> Wait:
+    """Describes a move by the bytes that each awaited broker lacks, and its throttles. Kafka 3.9 hides their rates."""
+    if not move.awaited:
+        return Wait(text="the controller to complete it")
+    text = f"{node_names('broker', move.awaited)} to "
+    text += f"copy {plural(sum(lags), 'byte')}" if lags and any(lags) else "catch up"
+    throttle = min((rate for rate in rates if rate is not None), default=None)
+    if rates:
+        text += ", throttled" if throttle is None else f", throttled to {plural(throttle, 'byte')}/s"
+    if throttle and lags and any(lags):
+        text += f" ({duration_text(max(lags) / throttle)} at that rate)"
+    return Wait(
+        text=text, bytes_left=sum(lags) if lags else None, is_throttled=bool(rates), throttle=throttle
+    )
+
+
+def logged_move(image: "MetadataImage", partition: "PartitionRegistration") -> Moving:
+    leader = partition.leader if partition.leader >= 0 else None
+    return Moving(
+        leader,
+        partition.isr,
+        partition.replicas,
+        partition.adding_replicas,
+        partition.removing_replicas,
+        on_offline_disks(image, partition),
+    )
+
+
+def on_offline_disks(image: "MetadataImage", partition: "PartitionRegistration") -> list[int]:
+    return [
+        id
+        for id, directory in zip(partition.replicas, partition.directories, strict=True)
+        if (broker := image.cluster.broker(id)) and not broker.has_online_directory(directory)
+    ]
+
+
+def logged_wait(image: "MetadataImage", partition: "PartitionRegistration") -> Wait:
+    """Returns what the metadata log alone tells of a move."""
+
+    def why_stopped(id: int) -> str | None:
+        broker = image.cluster.broker(id)
+        return NOT_REGISTERED if broker is None else FENCED if broker.fenced else None
+
+    move = logged_move(image, partition)
+    return obstacle(move, why_stopped) or copying(move, None, ())

@@ -1,0 +1,116 @@
+"""Before another kind of controller leads, the commands check the stored configs that it would read differently."""
+
+import pytest
+
+from quorate.controller.mixed.findings import image_findings
+from quorate.controller.mixed.voter_admission import kafka_voter_obstacle
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.metadata.records import ConfigRecord
+from quorate.metadata.records.features import default_features, format_records
+from quorate.procedures.mixed_quorum.config_values import misread_settings, misread_values
+from tests.controller.cluster_state import ClusterState
+from tests.disks.directories import Disk
+from tests.disks.metadata_logs.swap_rig import Host
+from tests.rigs.commands import call_main
+
+MIN_ISR, UNCLEAN = "min.insync.replicas", "unclean.leader.election.enable"
+STORE = f"quorate configs alter --broker-defaults --add-config {MIN_ISR}=N"
+
+
+@pytest.fixture(params=[False, True], ids=["none", "stored"])
+def is_stored(request):
+    return request.param
+
+
+@pytest.fixture
+def new_cluster(tmp_path, is_stored):
+    configs = [ConfigRecord(4, "", MIN_ISR, "2")] if is_stored else []
+    return Disk(tmp_path / "data", batches=[[*format_records(33, default_features(33)), *configs]]).path
+
+
+def assert_refused_unless(is_accepted, ran):
+    assert (ran.code, STORE in ran.err) == ((0, False) if is_accepted else (1, True)), ran.transcript
+
+
+def test_export_needs_a_stored_value(new_cluster, is_stored, tmp_path):
+    export = (
+        "storage",
+        "export-kraft",
+        new_cluster,
+        "--into",
+        tmp_path / "kafka",
+        "--node-id",
+        1,
+        "--static",
+        1,
+    )
+    assert_refused_unless(is_stored, call_main(*export))
+    assert (tmp_path / "kafka").exists() == is_stored
+
+
+def test_hand_back_needs_a_stored_value(new_cluster, is_stored, tmp_path):
+    options = ("--into", tmp_path / "kafka", "--kafka-release", "4.4", "--offline", "--dry-run")
+    assert_refused_unless(is_stored, call_main("storage", "hand-back", new_cluster, *options))
+
+
+def test_a_kafka_voter_needs_a_stored_value(new_cluster, is_stored):
+    image = LogFiles.at(new_cluster).image()
+    assert (STORE in (kafka_voter_obstacle(image) or "")) != is_stored
+    assert [finding.code for finding in image_findings(image, 1)] == ([] if is_stored else ["min-isr"])
+
+
+@pytest.mark.parametrize("in_file", [1, 2])
+def test_an_earlier_release_must_not_assume_more_than_1(new_cluster, is_stored, in_file, tmp_path):
+    config = tmp_path / "controller.properties"
+    config.write_text(
+        "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://localhost:9093\n"
+        "controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=localhost:9093\n"
+        f"metadata.log.dir={new_cluster}\n{MIN_ISR}={in_file}\n"
+    )
+    assert_refused_unless(
+        is_stored or in_file == 1, call_main("storage", "downgrade", config, "--release", "0.8.0")
+    )
+    without_config = call_main("storage", "downgrade", new_cluster, "--release", "0.8.0").checked()
+    assert (STORE in without_config.err) != is_stored
+
+
+def remedies(*records):
+    cluster = ClusterState()
+    cluster.replay(records)
+    return [finding.remedy for finding in misread_values(cluster.image)]
+
+
+@pytest.mark.parametrize(
+    ("record", "options"),
+    [
+        (ConfigRecord(2, "orders", MIN_ISR, "2 "), f"--topic orders --add-config {MIN_ISR}=2`"),
+        (ConfigRecord(4, "", MIN_ISR, "\t3"), f"--broker-defaults --add-config {MIN_ISR}=3`"),
+        (ConfigRecord(4, "", MIN_ISR, "two"), f"--broker-defaults --add-config {MIN_ISR}=1`"),
+        (ConfigRecord(4, "1", UNCLEAN, "TRUE\r"), f"--broker 1 --add-config {UNCLEAN}=true`"),
+    ],
+)
+def test_a_misread_value_is_named_with_its_correction(record, options):
+    (remedy,) = remedies(record)
+    assert f"`quorate configs alter {options}" in remedy
+
+
+def test_values_that_both_controllers_read_alike_are_not_named():
+    values = [(MIN_ISR, "+02"), (UNCLEAN, "TRUE"), (UNCLEAN, "false "), ("retention.ms", "5 ")]
+    assert remedies(*(ConfigRecord(2, f"t{n}", *value) for n, value in enumerate(values))) == []
+
+
+def test_only_the_first_misread_values_are_named():
+    assert len(remedies(*(ConfigRecord(2, f"t{n}", MIN_ISR, "2 ") for n in range(50)))) == 11
+
+
+def test_a_blank_in_the_file_of_a_kafka_controller_is_named():
+    (finding,) = misread_settings(1, {UNCLEAN: "true ", MIN_ISR: "2"})
+    assert f'{UNCLEAN}="true "' in finding.what
+
+
+def test_hand_back_names_a_misread_value(tmp_path):
+    host = Host(tmp_path)
+    host.take_over().checked()
+    host.append_in_quorate(ConfigRecord(4, "", MIN_ISR, "2 "))
+
+    assert f"configs alter --broker-defaults --add-config {MIN_ISR}=2" in host.hand_back().checked().err

@@ -1,0 +1,198 @@
+"""The `acls` commands against the real cluster that test_live_commands.py describes."""
+
+import pytest
+
+from quorate.admin.text import parsing
+
+pytestmark = pytest.mark.e2e
+
+
+def _acls(document):
+    return sorted(
+        (one["principal"], one["operation"], one["resource_type"], one["resource_name"], one["permission"])
+        for one in document["acls"]
+    )
+
+
+def test_acls_are_added_listed_and_removed(ask, settled, topic):
+    line = (
+        f"acls add --topic {topic} --allow-principal User:alice --operation Read --operation describe-configs"
+    )
+    code, added = ask(line)
+    made = [
+        ("User:alice", "DESCRIBE_CONFIGS", "TOPIC", topic, "ALLOW"),
+        ("User:alice", "READ", "TOPIC", topic, "ALLOW"),
+    ]
+    assert (code, _acls(added)) == (0, made)
+    assert {one["error"] for one in added["acls"]} == {None}
+    assert ask(line)[0] == 0  # one that exists is no error
+
+    settled(f"acls list --topic {topic}", lambda document: _acls(document) == made)
+    assert ask(f"acls list --topic {topic} --principal User:bob")[1] == {"acls": []}
+
+    code, gone = ask(f"acls remove --topic {topic} --allow-principal User:alice --operation READ --yes")
+    assert (code, _acls(gone)) == (0, made[1:])
+    settled(f"acls list --topic {topic}", lambda document: _acls(document) == made[:1])
+    assert _acls(ask(f"acls remove --topic {topic} --yes")[1]) == made[:1]
+    settled(f"acls list --topic {topic}", lambda document: document == {"acls": []})
+
+
+def test_producer_and_consumer_options_add_kafkas_operations(ask, topic):
+    code, producer = ask(
+        f"acls add --producer --idempotent --topic {topic} --transactional-id {topic} --allow-principal User:p"
+    )
+    assert code == 0
+    assert [(kind, operation) for _, operation, kind, _, _ in _acls(producer)] == [
+        ("TOPIC", "CREATE"),
+        ("TOPIC", "DESCRIBE"),
+        ("TRANSACTIONAL_ID", "DESCRIBE"),
+        ("CLUSTER", "IDEMPOTENT_WRITE"),
+        ("TOPIC", "WRITE"),
+        ("TRANSACTIONAL_ID", "WRITE"),
+    ]
+    code, consumer = ask(f"acls add --consumer --topic {topic} --group {topic} --allow-principal User:c")
+    assert code == 0
+    assert [(kind, operation) for _, operation, kind, _, _ in _acls(consumer)] == [
+        ("TOPIC", "DESCRIBE"),
+        ("GROUP", "READ"),
+        ("TOPIC", "READ"),
+    ]
+
+
+def test_a_prefixed_acl_is_listed_for_matching_names_and_removed(ask, settled, topic):
+    there = f"--topic {topic} --resource-pattern-type prefixed --deny-principal User:eve --deny-host 10.0.0.1"
+    code, added = ask(f"acls add {there}")
+    assert code == 0
+    (acl,) = added["acls"]
+    assert (acl["pattern_type"], acl["host"], acl["operation"]) == ("PREFIXED", "10.0.0.1", "ALL")
+
+    def is_there(document):
+        return [one["host"] for one in document["acls"]] == ["10.0.0.1"]
+
+    settled(f"acls list --topic {topic}-and-more --resource-pattern-type match", is_there)
+    assert ask(f"acls list --topic {topic}-and-more")[1] == {"acls": []}
+    settled(f"acls remove {there} --dry-run", is_there)
+    assert is_there(ask(f"acls remove {there} --yes")[1])
+
+
+def test_acls_list_warns_of_hosts_that_match_no_client(ask, settled, run, bootstrap, topic):
+    assert ask(f"acls add --topic {topic} --allow-principal User:eve --allow-host example.com")[0] == 0
+    settled(f"acls list --topic {topic}", lambda document: len(document["acls"]) == 1)
+
+    listed = run(*f"acls list --topic {topic} --bootstrap {bootstrap}".split())
+
+    assert listed.err.startswith("warning: ACLs allow nothing for the host 'example.com'")
+    assert ask(f"acls remove --topic {topic} --yes")[0] == 0
+
+
+def test_cluster_acls_are_added_and_removed_by_exact_operation(ask):
+    code, added = ask("acls add --cluster --allow-principal User:ops --operation Alter")
+    assert (code, added["acls"][0]["resource_name"]) == (0, "kafka-cluster")
+    assert ask("acls remove --cluster --allow-principal User:ops --yes")[1] == {
+        "acls": []
+    }  # ALL was not given
+    assert (
+        len(ask("acls remove --cluster --allow-principal User:ops --operation Alter --yes")[1]["acls"]) == 1
+    )
+
+
+def test_names_are_trimmed_as_by_kafka_acls(ask, topic):
+    names = [f"--{kind}= {topic}\r" for kind in ("topic", "group", "delegation-token", "user-principal")]
+    access = ("--deny-principal", f" User:{topic}\r", "--deny-host", "10.0.0.1\r")
+    args = (*names, f"--transactional-id={topic}\r", "--cluster", "kafka-cluster", *access)
+
+    code, added = ask("acls add --as-typed", *args)
+
+    assert code == 0
+    assert [acl["resource_name"] for acl in added["acls"]] == [
+        topic,
+        topic,
+        "kafka-cluster",
+        f"{topic}\r",
+        topic,
+        topic,
+    ]
+    assert {(acl["principal"], acl["host"]) for acl in added["acls"]} == {(f"User:{topic}", "10.0.0.1")}
+    assert _acls(ask("acls remove --yes", *args)[1]) == _acls(added)
+
+
+def test_stored_untrimmed_names_are_listed_and_removed_without_their_replacement(
+    ask, settled, topic, monkeypatch
+):
+    user = f"User:{topic}"
+    stored = [(f"{topic}\r", user), (topic, f"{user} "), (topic, "User:\r"), ("\r", user)]
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(parsing, "trim", str)
+        earlier_release.setattr("quorate.cli.terminal.given_values.reject_empty", lambda *_: None)
+        for group, principal in [*stored, (topic, user)]:
+            assert ask("acls add --as-typed", "--group", group, "--deny-principal", principal)[0] == 0
+    replacement = (user, "ALL", "GROUP", topic, "DENY")
+    settled("acls list", lambda document: replacement in _acls(document))
+
+    for group, principal in stored:
+        acl = (principal, "ALL", "GROUP", group, "DENY")
+        assert acl in _acls(ask("acls list", "--group", group, "--principal", principal)[1])
+        assert _acls(ask("acls remove --yes", "--group", group, "--deny-principal", principal)[1]) == [acl]
+
+    assert ask("acls list", "--group", " ")[0] == 2
+    assert ask("acls remove --yes", "--group", " ", "--resource-pattern-type", "match")[0] == 2
+    assert ask("acls remove --yes", "--group", topic, "--deny-principal", user, "--deny-host", " ")[0] == 2
+    assert ask("acls add", "--group", topic, "--deny-principal", "User: ")[0] == 2
+    assert _acls(ask("acls remove --yes", "--group", topic)[1]) == [replacement]
+
+
+def _names(document):
+    return sorted(acl["resource_name"] for acl in document["acls"])
+
+
+@pytest.mark.parametrize("pattern", ["literal", "prefixed"])
+def test_add_splits_topics_but_not_groups(ask, topic, pattern):
+    both = f"{topic}-a, {topic}-b"
+    line = f"acls add --allow-principal User:a --resource-pattern-type {pattern}"
+
+    code, added = ask(line, "--topic", both, "--topic", f"{topic}-a", "--group", both)
+
+    assert (code, _names(added)) == (0, [f"{topic}-a", both, f"{topic}-b"])
+
+
+@pytest.mark.parametrize(
+    "names",
+    ["a*", "ok,a|b", "..", "grün", "x" * 250, "a;b", "* --resource-pattern-type prefixed"],
+    ids=lambda names: names[:9],
+)
+def test_add_refuses_a_name_that_no_topic_can_have(ask, names):
+    code, refused = ask(f"acls add --allow-principal User:a --group g --topic {names}")
+
+    assert (code, refused["error"]["why"].startswith("no topic can have")) == (2, True)
+
+
+def test_a_stored_list_of_topics_is_listed_and_removed_literally(ask, settled, topic, monkeypatch):
+    both, rights = f"{topic}-a,{topic}-b", f"--deny-principal User:{topic}"
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("quorate.cli.commands.acls._new_targets", lambda target, _: [target])
+        assert ask(f"acls add --topic {both} {rights} --as-typed")[0] == 0
+    assert ask(f"acls add --topic {both} {rights}")[0] == 0
+    settled(f"acls list --principal User:{topic}", lambda document: len(document["acls"]) == 3)
+
+    assert _names(ask(f"acls list --topic {both}")[1]) == [both]
+    assert _names(ask(f"acls remove --topic {both} {rights} --yes")[1]) == [both]
+    settled(f"acls list --principal User:{topic}", lambda document: len(document["acls"]) == 2)
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        "--deny-principal User:a,User:b",
+        "--deny-principal user:a",
+        "--deny-principal User:app-*",
+        "--deny-principal User:a --deny-host 0.0.0.0",
+        "--deny-principal User:a --group billing-*",
+        "--deny-principal User:a --operation ClusterAction",
+    ],
+)
+def test_a_deny_that_seems_to_match_nothing_is_added_only_as_typed(ask, mistake):
+    code, refused = ask(f"acls add --topic doubted {mistake}")
+
+    assert (code, "--as-typed" in str(refused["error"])) == (2, True)
+    assert ask(f"acls add --topic doubted {mistake} --as-typed")[0] == 0
+    assert ask(f"acls add --topic doubted {mistake.replace('--deny', '--allow')}")[0] == 0

@@ -1,0 +1,99 @@
+import pytest
+
+from quorate.console import partition_list
+from quorate.console.actions import Actions, plan
+from quorate.console.query import Query
+from quorate.metadata.command_errors import Refused
+from quorate.metadata.explained import ExplainedError
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import TopicRecord
+from tests.console.logs import Log, config
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        {"action": "storage"},
+        {"action": "delete", "topic": "a,b"},
+        {"action": "delete", "topic": ".*"},
+        {"action": "config", "topic": "", "key": "retention.ms", "value": "1"},
+        {"action": "config", "key": "ssl.key.password", "value": "hunter2"},
+        {"action": "config", "key": "log.retention.ms", "value": "1],ssl.key.password=[hunter2"},
+        {"action": "create", "topic": "a", "configs": "retention.ms=1"},
+        {"action": "create", "topic": "a", "configs": [{"key": "retention.ms"}]},
+        {"action": "create", "topic": "a", "configs": [{"key": "password", "value": "hunter2"}]},
+        {"action": "reassign", "topic": "a", "partition": 0, "replicas": ""},
+        {"action": "elect", "topic": "a", "election-type": "unclean"},
+    ],
+)
+def test_an_invalid_or_unsafe_form_is_rejected(form):
+    with pytest.raises(ExplainedError) as caught:
+        plan(form)
+    assert "hunter2" not in caught.value.text()
+
+
+def test_the_config_form_brackets_a_list_and_deletes_an_empty_value():
+    form = {"action": "config", "key": "log.cleanup.policy"}
+    assert plan(form).args[2:] == ["--broker-defaults", "--delete-config=log.cleanup.policy"]
+    assert (
+        plan(form | {"value": "compact,delete"}).args[3] == "--add-config=log.cleanup.policy=[compact,delete]"
+    )
+
+
+@pytest.mark.parametrize("action", ["delete", "elect"])
+async def test_deletion_and_unclean_election_need_the_topic_name_as_confirmation(action):
+    form = {"action": action, "topic": "orders", "partition": 0, "election-type": "unclean"}
+    with pytest.raises(Refused, match="type orders to confirm"):
+        await Actions(["--help"]).apply(form | {"confirmation": "yes"}, MetadataImage.EMPTY)
+
+
+@pytest.mark.parametrize("action", ["delete", "alter", "config", "elect", "reassign", "cancel"])
+def test_no_form_acts_on_another_topic_than_the_page_showed(action):
+    def image():
+        return log.history().window().steps[-1].state.image
+
+    log = Log()
+    log.create("orders")
+    (row, *_) = partition_list.partitions(Query(log.history().window(), {}))["rows"]
+    form = {"action": action, "election-type": "unclean", "key": "retention.ms", "value": "1"} | row
+    assert plan(form, image()).args
+
+    log.delete("orders")
+    with pytest.raises(Refused, match="was deleted after"):
+        plan(form, image())
+    log.write(TopicRecord(name="orders", topic_id=log.topic_id("another")))
+    with pytest.raises(Refused, match="created again"):
+        plan(form, image())
+
+
+@pytest.mark.parametrize(
+    ("replicas", "warning"),
+    [
+        (
+            "102",
+            (
+                "This drops 1 replica: the partition will have 1 instead of 2, fewer than its min ISR of 2. "
+                "Its data is deleted on broker 101."
+            ),
+        ),
+        ("102, 103", ""),
+    ],
+)
+def test_a_reassignment_warns_if_it_drops_replicas(replicas, warning):
+    log = Log()
+    log.create("payments")
+    log.write(log.change("payments", 0, replicas=(101, 102), isr=(101, 102), leader=101))
+    log.write(config("payments", "min.insync.replicas", "2"))
+    form = {"action": "reassign", "topic": "payments", "partition": 0, "replicas": replicas}
+
+    assert plan(form, Query(log.history().window(), {}).state.image).warning == warning
+
+
+@pytest.mark.parametrize(("in_sync", "warns"), [(101, False), (102, True)])
+def test_a_cancellation_warns_if_only_new_replicas_are_in_sync(in_sync, warns):
+    log = Log()
+    log.create("t")
+    log.write(log.change("t", 0, replicas=(101, 102), isr=(in_sync,), leader=in_sync, adding_replicas=(102,)))
+    form = {"action": "cancel", "topic": "t", "partition": 0, "replicas": "101"}
+
+    assert ("lose messages" in plan(form, Query(log.history().window(), {}).state.image).warning) == warns

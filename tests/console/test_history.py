@@ -1,0 +1,322 @@
+import contextlib
+import copyreg
+import gc
+import pickle
+import random
+import struct
+import tracemalloc
+
+import attrs
+import pytest
+
+from quorate.console import history_views, state_views
+from quorate.console.history import History
+from quorate.console.query import Query
+from quorate.console.state import Health, State, advance, first_state
+from quorate.disks.metadata_logs.image import ImageBuilder
+from quorate.disks.metadata_logs.new_directory import sealed
+from quorate.metadata import records as r
+from quorate.metadata.acls.permissions import Permission
+from quorate.metadata.command_errors import Refused
+from quorate.metadata.explained import ExplainedError
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.guardrails import ON, PREFIX, Kind
+from quorate.metadata.image.runs import Run, records_and_runs
+from tests.console.logs import MIN_ISR, Log, config
+
+
+def ask(view, log, **parameters):
+    return view(Query(log.history().window(), {name: str(value) for name, value in parameters.items()}))
+
+
+def changes(log, **filters):
+    return [one for step in ask(history_views.history, log, **filters)["steps"] for one in step["changes"]]
+
+
+def summaries(log, **filters):
+    return ["{kind} {name} {verb}".format_map(one) for one in changes(log, **filters)]
+
+
+@pytest.fixture
+def log():
+    made = Log()
+    made.create("orders", 5)
+    made.create("orders-retry")
+    return made
+
+
+def test_every_state_of_the_history_equals_a_replay_from_the_start(log):
+    rng = random.Random(7)
+    log.create("wide", 70)
+    for _ in range(200):
+        name, index = rng.choice([("orders", 0), ("wide", 0), ("wide", 65)])
+        required = rng.choice(["1", "2", "3", None])
+        isr = (101, 102, 103)[: rng.randint(1, 3)]
+        choices = [
+            log.change(name, index, isr=isr, leader=rng.choice([101, 101, -1])),
+            config(name, MIN_ISR, required),
+            config("", MIN_ISR, required, BROKER),
+        ]
+        log.write(*rng.sample(choices, rng.randint(1, 3)))
+    log.delete("wide")
+
+    window, builder = log.history().window(), ImageBuilder()
+    for batch in log.batches:
+        builder.add(batch)
+        image, index = builder.image(), window.index_at(str(batch.end_offset - 1))
+        state, fresh = window.steps[index].state, advance(State(), image, image.topics.names())
+        assert window.index_at(f"t{batch.append_time_ms}") == index
+        assert state.image.same_metadata(image)
+        assert (state.health, state.unhealthy, state.leaders) == (
+            fresh.health,
+            fresh.unhealthy,
+            fresh.leaders,
+        )
+        assert attrs.evolve(first_state(image, fresh.quorum), topic_set=fresh.topic_set) == fresh
+
+
+def test_the_worst_topics_and_partitions_come_first(log):
+    log.create("Z-orders", 3)
+    log.create("other")
+    log.write(log.change("orders-retry", 0, isr=(101,)), log.change("Z-orders", 2, leader=-1))
+    found = ask(state_views.Search().topics, log, q=" ORD ")["topics"]
+    assert [(one["name"], one["health"]) for one in found] == [
+        ("Z-orders", Health(leaderless=1, below_min_isr=1)),
+        ("orders-retry", (0, None, 1, 0)),
+        ("orders", Health()),
+    ]
+    assert [row["partition"] for row in ask(state_views.topic, log, topic="Z-orders")["rows"]] == [2, 0, 1]
+
+
+def test_a_value_that_lasts_for_part_of_a_batch_is_shown(log):
+    before = log.end - 1
+    log.write(config("orders", "retention.ms", "1"), config("orders", "retention.ms", None))
+    fields = [one["lines"][0]["fields"] for one in changes(log, kind="config")]
+    assert fields == [[("retention.ms", "1", "")], [("retention.ms", "", "1")]]
+    assert ask(history_views.compare, log, **{"from": before})["changes"] == []
+
+
+@pytest.mark.parametrize("between", [[], [r.NoOpRecord()]])
+def test_a_run_of_partition_changes_is_split_where_it_overwrites_one(log, between):
+    lost, back = (
+        [attrs.evolve(log.change("orders", index, leader=leader), version=2) for index in range(3)]
+        for leader in (-1, 103)
+    )
+    first, last = log.end, log.write(*lost, *between, *back)
+    assert isinstance(records_and_runs(log.batches[-1])[0], Run)
+    steps = log.history().window().steps[-2:]
+    assert [(step.first, step.last) for step in steps] == [(first, first + 2), (last - 2, last)]
+    assert [(step.state.health.leaderless, step.state.leaders.get(103)) for step in steps] == [
+        (3, None),
+        (0, 3),
+    ]
+
+
+def test_a_snapshot_gives_the_same_counts_and_no_secret(log):
+    log.fence(101)
+    log.write(config("", "ssl.key.password", "hunter2", BROKER))
+    builder, history, id = ImageBuilder(), History(1 << 20), OffsetAndEpoch(log.end, log.epoch)
+    for batch in log.batches:
+        builder.add(batch)
+    history.load_snapshot(id, sealed(id, builder.image(), None))
+    (step,) = history.window().steps
+    assert (step.last, step.time_ms) == (log.end - 1, log.time_ms)
+    assert (step.state.health, step.state.leaders[102]) == (Health(under_replicated=4), 3)
+    assert "hunter2" not in step.state.image.configs.of(BROKER, "")["ssl.key.password"]
+
+
+def test_only_a_finished_transaction_is_shown(log):
+    for name, end in (("orders", r.AbortTransactionRecord()), ("orders-retry", r.EndTransactionRecord())):
+        log.write(r.BeginTransactionRecord(), config(name, MIN_ISR, "2"))
+        assert summaries(log, kind="config") == []
+        log.write(end)
+    assert summaries(log, kind="config") == ["config topic orders-retry changed"]
+
+
+def test_a_deleted_topics_history_includes_its_acls_brokers_and_default_configs(log):
+    log.acl("ord", "User:shop", Permission.DENY)
+    log.acl("pay", "User:shop", Permission.DENY)
+    log.write(config("", MIN_ISR, "2", BROKER))
+    log.fence(101)
+    log.delete("orders")
+    assert summaries(log, topic="orders") == [
+        "topic orders deleted",
+        "broker 101 fenced",
+        "partition orders changed",
+        "config all brokers changed",
+        "acl DENY User:shop WRITE on topic prefix ord added",
+        "topic orders created",
+    ]
+    assert len(summaries(log, topic="orders", problems=1)) == 4
+    assert summaries(log, topic="retry", kind="topic") == ["topic orders-retry created"]
+    assert summaries(log, broker=103, kind="partition") == []
+    assert len(summaries(log, broker=101, kind="partition")) == 2
+
+
+def test_paging_through_the_history_returns_every_step(log):
+    written = [log.write(config("orders", "retention.ms", str(value))) for value in range(70)]
+    seen, until = [], ""
+    while until is not None:
+        response = ask(history_views.history, log, kind="config", until=until)
+        seen, until = seen + [step["last"] for step in response["steps"]], response["older"]
+    assert seen == written[::-1]
+
+
+def test_a_short_outage_is_on_the_timeline_with_its_worst_partition_first(log):
+    broken = log.write(
+        log.change("orders", 0, replicas=(101,), isr=(101,)), log.change("orders", 4, leader=-1)
+    )
+    log.write(log.change("orders", 4, leader=105))
+    log.time_ms += 3_600_000
+    log.write(r.NoOpRecord())
+    first, second, *_ = ask(history_views.timeline, log, topic="orders")["buckets"]
+    assert (first["tone"], first["moment"], second["tone"]) == ("bad", str(broken), "good")
+    assert [line["label"] for line in changes(log, at=broken)[0]["lines"]] == ["orders-4", "orders-0"]
+
+
+def test_compare_attributes_a_health_change_to_the_partition_and_not_to_a_config(log):
+    before = log.end - 1
+    log.write(config("orders", "retention.ms", "1"))
+    log.write(log.change("orders", 0, leader=-1))
+    found = ask(history_views.compare, log, **{"from": before})["changes"]
+    assert [(one["tone"], one["health"]) for one in found] == [
+        ("", None),
+        ("bad", Health(leaderless=1, below_min_isr=1)),
+    ]
+
+
+def test_the_topic_view_shows_the_source_of_each_config(log):
+    log.write(config("", MIN_ISR, "2", BROKER), config("orders", MIN_ISR, "3"))
+    own, inherited = (
+        next(one for one in ask(state_views.topic, log, topic=name)["configs"] if one["key"] == MIN_ISR)
+        for name in ("orders", "orders-retry")
+    )
+    assert (own["value"], own["source"], own["overrides"]) == (
+        "3",
+        "this topic",
+        f"{MIN_ISR}=2 (all brokers)",
+    )
+    assert (inherited["value"], inherited["source"]) == ("2", "all brokers")
+
+
+def test_elections_are_explained_by_the_records_around_them(log):
+    log.elect(2, 3)
+    log.start_controller(1)
+    log.elect(3, 2)
+    log.epoch += 2
+    log.elect(1, 2)
+    expected = ["cluster started", "1 probably stopped", "2 was running", "unreachable. 2 epochs"]
+    for election, words in zip(ask(history_views.quorum, log)["elections"], expected, strict=True):
+        assert words in election["reason"]
+
+
+def test_one_command_on_both_mechanisms_of_a_user_is_one_entry(log):
+    first = log.end
+    for mechanism in (1, 2, 1, 2):
+        log.user("shop", b"key", mechanism)
+    for mechanism in (1, 2):
+        log.write(r.RemoveUserScramCredentialRecord(name="shop", mechanism=mechanism))
+    for mechanism in (1, 2):
+        log.time_ms += 60_000
+        log.user("shop", b"key", mechanism)
+
+    entries = [(change["verb"], change["tone"]) for change in reversed(changes(log, kind="user"))]
+    assert entries == [
+        ("added", ""),
+        ("changed", "warn"),
+        ("removed", "warn"),
+        ("added", ""),
+        ("changed", ""),
+    ]
+    created = ask(history_views.history, log, kind="user")["steps"][-1]
+    assert (created["first"], created["last"]) == (first, first + 1)
+
+
+def test_no_secret_is_kept_and_a_new_password_is_still_a_change(log, monkeypatch):
+    monkeypatch.setitem(copyreg.dispatch_table, struct.Struct, lambda one: (struct.Struct, (one.format,)))
+    times = {"issue_timestamp": 0, "max_timestamp": 1, "expiration_timestamp": 2**63 - 1}
+    for secret in ("hunter2-a", "hunter2-b"):
+        log.user("shop", secret.encode())
+        log.write(config("101", "ssl.key.password", secret, BROKER), config("orders", "unknown", secret))
+        log.write(
+            r.DelegationTokenRecord(owner="User:shop", requester="", renewers=(), token_id=secret, **times)
+        )
+    log.write(r.RemoveDelegationTokenRecord(token_id="hunter2-a"))
+    log.write(r.BeginTransactionRecord(), config("", "ssl.key.password", "hunter2", BROKER))
+    from_snapshot = History(1 << 20)
+    from_snapshot.load_snapshot(log.batches[-2].end, log.batches[:-1])
+
+    for history in (log.history(), from_snapshot):
+        kept = pickle.dumps(history)
+        assert b"ssl.key.password" in kept
+        assert b"hunter2" not in kept
+        assert len(history.window().steps[-1].state.image.tokens.by_id) == 1
+    assert summaries(log, kind="user") == ["user shop changed", "user shop added"]
+    assert len(summaries(log, kind="config")) == 4
+
+
+@pytest.mark.slow
+def test_history_stays_near_its_budget_by_dropping_the_oldest_steps(log):
+    log.create("wide", 128)
+    for step in range(600):
+        log.write(log.change("wide", step % 128, leader=101))
+    with contextlib.ExitStack() as stack:
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        history = log.history(1 << 20)
+        gc.collect()
+        assert 0.5 < tracemalloc.get_traced_memory()[0] / (1 << 20) < 1.5
+    with pytest.raises(Refused, match=f"begins at offset {history.window().steps[0].last}"):
+        history.window().index_at("30")
+
+
+@pytest.mark.parametrize("wrong", [{"at": "nine"}, {"at": 10**30}, {"at": -5}, {"at": "t"}, {"broker": "²"}])
+def test_an_invalid_query_parameter_gets_a_command_error(log, wrong):
+    with pytest.raises(ExplainedError):
+        ask(history_views.history, log, **wrong)
+
+
+@pytest.mark.parametrize("error_hours", [24, 2.5, -2.5, -24])
+@pytest.mark.parametrize("wrong", [0, 3, 5])
+def test_one_wrong_clock_changes_no_other_steps_time(log, wrong, error_hours):
+    start_ms, times = log.time_ms, []
+    for hour in range(6):
+        log.time_ms = start_ms + int(3_600_000 * (hour + (error_hours if hour == wrong else 0)))
+        log.write(config("orders", "retention.ms", str(hour)))
+        times.append(log.time_ms)
+    window = log.history().window()
+
+    assert [step.time_ms for step in window.steps[-6:]] == times
+    assert [window.steps[window.index_at(f"t{time_ms}")].time_ms for time_ms in times] == times
+    assert window.end_ms == times[-1]
+    buckets = ask(history_views.timeline, log)["buckets"]
+    assert sum(bucket["batches"] for bucket in buckets) == len(window.steps) - 1
+
+
+@pytest.mark.parametrize(
+    ("configs", "leader", "replaces", "delays"),
+    [
+        ([], "", "unchecked", "unchecked"),
+        ([("", "1")], "", "inactive", "active"),
+        ([("", "2")], "", "active", "active"),
+        ([("", "3")], "", "inactive", "inactive"),
+        ([("", "2"), ("101", "3")], "", "active", "unchecked"),
+        ([("orders", "2")], "", "active", "active"),
+        ([("", "2")], "ignores", "inactive", "inactive"),
+        ([("", "2")], "unknown", "unchecked", "unchecked"),
+    ],
+)
+def test_a_guardrail_is_active_only_if_the_log_shows_that_it_can_act(log, configs, leader, replaces, delays):
+    for name, value in configs:
+        log.write(config(name, MIN_ISR, value, TOPIC if name == "orders" else BROKER))
+    expected = {
+        Kind.SHUTDOWN_DELAY_MS.key(): delays,
+    }
+    log.write(*(config("", key, "5000" if key.endswith(".ms") else ON, BROKER) for key in expected))
+
+    rows = state_views.Search().table(
+        Query(log.history().window(), {"view": "guardrails", "leader": leader})
+    )["rows"]
+
+    assert {PREFIX + row["guardrail"]: row["state"] for row in rows} == expected

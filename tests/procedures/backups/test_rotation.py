@@ -1,0 +1,153 @@
+"""`snapshot rotate` removes only backups that the new one supersedes."""
+
+import itertools
+import json
+import random
+import shutil
+
+import pytest
+
+from quorate.cli.commands import snapshot
+from quorate.cli.entry import main
+from quorate.metadata.files import RealFiles
+from quorate.metadata.records import NoOpRecord
+from quorate.procedures.backups import backup
+from quorate.procedures.backups.rotation import Rotation
+from quorate.raft.log.identity import DirectoryLock
+from tests.cli.commands.documented_json import check_documented
+from tests.controller.cluster_state import ClusterState
+from tests.disks.directories import BATCHES, WALL_MS, Disk
+from tests.rigs.ports import PORTS
+
+HOUR_MS = 3_600_000
+
+
+@pytest.fixture
+def folder(tmp_path):
+    (tmp_path / "backups").mkdir()
+    return tmp_path / "backups"
+
+
+@pytest.fixture
+def disk(tmp_path):
+    return Disk(tmp_path / "node")
+
+
+@pytest.fixture
+def rotate(folder, monkeypatch, capsys):
+    """Each run is an hour later."""
+    monkeypatch.setattr(snapshot, "wall_ms", itertools.count(WALL_MS, HOUR_MS).__next__)
+    monkeypatch.delenv("QUORATE_BOOTSTRAP", raising=False)
+
+    def run(disk, *more, keep=1, code=0):
+        words = [str(folder), f"--keep={keep}", f"--fallback-directory={disk.path}", *more]
+        assert main(["snapshot", "rotate", *words, "-o", "json"]) == code
+        return json.loads(capsys.readouterr().out)
+
+    return run
+
+
+def stored(folder):
+    return sorted(map(str, folder.glob("*.backup")))
+
+
+def test_rotation_keeps_the_newest_backups_and_records_the_last_time(rotate, disk, folder):
+    runs = [rotate(disk, keep=3) for _ in range(5)]
+
+    assert stored(folder) == [one["file"] for one in runs[2:]]
+    assert runs[-1]["removed"] == [runs[1]["file"]]
+    assert f" {(WALL_MS + 4 * HOUR_MS) // 1000}\n" in (folder / "quorate.prom").read_text()
+    check_documented("snapshot rotate", runs[-1])
+
+
+def test_a_dry_run_names_the_backup_that_may_go_and_changes_nothing(rotate, disk, folder):
+    rotate(disk)
+    before = stored(folder)
+    (old,) = folder.glob("*.backup")
+
+    assert f"remove {old}" in str(rotate(disk, "--dry-run"))
+    assert stored(folder) == before
+
+
+def test_rotation_leaves_foreign_and_later_files(rotate, disk, folder):
+    first = rotate(disk)["file"]
+    for name in ("by-hand", "quorate-test-20200101T000000.000Z", "quorate-20990101T000000.000Z"):
+        shutil.copy(first, folder / f"{name}.backup")
+    (folder / "quorate-20200101T000000.000Z.backup").write_text("notes")
+    (folder / "quorate-20200102T000000.000Z.backup").mkdir()
+    (folder / "quorate-20200103T000000.000Z.backup").symlink_to("by-hand.backup")
+    before = set(stored(folder))
+
+    second = rotate(disk)["file"]
+
+    assert before.symmetric_difference(stored(folder)) == {first, second}
+
+
+@pytest.mark.parametrize("emptied", [{"cluster_id": "another"}, {"batches": BATCHES[:1]}])
+def test_a_cluster_that_lost_its_data_does_not_push_out_its_backups(rotate, disk, folder, tmp_path, emptied):
+    good = rotate(disk)["file"]
+    empty = Disk(tmp_path / "empty", **emptied)
+    rotate(empty)
+
+    last = rotate(empty)
+
+    assert (stored(folder), last["spared"]) == ([good, last["file"]], [good])
+
+
+def test_an_emptied_cluster_that_has_passed_the_old_offset_leaves_its_backup(folder):
+    full, emptied = ClusterState(), ClusterState()
+    for broker in range(20):
+        full.add_broker(broker)
+    while emptied.image.offset <= full.image.offset:
+        emptied.replay([NoOpRecord()])
+
+    for hour, cluster in enumerate([full, emptied, emptied]):
+        rotation = Rotation(folder, "quorate", WALL_MS + hour * HOUR_MS)
+        with rotation.storing() as path:
+            written = backup.write_backup(path, "same", cluster.image, None)
+        rotation.remove_old(written, keep=1)
+
+    offsets = [backup.read_backup(path).image.offset for path in sorted(folder.glob("*.backup"))]
+    assert offsets == [full.image.offset, emptied.image.offset]
+
+
+def test_the_fallback_is_unconfirmed_and_leaves_the_confirmed_backup(rotate, disk, folder):
+    lock = DirectoryLock.take(RealFiles(), disk.path)
+    confirmed = rotate(disk)
+    lock.release()
+
+    last = rotate(disk, f"--bootstrap=127.0.0.1:{PORTS.reserve(random.Random())}", "--timeout=1")
+
+    assert (confirmed["leader_confirmed"], last["leader_confirmed"]) == (True, False)
+    assert stored(folder) == [confirmed["file"], last["file"]]
+    assert 'confirmed{backup="quorate"} 0' in (folder / "quorate.prom").read_text()
+
+
+def test_a_backup_that_fails_its_verification_changes_nothing(rotate, disk, folder, monkeypatch):
+    rotate(disk)
+    before = {path: path.read_bytes() for path in folder.iterdir()}
+    (folder / "quorate-20200101T000000.000Z.part.tmp").write_text("left by a killed run")
+    monkeypatch.setattr(backup, "write_backup_file", lambda path, content: path.write_bytes(content[:-1]))
+
+    rotate(disk, code=1)
+
+    assert {path: path.read_bytes() for path in folder.iterdir()} == before
+
+
+def test_rotation_refuses_a_path_as_its_name_and_a_missing_folder(rotate, disk, folder):
+    rotate(disk, "--name=../other", code=2)
+    folder.rmdir()
+    rotate(disk, code=1)
+
+    assert not folder.exists()
+
+
+@pytest.mark.e2e
+def test_rotate_asks_the_servers_of_the_command_config_before_its_fallback(run, cluster, tmp_path):
+    config = tmp_path / "client.properties"
+    config.write_text(f"bootstrap.controllers={cluster['bootstrap_controllers']}\n")
+    options = ("--command-config", str(config), "--fallback-directory", str(tmp_path / "missing"))
+
+    ran = run("snapshot", "rotate", str(tmp_path), "--keep", "1", *options, "--output", "json")
+
+    assert json.loads(ran.out)["leader_confirmed"]
