@@ -5,7 +5,7 @@
 import contextlib
 from collections.abc import Iterator
 
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 
 
 class Refused(ExplainedError):
@@ -15,31 +15,31 @@ class Refused(ExplainedError):
 class Fault(ExplainedError):
     """An unexpected exception: a bug in quorate."""
 
-    kind = Kind.FAULT
+    kind = ErrorKind.FAULT
 
 
 class WrongUsage(ExplainedError):
     """The command line is contradictory or invalid."""
 
-    kind = Kind.USAGE
+    kind = ErrorKind.USAGE
 
 
 class TimedOut(ExplainedError):
     """There was no response in time. Whether the request took effect is unknown unless the text says so."""
 
-    kind = Kind.NO_ANSWER
+    kind = ErrorKind.NO_ANSWER
 
 
 class Interrupted(ExplainedError):
     """The command was interrupted by Ctrl-C or another signal. An empty message is not printed."""
 
-    kind = Kind.INTERRUPTED
+    kind = ErrorKind.INTERRUPTED
 
 
 class Unhealthy(ExplainedError):
     """The result was printed, and it reports a problem."""
 
-    kind = Kind.UNHEALTHY
+    kind = ErrorKind.UNHEALTHY
 
 
 @contextlib.contextmanager

@@ -9,7 +9,7 @@ import enum
 from typing import Any, Self
 
 
-class Kind(enum.StrEnum):
+class ErrorKind(enum.StrEnum):
     """The category of a failure, for programs that handle it."""
 
     REFUSED = "refused"
@@ -33,7 +33,7 @@ class ExplainedError(Exception):
     `str()` gives the whole text. An error that log lines and other errors quote passes a `brief` form for it instead.
     """
 
-    kind: Kind = Kind.REFUSED
+    kind: ErrorKind = ErrorKind.REFUSED
     library_remedy: str | None = None
     """The remedy for a caller of the library, if the usual one names the command's options."""
 
@@ -44,7 +44,7 @@ class ExplainedError(Exception):
         where: str | None = None,
         why: str | None = None,
         remedy: str | None = None,
-        kind: Kind | None = None,
+        kind: ErrorKind | None = None,
         brief: str | None = None,
     ) -> None:
         self.kind = kind or self.kind
@@ -69,7 +69,7 @@ class ExplainedError(Exception):
 
     def document(self) -> dict[str, Any]:
         """Returns the "error" object of a command's JSON output."""
-        kind = Kind.REFUSED if self.kind is Kind.SETTINGS else self.kind
+        kind = ErrorKind.REFUSED if self.kind is ErrorKind.SETTINGS else self.kind
         return {
             "kind": kind.value,
             "what": self.what,

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 from benchmarks.controllers.channel import Prepared, prepare
 from benchmarks.controllers.clusters import MIN_ISR, Topic
 from benchmarks.controllers.partitions import Partition, Partitions
-from quorate.metadata.image.guardrails import ON, Kind
+from quorate.metadata.image.guardrails import ON, GuardrailKind
 from quorate.metadata.protocol import brokers, cluster, configs, features, topics
 from quorate.metadata.records.features import ELR_VERSION
 
@@ -40,7 +40,10 @@ def set_min_isr() -> configs.IncrementalAlterConfigsRequest:
 
 
 def set_guardrails(protected: Sequence[Topic], marked: int) -> list[configs.IncrementalAlterConfigsRequest]:
-    keys = [Kind.LEADS_LAST.key(marked), *(Kind.PROTECT_TOPIC.key(topic.name) for topic in protected)]
+    keys = [
+        GuardrailKind.LEADS_LAST.key(marked),
+        *(GuardrailKind.PROTECT_TOPIC.key(topic.name) for topic in protected),
+    ]
     return [_set_for_cluster(part) for part in _parts([(key, ON) for key in keys], _CONFIGS_PER_REQUEST)]
 
 

@@ -16,7 +16,7 @@ from quorate.controller.audit.lines import dropped_line
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.clock import wall_ms
-from quorate.metadata.explained import Kind
+from quorate.metadata.explained import ErrorKind
 from quorate.raft.log.errors import StorageRefused
 from quorate.server.log_sink import LogSink
 from quorate.server.metrics.families import Sample, counter
@@ -143,7 +143,7 @@ def _explaining_failure(path: pathlib.Path) -> Iterator[None]:
             remedy="create its directory and let this user write there, or change quorate.audit.log.file",
         )
         if os.path.exists(path) and path.is_socket():  # such as /dev/stdout under systemd
-            refusal.kind = Kind.SETTINGS
+            refusal.kind = ErrorKind.SETTINGS
         raise refusal from error
 
 

@@ -22,7 +22,7 @@ from quorate.controller.handlers.result import reject
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
-from quorate.metadata.image.guardrails import INTERNAL_TOPICS, Kind
+from quorate.metadata.image.guardrails import INTERNAL_TOPICS, GuardrailKind
 from quorate.metadata.image.layout import FULL_VERSION, PARTITION, FlatPartition
 from quorate.metadata.image.runs import Run, in_version
 from quorate.metadata.records import RECOVERED, PartitionRecord
@@ -79,7 +79,7 @@ def _check_marks(context: Context, topic: str, replicas: Sequence[int], present:
     if topic in INTERNAL_TOPICS and not (present and NewPartitions(context).avoids_marks(len(replicas))):
         return
     what = f"The assignment adds a replica on broker {min(refused)}, which takes no new replicas"
-    refuse(context, Kind.NO_REPLICAS.key(min(refused)), what, ErrorCode.invalid_replica_assignment)
+    refuse(context, GuardrailKind.NO_REPLICAS.key(min(refused)), what, ErrorCode.invalid_replica_assignment)
 
 
 def require_active(context: Context, replicas: Sequence[int], partition_id: int) -> None:
@@ -120,7 +120,7 @@ class NewPartitions:
                     f"Too few brokers are available for the replication factor {replication_factor}, "
                     f"because broker(s) {listed(marked)} take no new replicas"
                 )
-                key = Kind.NO_REPLICAS.key(marked[0])
+                key = GuardrailKind.NO_REPLICAS.key(marked[0])
                 refuse(self._context, key, what, ErrorCode.invalid_replication_factor)
         return placer.place(count, replication_factor, self._context.rng)
 

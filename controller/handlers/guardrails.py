@@ -28,7 +28,7 @@ from quorate.metadata.image.configs import BROKER, CLUSTER, TOPIC, Resource
 from quorate.metadata.image.guardrails import (
     INTERNAL_TOPICS,
     PREFIX,
-    Kind,
+    GuardrailKind,
     Violation,
     refusal_message,
     why_invalid,
@@ -54,9 +54,9 @@ def enforce(context: Context, violation: Violation | None) -> None:
 def check_partition_counts(context: Context, topic: str, *, in_topic: int, in_request: int) -> None:
     """Checks the caps. `in_request` counts the new partitions of this topic and of the accepted ones before it."""
     for kind, holder, count in (
-        (Kind.MAX_TOPIC_PARTITIONS, f"Topic '{topic}'", in_topic),
+        (GuardrailKind.MAX_TOPIC_PARTITIONS, f"Topic '{topic}'", in_topic),
         (
-            Kind.MAX_PARTITIONS,
+            GuardrailKind.MAX_PARTITIONS,
             f"With topic '{topic}', the cluster",
             context.image.topics.partition_count + in_request,
         ),
@@ -73,13 +73,13 @@ def check_min_isr(context: Context, resource: Resource, text: str | None, before
     A value that was below the floor `before` may stay or rise.
     """
     type_, name = resource
-    floor = context.guardrails.limit(Kind.MIN_INSYNC_REPLICAS)
+    floor = context.guardrails.limit(GuardrailKind.MIN_INSYNC_REPLICAS)
     if floor is None or text is None or name in INTERNAL_TOPICS:
         return
     if parse_min_isr(text, default=0) < min(floor, before):
         holder = f"Topic '{name}'" if type_ == TOPIC else f"Broker {name}" if name else "The cluster"
         what = f"{holder} would have {MIN_ISR}={one_line(text)}; set it to at least {floor}"
-        refuse(context, Kind.MIN_INSYNC_REPLICAS.key(), what)
+        refuse(context, GuardrailKind.MIN_INSYNC_REPLICAS.key(), what)
 
 
 def validate_keys(resource: Resource, current: Mapping[str, str], changes: _Changes) -> None:

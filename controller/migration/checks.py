@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.controller.migration.difference import Difference, Kind
+from quorate.controller.migration.difference import Difference, DifferenceKind
 from quorate.controller.migration.rows import DEFAULT, Model
 from quorate.metadata.findings import Category
 from quorate.metadata.image.image import MetadataImage
@@ -142,7 +142,7 @@ class _Checks:
             for d in self.differences
             if d.category is category
             and not d.expected
-            and (d.field in fields if d.kind is Kind.DIFFERENT else "" in fields)
+            and (d.field in fields if d.kind is DifferenceKind.DIFFERENT else "" in fields)
         ]
         return _check_result(
             number, about, mismatches, f"{len(self.zookeeper_side.rows[category]):,} compared"
@@ -191,7 +191,9 @@ class _Checks:
         mismatches = [
             d
             for d in self.differences
-            if d.category is category and not d.expected and (d.key in hidden or d.kind is Kind.UNREADABLE)
+            if d.category is category
+            and not d.expected
+            and (d.key in hidden or d.kind is DifferenceKind.UNREADABLE)
         ]
         yield _check_result(
             17, "passwords of brokers, in clear text", mismatches, f"{len(hidden):,} compared"

@@ -8,7 +8,7 @@ from quorate.controller.migration.rows import Fields, Value
 from quorate.metadata.findings import Category
 
 
-class Kind(enum.StrEnum):
+class DifferenceKind(enum.StrEnum):
     """The kind of a difference."""
 
     ONLY_ZOOKEEPER = "only in ZooKeeper"
@@ -22,7 +22,7 @@ class Difference:
     """One difference. If a whole row is missing, `field` is empty and the values are its fields."""
 
     category: Category
-    kind: Kind
+    kind: DifferenceKind
     key: str
     field: str = ""
     path: str = ""

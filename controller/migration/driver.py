@@ -33,7 +33,7 @@ from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import MigrationStatus, needs_dual_write
 from quorate.metadata.errors import RequestRejected
-from quorate.metadata.explained import Kind
+from quorate.metadata.explained import ErrorKind
 from quorate.metadata.ids import ZERO_UUID, Epoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationOrder, MigrationState
@@ -218,7 +218,7 @@ class MigrationDriver:
             except Exception as error:  # noqa: BLE001  `_failed` decides
                 self.status.is_disconnected = not self._is_finalized()
                 self._failed(error)
-                is_refused = isinstance(error, CannotConnect) and error.kind is not Kind.NO_ANSWER
+                is_refused = isinstance(error, CannotConnect) and error.kind is not ErrorKind.NO_ANSWER
                 pause = _LONGEST_PAUSE_S if is_refused else _POLL_INTERVAL_S  # a refusal comes at once
                 await trio.sleep(_FINALIZED_PAUSE_S if self._is_finalized() else pause)
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.controller.migration.checks import Check, Facts, all_checks
-from quorate.controller.migration.difference import Difference, Kind
+from quorate.controller.migration.difference import Difference, DifferenceKind
 from quorate.controller.migration.rows import (
     Fields,
     Hider,
@@ -211,7 +211,7 @@ def _without_secrets(difference: Difference, hide: Hider) -> Difference:
 
     An unreadable znode keeps its path, which the operator needs to repair it.
     """
-    if difference.kind is Kind.UNREADABLE:
+    if difference.kind is DifferenceKind.UNREADABLE:
         return difference
     if difference.category is Category.TOKENS:
         name = redacted_id(difference.key.removeprefix("token "))
@@ -223,7 +223,7 @@ def _without_secrets(difference: Difference, hide: Hider) -> Difference:
     def hidden(side: Value | Fields) -> Value | Fields:
         if isinstance(side, Mapping):
             return {field: hide(difference.key, str(value)) for field, value in side.items()}
-        return hide(difference.key, str(side)) if difference.kind is Kind.DIFFERENT else side
+        return hide(difference.key, str(side)) if difference.kind is DifferenceKind.DIFFERENT else side
 
     return attrs.evolve(difference, zookeeper=hidden(difference.zookeeper), log=hidden(difference.log))
 
@@ -291,7 +291,7 @@ class _Comparison:
         elif zookeeper_row is not None:
             yield Difference(
                 category=category,
-                kind=Kind.ONLY_ZOOKEEPER,
+                kind=DifferenceKind.ONLY_ZOOKEEPER,
                 key=key,
                 path=zookeeper_row.path,
                 version=zookeeper_row.version,
@@ -304,7 +304,7 @@ class _Comparison:
     def _only_log(self, category: Category, key: str, row: Row) -> Difference:
         return Difference(
             category=category,
-            kind=Kind.ONLY_LOG,
+            kind=DifferenceKind.ONLY_LOG,
             key=key,
             log=row.fields,
             expected=self._why_only_log(category, key),
@@ -325,7 +325,7 @@ class _Comparison:
         drifted = field == "partition epoch" and self.options.phase is Phase.DUAL_WRITE
         yield Difference(
             category=category,
-            kind=Kind.DIFFERENT,
+            kind=DifferenceKind.DIFFERENT,
             key=key,
             field=field,
             path=zookeeper_row.path,
@@ -339,7 +339,7 @@ class _Comparison:
     def _not_copied(self, category: Category, key: str, row: Row) -> Difference:
         return Difference(
             category=category,
-            kind=Kind.ONLY_ZOOKEEPER,
+            kind=DifferenceKind.ONLY_ZOOKEEPER,
             key=key,
             path=row.path,
             version=self.tree[row.path].stat.version,
@@ -352,7 +352,7 @@ class _Comparison:
         stat = self.tree[path].stat
         return Difference(
             category=category,
-            kind=Kind.UNREADABLE,
+            kind=DifferenceKind.UNREADABLE,
             key=path,
             path=path,
             version=stat.version,
@@ -368,7 +368,7 @@ def _other_resources(image: MetadataImage) -> Iterator[Difference]:
         if unsupported.category is Category.BROKER_CONFIGS:
             yield Difference(
                 category=unsupported.category,
-                kind=Kind.ONLY_LOG,
+                kind=DifferenceKind.ONLY_LOG,
                 key=unsupported.about,
                 log=unsupported.description,
                 expected="no-form",

@@ -327,7 +327,7 @@ def _default(wire: Any, kind: str, nested: StructPlan | None, *, is_array: bool)
 
 
 @attrs.define
-class Source:
+class GeneratedCode:
     """The source of one generated reader or writer, and the objects that it refers to."""
 
     flexible: bool

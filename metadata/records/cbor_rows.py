@@ -29,7 +29,7 @@ from quorate.metadata.records.declare import (
     ArrayOf,
     Declared,
     Field,
-    Kind,
+    FieldType,
     Scalar,
     StructOf,
 )
@@ -188,7 +188,7 @@ def _struct(form: RowForm) -> _Converter:
     return _Converter(pack, unpack)
 
 
-def _of_kind(kind: Kind, version: int) -> _Converter:
+def _of_kind(kind: FieldType, version: int) -> _Converter:
     match kind:
         case Scalar():
             return _SCALARS[kind]

@@ -88,7 +88,7 @@ class ArrayOf:
     item: Scalar | StructOf
 
 
-Kind: TypeAlias = Scalar | ArrayOf | StructOf
+FieldType: TypeAlias = Scalar | ArrayOf | StructOf
 
 
 @attrs.frozen(kw_only=True, eq=False)
@@ -111,7 +111,7 @@ _KINDS_OF_SECRETS: Final = (STRING, BYTES, ArrayOf(STRING), ArrayOf(BYTES))
 class Declared:
     """A field's entry in Kafka's schema."""
 
-    kind: Kind
+    kind: FieldType
     about: str
     """One sentence: meaning, unit, the meaning of special values."""
     since: int = 0
@@ -162,7 +162,7 @@ _DECLARED: Final = "quorate.declared"
 
 
 def kafka(
-    kind: Kind,
+    kind: FieldType,
     about: str,
     *,
     since: int = 0,
@@ -189,7 +189,7 @@ def kafka(
 
 
 def quorate_only(
-    kind: Kind, about: str, *, since: int = 0, secret: Secret | None = None
+    kind: FieldType, about: str, *, since: int = 0, secret: Secret | None = None
 ) -> dict[str, Declared]:
     """The attrs metadata of a field that only Quorate has."""
     return {_DECLARED: Declared(kind=kind, about=about, since=since, quorate_only=True, secret=secret)}

@@ -36,7 +36,7 @@ from quorate.metadata.records.declare import (
     UNCHANGED,
     ArrayOf,
     Field,
-    Kind,
+    FieldType,
     Scalar,
     StructOf,
 )
@@ -176,7 +176,7 @@ def _array(item: _Codec) -> _Codec:
     return _Codec(write, read)
 
 
-def _codec(kind: Kind, version: int) -> _Codec:
+def _codec(kind: FieldType, version: int) -> _Codec:
     match kind:
         case Scalar():
             return _scalar(kind)

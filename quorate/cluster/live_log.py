@@ -16,7 +16,7 @@ from quorate.cluster.log_identity import LogIdentity
 from quorate.cluster.log_leader import Leader, LeaderMoved, find_leader
 from quorate.cluster.refusals import LogDiverges
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.explained import Kind
+from quorate.metadata.explained import ErrorKind
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.network.cluster_client import NoResponse
@@ -33,7 +33,7 @@ class LeaderUnreachable(NoResponse):
     def __init__(self, last: NoResponse) -> None:
         outcome = (
             "authentication there fails"
-            if last.kind is Kind.REFUSED
+            if last.kind is ErrorKind.REFUSED
             else "it does not respond to this client"
         )
         summary = f"Only the leader's controller listener serves the metadata log, and {outcome}"

@@ -15,7 +15,7 @@ from quorate.admin.text.guardrails import (
 from quorate.console.state import MIN_ISR, State, min_isr
 from quorate.console.subjects import Fields
 from quorate.metadata.image.configs import BROKER, TOPIC
-from quorate.metadata.image.guardrails import PREFIX, Kind
+from quorate.metadata.image.guardrails import PREFIX, GuardrailKind
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.topics import TopicImage
 
@@ -41,7 +41,7 @@ def guardrails(image: MetadataImage, leader: str) -> Iterator[Fields]:
 def _check_shutdown_delay(image: MetadataImage, obstacles: dict[str, str], doubtful: set[str]) -> None:
     if not image.configs.guardrails.shutdown_delay_ms:
         return
-    key = Kind.SHUTDOWN_DELAY_MS.key()
+    key = GuardrailKind.SHUTDOWN_DELAY_MS.key()
     # A default that is not in the log counts as 1, which is the best case.
     spare = [topic.name for topic in image.topics if min_isr(image, topic.name) < _most_replicas(topic)]
     if image.topics.topic_count and not spare:

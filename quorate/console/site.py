@@ -12,7 +12,7 @@ from quorate.admin.client.quorum_health import DISPLAY_NAMES
 from quorate.console import config_views, history_views, partition_list, state_views
 from quorate.console.actions import Actions
 from quorate.console.query import Document, Query
-from quorate.console.sources import Source
+from quorate.console.sources import HistorySource
 from quorate.console.subjects import KINDS
 from quorate.metadata.command_errors import WrongUsage
 from quorate.web.site import Handler, Site
@@ -21,7 +21,7 @@ _MAX_CONCURRENT_VIEWS: Final = 4
 """The most views that are computed at once. Each needs memory and a thread. Replay threads have another limiter."""
 
 
-def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
+def console_site(sources: Sequence[HistorySource], actions: Actions | None) -> Site:
     """Builds the console's site. Without `actions`, it has no route that changes anything."""
     limiter = trio.CapacityLimiter(_MAX_CONCURRENT_VIEWS)
     by_number = {str(number): source for number, source in enumerate(sources)}
@@ -31,7 +31,7 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
         "words": DISPLAY_NAMES,
     }
 
-    def source_of(parameters: dict[str, Any]) -> Source:
+    def source_of(parameters: dict[str, Any]) -> HistorySource:
         if source := by_number.get(parameters.get("source", "0")):
             return source
         raise WrongUsage("The address names a directory that this console has not opened.")
@@ -82,7 +82,7 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
     )
 
 
-def _changes(actions: Actions, source: Source) -> dict[str, Handler]:
+def _changes(actions: Actions, source: HistorySource) -> dict[str, Handler]:
     async def preview(values: dict[str, Any]) -> object:
         return await actions.preview(values, await source.current_image())
 

@@ -65,7 +65,7 @@ _SNAPSHOT_QUERY_S: Final = 3.0
 """A cluster that is down must not delay the error on the page for longer."""
 
 
-class Source(abc.ABC):
+class HistorySource(abc.ABC):
     """A history and the status of its reader. After an error, what was read stays on the page."""
 
     def __init__(self, name: str, budget_bytes: int, warn: Warn) -> None:
@@ -220,7 +220,7 @@ class Source(abc.ABC):
             yield batch
 
 
-class StoredSource(Source):
+class StoredSource(HistorySource):
     """A source that reads a metadata directory or a backup once."""
 
     def __init__(self, path: pathlib.Path, budget_bytes: int, warn: Warn = ignore) -> None:
@@ -265,7 +265,7 @@ def stored_sources(
     return sources
 
 
-class LiveSource(Source):
+class LiveSource(HistorySource):
     """A source that follows a running cluster's log, and samples the quorum's status."""
 
     def __init__(self, session: Session, budget_bytes: int) -> None:

@@ -31,7 +31,7 @@ from quorate.metadata.steps import Steps, finish
 from quorate.raft.core.messages import LeaderAndEpoch
 from quorate.zookeeper import messages
 from quorate.zookeeper.acls import Acl, Permission, permits
-from quorate.zookeeper.messages import PING_XID, SINGLE_WRITES, Connect, Kind, Multi, Request
+from quorate.zookeeper.messages import PING_XID, SINGLE_WRITES, Connect, Multi, OpCode, Request
 from quorate.zookeeper.state import ServerState
 from quorate.zookeeper.transactions import SessionClosed, SessionOpened, SessionResumed
 from quorate.zookeeper.tree import Applied
@@ -296,7 +296,7 @@ class Connections:
             return
         write = forwarded[0]
         pieces = yield from _response(write.request, entry, results)
-        if write.request.kind is Kind.CLOSE:
+        if write.request.kind is OpCode.CLOSE:
             self.leases.linger(connection)
             self.close(connection, pieces[0])
             return
@@ -422,7 +422,7 @@ def _change_count(request: Request) -> int:
         return 1
     if isinstance(request.body, Multi):
         return len(request.body.kinds)
-    return 0 if request.kind is Kind.SYNC else 1
+    return 0 if request.kind is OpCode.SYNC else 1
 
 
 def _response(request: Request, entry: Entry, results: list[Applied]) -> Steps[list[bytes]]:

@@ -22,7 +22,7 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.raft.core.messages import LeaderAndEpoch
 from quorate.zookeeper.acls import OPEN, Identity
 from quorate.zookeeper.jute import Reader, Writer
-from quorate.zookeeper.messages import Kind, Multi, Request
+from quorate.zookeeper.messages import Multi, OpCode, Request
 from quorate.zookeeper.znodes import JUTE_MAXBUFFER, Create
 
 MAX_ITEMS: Final = 10_000
@@ -32,7 +32,7 @@ LIGHT_WORK: Final = 8
 RETRY_MS: Final = 10
 """The delay before a member retries a Forward that the leader has not accepted."""
 _MAX_IDENTITIES: Final = 1024
-_MULTI: Final = Kind.MULTI.to_bytes(4, "big")
+_MULTI: Final = OpCode.MULTI.to_bytes(4, "big")
 HEADER_BYTES: Final = 8
 """A client's request begins with its xid and its type."""
 _TYPE: Final = slice(4, HEADER_BYTES)

@@ -54,7 +54,7 @@ _REJECTED_BY_LEADER: Final = "the leader has rejected a Forward, so requests of 
 _BROKEN: Final = "the member accepts no clients"
 
 
-class _Kind(enum.Enum):
+class _LinkKind(enum.Enum):
     WRITES = "writes"
     HANDSHAKES = "new sessions"
     TOUCHES = "client heartbeats"
@@ -64,7 +64,7 @@ class _Destination(NamedTuple):
     """The key of a connection in the pool."""
 
     endpoint: Endpoint
-    kind: _Kind
+    kind: _LinkKind
 
 
 @attrs.define
@@ -113,7 +113,7 @@ class ForwardLinks:
         self._node = node
         self._timeout_ms = config.quorum.request_timeout_ms
         self._warnings = RateLimitedWarnings(LISTENER)
-        self._channels: dict[_Kind, _Channel] = {}
+        self._channels: dict[_LinkKind, _Channel] = {}
         self._channel_target: tuple[int, Endpoint] | None = None
         """The epoch and address of the leader to which `_channels` connect."""
         self.pool: Final = LinkPool(self._connect, self._send_on, _fail, timeout_ms=self._timeout_ms)
@@ -134,7 +134,7 @@ class ForwardLinks:
             return False
         if self._channel_target != (leader.epoch, endpoint):
             self._channel_target = (leader.epoch, endpoint)
-            self._channels = {kind: _Channel(_Destination(endpoint, kind)) for kind in _Kind}
+            self._channels = {kind: _Channel(_Destination(endpoint, kind)) for kind in _LinkKind}
         return True
 
     # ---- testing the channels ---------------------------------------------------------------------------
@@ -177,8 +177,8 @@ class ForwardLinks:
                 self._warnings.warn(_BROKEN, why=why_broken)
                 break
         # If touches fail too, the leader may be dead. The leases then decide how long each client waits for the next.
-        renews_leases = self._channels[_Kind.TOUCHES].failure is None
-        writes_hang = renews_leases and self._is_broken(self._channels[_Kind.WRITES])
+        renews_leases = self._channels[_LinkKind.TOUCHES].failure is None
+        writes_hang = renews_leases and self._is_broken(self._channels[_LinkKind.WRITES])
         member.on_channels_checked(why_broken, writes_hang=writes_hang)
 
     # ---- requests ------------------------------------------------------------------------------------
@@ -237,10 +237,10 @@ class ForwardLinks:
         connection.send(request, on_response, timeout_ms=timeout_ms, longest_ms=MAX_TRANSFER_MS)
 
 
-def _kind_of(forward: Forward) -> _Kind:
+def _kind_of(forward: Forward) -> _LinkKind:
     if forward.touches:
-        return _Kind.TOUCHES
-    return _Kind.WRITES if forward.writes else _Kind.HANDSHAKES
+        return _LinkKind.TOUCHES
+    return _LinkKind.WRITES if forward.writes else _LinkKind.HANDSHAKES
 
 
 def _fail(pending: _Forwarding | _Probe, failure: Failure) -> None:

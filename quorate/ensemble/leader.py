@@ -43,8 +43,8 @@ from quorate.raft.core.voters import VoterHistory, VoterSet
 from quorate.zookeeper.acls import SUPER, Identity, acl_bytes
 from quorate.zookeeper.messages import (
     InvalidRequest,
-    Kind,
     Multi,
+    OpCode,
     Request,
     read_request,
     read_single_write,
@@ -419,7 +419,7 @@ class Leader:
         except Exception as error:  # noqa: BLE001  the write would be sent to each next leader, and end it too
             yield from self._refuse_write(queued, error)
             return work
-        if request.kind is Kind.CLOSE:
+        if request.kind is OpCode.CLOSE:
             yield from self._close_session(session_id, attachment, queued.number)
             return work
         for change in changes:

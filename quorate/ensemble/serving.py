@@ -27,7 +27,7 @@ from quorate.ensemble.scheduling import ClientTimeShare, TurnQueue
 from quorate.metadata.errors import FatalError, RemoteProtocolError
 from quorate.metadata.steps import Steps, finish
 from quorate.zookeeper import messages
-from quorate.zookeeper.messages import REPLICATED_KINDS, InvalidRequest, Kind, Request
+from quorate.zookeeper.messages import REPLICATED_KINDS, InvalidRequest, OpCode, Request
 
 _TURN_REQUESTS: Final = 32
 """The most short requests in a connection's turn. One step of a long request takes about as long."""
@@ -358,7 +358,7 @@ class RequestScheduler:
             connection.requests.on_decoded(request, arrived_by_ms)
             if is_lease_probe(request):
                 self._owner.on_probe(connection)
-            elif isinstance(request, Request) and request.kind is Kind.SASL:
+            elif isinstance(request, Request) and request.kind is OpCode.SASL:
                 assert isinstance(request.body, bytes)
                 self._reads.authenticator.prepare_sasl(connection, request.body)
 

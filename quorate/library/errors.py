@@ -4,7 +4,7 @@ internal errors to them. The classes are stable, but the messages may change.
 
 from typing import Final
 
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 
 
 class Error(ExplainedError):
@@ -19,7 +19,7 @@ class Error(ExplainedError):
         where: str | None = None,
         why: str | None = None,
         remedy: str | None = None,
-        kind: Kind | None = None,
+        kind: ErrorKind | None = None,
     ) -> None:
         builtin = OSError if isinstance(self, OSError) else Exception
         super().__init__(str(builtin(*args)), where=where, why=why, remedy=remedy, kind=kind)
@@ -30,13 +30,13 @@ class Error(ExplainedError):
 class InvalidArgument(Error, ValueError):
     """An address, a path, a setting or another argument is invalid. No request was sent."""
 
-    kind = Kind.USAGE
+    kind = ErrorKind.USAGE
 
 
 class Unreachable(Error, ConnectionError):
     """No server responded in time. Trying again may help."""
 
-    kind = Kind.NO_ANSWER
+    kind = ErrorKind.NO_ANSWER
 
 
 class Rejected(Error):
@@ -54,18 +54,18 @@ class Closed(Error):
 class LockTimeout(Error, TimeoutError):
     """Another contender still held the lock when the timeout had passed."""
 
-    kind = Kind.NO_ANSWER
+    kind = ErrorKind.NO_ANSWER
 
 
 class LockLost(Error):
     """The tenure has ended, so another process may hold the lock."""
 
 
-_CLASSES: Final[dict[Kind, type[Error]]] = {
-    Kind.REFUSED: Rejected,
-    Kind.SETTINGS: InvalidArgument,
-    Kind.USAGE: InvalidArgument,
-    Kind.NO_ANSWER: Unreachable,
+_CLASSES: Final[dict[ErrorKind, type[Error]]] = {
+    ErrorKind.REFUSED: Rejected,
+    ErrorKind.SETTINGS: InvalidArgument,
+    ErrorKind.USAGE: InvalidArgument,
+    ErrorKind.NO_ANSWER: Unreachable,
 }
 
 

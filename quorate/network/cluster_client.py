@@ -19,7 +19,7 @@ import attrs
 import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 from quorate.network.addresses import Address
@@ -126,11 +126,11 @@ class NoResponse(ExplainedError):
         self,
         summary: str,
         reasons: dict[Address, str],
-        kind: Kind = Kind.NO_ANSWER,
+        kind: ErrorKind = ErrorKind.NO_ANSWER,
         discovered: Sequence[Address] = (),
     ) -> None:
         remedy = "check that these nodes are running, or name others with --bootstrap"
-        if kind is Kind.REFUSED:
+        if kind is ErrorKind.REFUSED:
             remedy = "use client settings that fit these nodes too (--command-config)"
             self.library_remedy = "pass client settings that fit these nodes too as `config`"
         elif discovered:
@@ -159,7 +159,7 @@ class DiscoveryDenied(NoResponse):
     """Every reachable node is a Kafka controller that denies DescribeCluster. The quorum may well have a leader."""
 
     def __init__(self, reasons: dict[Address, str]) -> None:
-        super().__init__("This principal may not look up the active controller", reasons, Kind.REFUSED)
+        super().__init__("This principal may not look up the active controller", reasons, ErrorKind.REFUSED)
         self.remedy = "name a broker with --bootstrap, or use a principal with ALTER on the cluster"
         self.library_remedy = "connect to a broker, or use a principal with ALTER on the cluster"
 
@@ -641,7 +641,7 @@ class _Attempts:
         """The nodes that refuse to describe the cluster to this principal."""
         self._pause_ms = FIRST_PAUSE_MS
         self._reasons: dict[Address, str] = {}
-        self._kinds: dict[Address, Kind] = {}
+        self._kinds: dict[Address, ErrorKind] = {}
         self._disconnects: Counter[Address] = Counter()
 
     def is_final(self, address: Address, failure: Failure) -> bool:
@@ -662,7 +662,7 @@ class _Attempts:
         if address not in self._reasons or is_in_time:
             self._reasons[address] = reason
         if is_in_time:
-            self._kinds[address] = Kind.REFUSED if is_refusal else Kind.NO_ANSWER
+            self._kinds[address] = ErrorKind.REFUSED if is_refusal else ErrorKind.NO_ANSWER
 
     def budget_ms(self, limit_ms: int | None) -> int:
         """Returns the remaining time: at most `limit_ms`, and at least 1 ms."""
@@ -690,7 +690,7 @@ class _Attempts:
         if self.denied and self._reasons.keys() <= self.denied | self.unreachable:
             return DiscoveryDenied(self._reasons)
         summary = f"{self._api.name}: no response within {self._timeout_ms} ms"
-        kind = Kind.REFUSED if set(self._kinds.values()) == {Kind.REFUSED} else Kind.NO_ANSWER
+        kind = ErrorKind.REFUSED if set(self._kinds.values()) == {ErrorKind.REFUSED} else ErrorKind.NO_ANSWER
         discovered = [
             address for address in self._reasons if address in self.unreachable - {*self._bootstrap}
         ]

@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.explained import ExplainedError, Kind, one_line
+from quorate.metadata.explained import ErrorKind, ExplainedError, one_line
 from quorate.network.addresses import Address
 
 
@@ -36,10 +36,10 @@ class FailureKind(Enum):
     """Another node than the expected one responds."""
 
     @property
-    def error_kind(self) -> Kind:
+    def error_kind(self) -> ErrorKind:
         """REFUSED if the other side was reached and is incompatible, so that the same attempt would fail again."""
         refusals = (FailureKind.NOT_KAFKA, FailureKind.UNSUPPORTED_VERSION, FailureKind.AUTHENTICATION_FAILED)
-        return Kind.REFUSED if self in refusals else Kind.NO_ANSWER
+        return ErrorKind.REFUSED if self in refusals else ErrorKind.NO_ANSWER
 
 
 @attrs.frozen(kw_only=True)

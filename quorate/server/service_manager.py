@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 import structlog
 
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.metadata.files import failing_storage
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import ForeignDirectory, IdentityMismatch, NotFormatted, StorageRefused
@@ -96,7 +96,7 @@ def configuration_exit_code(failure: ExplainedError) -> int | None:
     """
     is_wrong_directory = isinstance(failure, NotFormatted | ForeignDirectory | IdentityMismatch)
     if _PROCESS.has_started or not (
-        failure.kind is Kind.SETTINGS or is_wrong_directory or _is_bad_path(failure)
+        failure.kind is ErrorKind.SETTINGS or is_wrong_directory or _is_bad_path(failure)
     ):
         return None
     return {str(code): code for code in range(1, 256)}.get(os.environ.get(EXIT_CODE_VARIABLE, ""))

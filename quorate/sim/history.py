@@ -26,7 +26,7 @@ TopicState: TypeAlias = tuple[int, str] | None
 """The partition count and config value, or None if the topic does not exist."""
 
 
-class Kind(enum.Enum):
+class OperationKind(enum.Enum):
     CREATE = "create"
     DELETE = "delete"
     GROW = "grow"
@@ -61,7 +61,7 @@ Effect: TypeAlias = str
 
 REPORTED_OPERATIONS: Final = 8
 """The number of neighbouring operations in a failure report."""
-KINDS_WITH_VALUE: Final = (Kind.CREATE, Kind.SET)
+KINDS_WITH_VALUE: Final = (OperationKind.CREATE, OperationKind.SET)
 """The kinds that write `Operation.value`."""
 
 
@@ -71,7 +71,7 @@ class Operation:
 
     number: int
     client: int
-    kind: Kind
+    kind: OperationKind
     topic: str
     began: int
     count: int = 1
@@ -90,10 +90,10 @@ class Operation:
 
     def __str__(self) -> str:
         what = {
-            Kind.CREATE: f" {self.count} {self.value}",
-            Kind.GROW: f" {self.count}",
-            Kind.SET: f" {self.value}",
-            Kind.READ: f" {self.seen}{'' if self.observed is Observed.ALL else f' ({self.observed.value})'}",
+            OperationKind.CREATE: f" {self.count} {self.value}",
+            OperationKind.GROW: f" {self.count}",
+            OperationKind.SET: f" {self.value}",
+            OperationKind.READ: f" {self.seen}{'' if self.observed is Observed.ALL else f' ({self.observed.value})'}",
         }
         ended = "" if self.ended == FOR_EVER else self.ended
         where = f" at {self.where}" if self.where else ""
@@ -104,22 +104,22 @@ class Operation:
 
     @property
     def changes(self) -> bool:
-        is_read_only = self.kind in (Kind.READ, Kind.PROBE)
+        is_read_only = self.kind in (OperationKind.READ, OperationKind.PROBE)
         return not is_read_only and self.ending in (Ending.DONE, Ending.UNKNOWN)
 
 
 def allows(operation: Operation, state: TopicState) -> bool:
     """Whether the operation's result is possible in this state."""
     match operation.kind, operation.ending:
-        case Kind.READ, _:
+        case OperationKind.READ, _:
             return _read_matches(operation, state)
-        case Kind.CREATE | Kind.PROBE, Ending.REJECTED:
+        case OperationKind.CREATE | OperationKind.PROBE, Ending.REJECTED:
             return state is not None
-        case Kind.CREATE | Kind.PROBE, _:
+        case OperationKind.CREATE | OperationKind.PROBE, _:
             return state is None
-        case Kind.GROW, Ending.REJECTED:
+        case OperationKind.GROW, Ending.REJECTED:
             return state is None or state[0] >= operation.count
-        case Kind.GROW, _:
+        case OperationKind.GROW, _:
             return state is not None and state[0] < operation.count
         case _, Ending.REJECTED:
             return state is None
@@ -138,15 +138,15 @@ def _read_matches(read: Operation, state: TopicState) -> bool:
 def after(operation: Operation, state: TopicState) -> TopicState:
     """Returns the state after the operation."""
     match operation.kind:
-        case Kind.CREATE:
+        case OperationKind.CREATE:
             return (operation.count, operation.value)
-        case Kind.DELETE:
+        case OperationKind.DELETE:
             return None
-        case Kind.GROW:
+        case OperationKind.GROW:
             return None if state is None else (operation.count, state[1])
-        case Kind.SET:
+        case OperationKind.SET:
             return None if state is None else (state[0], operation.value)
-        case Kind.READ | Kind.PROBE:
+        case OperationKind.READ | OperationKind.PROBE:
             return state
 
 
@@ -157,7 +157,7 @@ class History:
         self.operations: list[Operation] = []
         self._numbers = itertools.count(1)
 
-    def begin(self, client: int, kind: Kind, topic: str, moment: int, count: int = 1) -> Operation:
+    def begin(self, client: int, kind: OperationKind, topic: str, moment: int, count: int = 1) -> Operation:
         number = next(self._numbers)
         value = str(100_000 + number)
         operation = Operation(number, client, kind, topic, moment, count, value)
@@ -278,7 +278,7 @@ class _Search:
             for index, operation in enumerate(self._open)
             if operation.began <= horizon and not point.open_taken >> index & 1
         ]
-        successors: dict[tuple[Kind, int, str], tuple[int, _Point]] = {}
+        successors: dict[tuple[OperationKind, int, str], tuple[int, _Point]] = {}
         for bit, open_bit, operation in ended + unknown:
             if not allows(operation, point.state):
                 continue
@@ -326,11 +326,11 @@ class _Search:
 def log_changes_of(operation: Operation, state: TopicState) -> tuple[Effect, ...]:
     """Returns the log changes that the operation makes."""
     match operation.kind:
-        case Kind.CREATE:
+        case OperationKind.CREATE:
             return ("created", operation.value, *["partition"] * operation.count)
-        case Kind.GROW:
+        case OperationKind.GROW:
             return ("partition",) * (operation.count - (0 if state is None else state[0]))
-        case Kind.DELETE:
+        case OperationKind.DELETE:
             return ("deleted",)
         case _:
             return (operation.value,)

@@ -14,7 +14,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol import configs, topics
-from quorate.sim.history import Ending, History, Kind, Operation
+from quorate.sim.history import Ending, History, Operation, OperationKind
 from quorate.sim.images import UNIQUE_KEY, ImageInvariants
 from quorate.sim.node import SimNode
 from quorate.sim.options import WorldOptions
@@ -26,7 +26,13 @@ from quorate.sim.wires import NoResponse, RpcConnections
 FIRST_CLIENT: Final = 1000
 RETRY_PROBABILITY: Final = 0.6
 """The probability of a retry after an unknown outcome or a retriable error."""
-KINDS: Final = (*[Kind.CREATE] * 3, *[Kind.SET] * 4, Kind.DELETE, Kind.GROW, *[Kind.READ] * 3)
+KINDS: Final = (
+    *[OperationKind.CREATE] * 3,
+    *[OperationKind.SET] * 4,
+    OperationKind.DELETE,
+    OperationKind.GROW,
+    *[OperationKind.READ] * 3,
+)
 
 _UNKNOWN: Final = frozenset({ErrorCode.request_timed_out})
 _NOTHING_DONE: Final = frozenset(
@@ -49,7 +55,7 @@ _REJECTED: Final = frozenset(
 def request_of(operation: Operation) -> Any:
     """Builds the request for an operation."""
     match operation.kind:
-        case Kind.CREATE:
+        case OperationKind.CREATE:
             value = topics.CreatableTopicConfig(name=UNIQUE_KEY, value=operation.value)
             topic = topics.CreatableTopic(
                 name=operation.topic,
@@ -58,13 +64,13 @@ def request_of(operation: Operation) -> Any:
                 configs=(value,),
             )
             return topics.CreateTopicsRequest(topics=(topic,), timeout_ms=10_000)
-        case Kind.DELETE:
+        case OperationKind.DELETE:
             state = topics.DeleteTopicState(name=operation.topic)
             return topics.DeleteTopicsRequest(topics=(state,), timeout_ms=10_000)
-        case Kind.GROW:
+        case OperationKind.GROW:
             growth = topics.CreatePartitionsTopic(name=operation.topic, count=operation.count)
             return topics.CreatePartitionsRequest(topics=(growth,), timeout_ms=10_000)
-        case Kind.SET:
+        case OperationKind.SET:
             change = configs.IncrementalAlterableConfig(
                 name=UNIQUE_KEY, config_operation=0, value=operation.value
             )
@@ -72,7 +78,7 @@ def request_of(operation: Operation) -> Any:
                 resource_type=ResourceType.TOPIC, resource_name=operation.topic, configs=(change,)
             )
             return configs.IncrementalAlterConfigsRequest(resources=(resource,))
-        case Kind.READ:
+        case OperationKind.READ:
             return ReadTopic(operation.topic)
 
 
@@ -118,7 +124,7 @@ class Client:
         if self._retry is not None:
             kind, topic, count = self._retry.kind, self._retry.topic, self._retry.count
             self._retry = None
-        elif kind is Kind.GROW:
+        elif kind is OperationKind.GROW:
             count = rng.randint(2, 6)
         operation = sessions.history.begin(self.id, kind, topic, sessions.moment(), count)
         self.pending_operation = operation
@@ -128,7 +134,7 @@ class Client:
         self.pending_operation = None
         if ending in (Ending.UNKNOWN, Ending.NOTHING_DONE):
             self._target = None
-            if operation.kind is not Kind.READ and self._rng.random() < RETRY_PROBABILITY:
+            if operation.kind is not OperationKind.READ and self._rng.random() < RETRY_PROBABILITY:
                 self._retry = operation
 
 
@@ -218,7 +224,7 @@ class Sessions:
             operation.ended = self.moment()
         self._trace.act(f"c{client.id}", f"learns: {operation}")
         self._marks[f"{operation.kind.value}: {ending.value}"] += 1
-        if ending is Ending.DONE and operation.kind is not Kind.READ:
+        if ending is Ending.DONE and operation.kind is not OperationKind.READ:
             self.acknowledged.append(operation)
             if not self._images.by_consequences_only:
                 self.check_acknowledged(operation)
@@ -229,7 +235,7 @@ class Sessions:
 
     def check_acknowledged(self, operation: Operation) -> None:
         """Checks that an acknowledged change is in the committed log."""
-        if operation.kind in (Kind.CREATE, Kind.SET):
+        if operation.kind in (OperationKind.CREATE, OperationKind.SET):
             check(
                 self._images.changes.written[operation.value] == 1,
                 f"{operation}: acknowledged, and not in the committed log",

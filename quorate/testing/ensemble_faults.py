@@ -22,7 +22,7 @@ from quorate.local.proxy import Network, Party, Rule
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.zookeeper.jute import Reader, Writer
-from quorate.zookeeper.messages import Kind, framed
+from quorate.zookeeper.messages import OpCode, framed
 
 _CUT: Final = Rule(swallows=True)
 _ATTEMPT_S: Final = 5.0
@@ -95,7 +95,7 @@ async def _close_session(port: int, session: int, password: bytes) -> bool:
     """Resumes a session and asks to close it. Returns whether it had already ended."""
     connect = Writer().i32(0).i64(0).i32(_ANY_TIMEOUT_MS).i64(session).buffer(password)
     async with await trio.open_tcp_stream(LOOPBACK, port) as stream:
-        await stream.send_all(framed(connect) + framed(Writer().i32(1).i32(Kind.CLOSE)))
+        await stream.send_all(framed(connect) + framed(Writer().i32(1).i32(OpCode.CLOSE)))
         response = b"".join([part async for part in stream])
     if len(response) < 12:
         return False

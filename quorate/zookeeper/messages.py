@@ -51,7 +51,7 @@ _ADDED_KINDS: Final = {0: WatchKind.PERSISTENT, 1: WatchKind.RECURSIVE}
 _REMOVED_KINDS: Final = {3: tuple(WatchKind), **{kind.value: (kind,) for kind in WatchKind}}
 
 
-class Kind(enum.IntEnum):
+class OpCode(enum.IntEnum):
     """The request types, with ZooKeeper's numbers (ZooDefs.OpCode)."""
 
     CREATE = 1
@@ -85,15 +85,15 @@ class Kind(enum.IntEnum):
     CLOSE = -11
 
 
-_KINDS: Final = {kind.value: kind for kind in Kind if kind is not Kind.CHECK}
+_KINDS: Final = {kind.value: kind for kind in OpCode if kind is not OpCode.CHECK}
 """The request types by number. CHECK is left out, because it is only an op of a multi."""
-_CREATES_WITH_STAT: Final = frozenset({Kind.CREATE_2, Kind.CREATE_CONTAINER, Kind.CREATE_TTL})
-_CREATES: Final = _CREATES_WITH_STAT | {Kind.CREATE}
-_IN_MULTI: Final = {kind.value: kind for kind in (*_CREATES, Kind.DELETE, Kind.SET_DATA, Kind.CHECK)}
-SINGLE_WRITES: Final = _CREATES | {Kind.DELETE, Kind.SET_DATA, Kind.SET_ACL}
+_CREATES_WITH_STAT: Final = frozenset({OpCode.CREATE_2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL})
+_CREATES: Final = _CREATES_WITH_STAT | {OpCode.CREATE}
+_IN_MULTI: Final = {kind.value: kind for kind in (*_CREATES, OpCode.DELETE, OpCode.SET_DATA, OpCode.CHECK)}
+SINGLE_WRITES: Final = _CREATES | {OpCode.DELETE, OpCode.SET_DATA, OpCode.SET_ACL}
 """Each of these requests changes one znode."""
-AUTHENTICATION_KINDS: Final = frozenset({Kind.AUTH, Kind.SASL})
-REPLICATED_KINDS: Final = SINGLE_WRITES | {Kind.MULTI, Kind.SYNC, Kind.CLOSE}
+AUTHENTICATION_KINDS: Final = frozenset({OpCode.AUTH, OpCode.SASL})
+REPLICATED_KINDS: Final = SINGLE_WRITES | {OpCode.MULTI, OpCode.SYNC, OpCode.CLOSE}
 """The requests that an ensemble's leader turns into records."""
 _ERROR: Final = -1
 """The type of results in a failed multi, and of the end marker."""
@@ -102,11 +102,11 @@ _HEADER: Final = struct.Struct("!iqi")
 _REQUEST_HEADER: Final = struct.Struct("!ii")
 _OP_HEADER: Final = struct.Struct("!i?i")
 """Each op of a multi, and each result, begins with its type, whether it is the end marker, and an error code."""
-_PING: Final = Writer().i32(PING_XID).i32(Kind.PING).done()
+_PING: Final = Writer().i32(PING_XID).i32(OpCode.PING).done()
 _STEP_BYTES: Final = 8 * 1024
 """The bytes of a multi that one step decodes, or of a response that it encodes."""
 _SHORT_BYTES: Final = 1024
-_WITH_LISTS: Final = frozenset({Kind.MULTI_READ, Kind.SET_WATCHES, Kind.SET_WATCHES_2})
+_WITH_LISTS: Final = frozenset({OpCode.MULTI_READ, OpCode.SET_WATCHES, OpCode.SET_WATCHES_2})
 
 
 @attrs.frozen
@@ -156,7 +156,7 @@ class Watches:
 @value_class
 class Multi:
     ops: list[Write]
-    kinds: list[Kind]
+    kinds: list[OpCode]
     """The type of each op's result: create and create2 have different results."""
 
 
@@ -164,7 +164,7 @@ class Multi:
 class MultiRead:
     """Many reads in one request, without watches (ZOOKEEPER-1416); each has its own result."""
 
-    reads: list[tuple[Kind, str]]
+    reads: list[tuple[OpCode, str]]
 
 
 Body = Write | Read | Multi | MultiRead | Auth | SetWatches | Watches | str | bytes | None
@@ -174,7 +174,7 @@ Body = Write | Read | Multi | MultiRead | Auth | SetWatches | Watches | str | by
 @value_class
 class Request:
     xid: int
-    kind: Kind
+    kind: OpCode
     body: Body
 
 
@@ -244,81 +244,81 @@ def read_request(data: bytes) -> Steps[Request]:
     except ZooKeeperError as e:
         code = e.code
         why = str(e)
-    if is_long and kind is Kind.MULTI:
+    if is_long and kind is OpCode.MULTI:
         yield
     raise InvalidRequest(xid, code, f"{kind.name}: {why}")
 
 
-def _body(kind: Kind, reader: RequestReader) -> Steps[Body]:
+def _body(kind: OpCode, reader: RequestReader) -> Steps[Body]:
     if kind in SINGLE_WRITES:
         return _write(kind, reader)
     match kind:
-        case Kind.MULTI:
+        case OpCode.MULTI:
             return (yield from _multi(reader))
-        case Kind.EXISTS | Kind.GET_DATA | Kind.GET_CHILDREN | Kind.GET_CHILDREN_2:
+        case OpCode.EXISTS | OpCode.GET_DATA | OpCode.GET_CHILDREN | OpCode.GET_CHILDREN_2:
             return Read(reader.path(), reader.flag())
-        case Kind.GET_ACL | Kind.GET_ALL_CHILDREN_NUMBER:
+        case OpCode.GET_ACL | OpCode.GET_ALL_CHILDREN_NUMBER:
             return reader.path()
-        case Kind.SYNC | Kind.GET_EPHEMERALS:
+        case OpCode.SYNC | OpCode.GET_EPHEMERALS:
             return reader.text()
-        case Kind.MULTI_READ:
+        case OpCode.MULTI_READ:
             return (yield from _multi_read(reader))
-        case Kind.AUTH:
+        case OpCode.AUTH:
             reader.i32()  # an unused type
             return Auth(reader.text(), reader.buffer())
-        case Kind.SASL:
+        case OpCode.SASL:
             return reader.buffer() or b""
-        case Kind.SET_WATCHES | Kind.SET_WATCHES_2:
+        case OpCode.SET_WATCHES | OpCode.SET_WATCHES_2:
             zxid, lists = reader.i64(), []
-            for _ in range(3 if kind is Kind.SET_WATCHES else 5):
+            for _ in range(3 if kind is OpCode.SET_WATCHES else 5):
                 lists.append((yield from _paths(reader)))  # noqa: PERF401  a comprehension cannot yield
             return SetWatches(zxid, *lists)
-        case Kind.ADD_WATCH | Kind.CHECK_WATCHES | Kind.REMOVE_WATCHES:
+        case OpCode.ADD_WATCH | OpCode.CHECK_WATCHES | OpCode.REMOVE_WATCHES:
             return _watches(kind, reader.text(), reader.i32())
-        case Kind.RECONFIG:
+        case OpCode.RECONFIG:
             raise ZooKeeperError(ErrorCode.RECONFIG_DISABLED)
         case _:
             return None
 
 
-def _watches(kind: Kind, path: str, number: int) -> Watches:
-    if number not in (_ADDED_KINDS if kind is Kind.ADD_WATCH else _REMOVED_KINDS):
+def _watches(kind: OpCode, path: str, number: int) -> Watches:
+    if number not in (_ADDED_KINDS if kind is OpCode.ADD_WATCH else _REMOVED_KINDS):
         raise RemoteProtocolError(f"{number} is no kind of watch")
-    return Watches(path, (_ADDED_KINDS[number],) if kind is Kind.ADD_WATCH else _REMOVED_KINDS[number])
+    return Watches(path, (_ADDED_KINDS[number],) if kind is OpCode.ADD_WATCH else _REMOVED_KINDS[number])
 
 
-def _create(kind: Kind, reader: RequestReader, *, in_multi: bool) -> tuple[Kind, Write]:
+def _create(kind: OpCode, reader: RequestReader, *, in_multi: bool) -> tuple[OpCode, Write]:
     """Decodes a create, and returns it with its effective request type.
 
     That type makes the znode a container or a TTL node. In a multi, the flags determine it.
     """
     path, data, acl, mode = reader.path(), reader.buffer(), reader.acl(MAX_ACL_ENTRIES), reader.i32()
-    lifetime = reader.i64() if kind is Kind.CREATE_TTL else 0
+    lifetime = reader.i64() if kind is OpCode.CREATE_TTL else 0
     if in_multi and mode == _CONTAINER:
-        kind = Kind.CREATE_CONTAINER
-    elif in_multi and kind is Kind.CREATE_TTL:
-        kind = kind if mode in _WITH_TTL else Kind.CREATE
+        kind = OpCode.CREATE_CONTAINER
+    elif in_multi and kind is OpCode.CREATE_TTL:
+        kind = kind if mode in _WITH_TTL else OpCode.CREATE
     elif in_multi and mode not in _MODES_WITHOUT_TTL:
         raise RemoteProtocolError(f"{mode} are no flags of {kind.name}")
-    if kind is Kind.CREATE_TTL:
+    if kind is OpCode.CREATE_TTL:
         is_valid = mode in _WITH_TTL and 0 < lifetime <= MAX_TTL_MS
     else:
-        is_valid, lifetime = mode in _MODES_WITHOUT_TTL, CONTAINER if kind is Kind.CREATE_CONTAINER else 0
+        is_valid, lifetime = mode in _MODES_WITHOUT_TTL, CONTAINER if kind is OpCode.CREATE_CONTAINER else 0
     if not is_valid:
         return kind, InvalidCreate(path)
     is_ephemeral = not lifetime and bool(mode & _EPHEMERAL)
     return kind, Create(path, data, is_ephemeral, mode in _SEQUENTIAL_MODES, acl, lifetime)
 
 
-def _write(kind: Kind, reader: RequestReader) -> Write:
+def _write(kind: OpCode, reader: RequestReader) -> Write:
     match kind:
-        case Kind.SET_DATA:
+        case OpCode.SET_DATA:
             return SetData(reader.text(), reader.buffer(), reader.i32())
-        case Kind.DELETE:
+        case OpCode.DELETE:
             return Delete(reader.path(), reader.i32())
-        case Kind.CHECK:
+        case OpCode.CHECK:
             return Check(reader.path(), reader.i32())
-        case Kind.SET_ACL:
+        case OpCode.SET_ACL:
             return SetAcl(reader.text(), reader.acl(MAX_ACL_ENTRIES), reader.i32())
         case _:
             return _create(kind, reader, in_multi=False)[1]
@@ -335,7 +335,7 @@ def _paths(reader: Reader) -> Steps[list[str]]:
 
 def _multi(reader: RequestReader) -> Steps[Multi]:
     ops: list[Write] = []
-    kinds: list[Kind] = []
+    kinds: list[OpCode] = []
     step_start = 0
     while True:
         if reader.position - step_start > _STEP_BYTES:  # not by count: an op may have a long ACL
@@ -353,14 +353,14 @@ def _multi(reader: RequestReader) -> Steps[Multi]:
 
 
 def _multi_read(reader: RequestReader) -> Steps[MultiRead]:
-    reads: list[tuple[Kind, str]] = []
+    reads: list[tuple[OpCode, str]] = []
     while True:
         number, is_end, _ = reader.fields(_OP_HEADER)
         if is_end:
             return MultiRead(reads)
-        if number not in (Kind.GET_DATA, Kind.GET_CHILDREN):
+        if number not in (OpCode.GET_DATA, OpCode.GET_CHILDREN):
             raise RemoteProtocolError(f"it cannot have an op of type {number}")
-        reads.append((Kind(number), reader.path()))
+        reads.append((OpCode(number), reader.path()))
         reader.flag()  # a watch, which ZooKeeper does not set here either
         if is_step_end(len(reads)):
             yield
@@ -385,7 +385,7 @@ def write_error(xid: int, zxid: int, code: ErrorCode) -> bytes:
     return framed(_header(xid, zxid, code))
 
 
-def write_single_result(xid: int, zxid: int, kind: Kind, result: Applied) -> bytes:
+def write_single_result(xid: int, zxid: int, kind: OpCode, result: Applied) -> bytes:
     """Encodes the response to a successful write of one znode."""
     return encoded_buffer(_HEADER.pack(xid, zxid, 0) + _result(kind, result))
 
@@ -431,10 +431,12 @@ class _LongResponse:
         self.writer = Writer()
 
 
-def write_multi(xid: int, zxid: int, kinds: Sequence[Kind], results: Iterable[Applied]) -> Steps[list[bytes]]:
+def write_multi(
+    xid: int, zxid: int, kinds: Sequence[OpCode], results: Iterable[Applied]
+) -> Steps[list[bytes]]:
     response = _LongResponse(xid, zxid)
     for kind, result in zip(kinds, results, strict=True):
-        number = Kind.CREATE_2 if kind in _CREATES_WITH_STAT else kind
+        number = OpCode.CREATE_2 if kind in _CREATES_WITH_STAT else kind
         response.writer.raw(_OP_HEADER.pack(number, False, 0) + _result(kind, result))
         if response.end_piece_if_full():
             yield
@@ -453,7 +455,7 @@ def write_multi_failed(xid: int, zxid: int, count: int, failed: MultiFailed) -> 
     return response.multi_pieces()
 
 
-def _result(kind: Kind, result: Applied) -> bytes:
+def _result(kind: OpCode, result: Applied) -> bytes:
     if isinstance(result, Stat):
         return encoded_stat(result)
     if isinstance(result, tuple):
@@ -468,14 +470,14 @@ def write_data(xid: int, zxid: int, znode: Znode) -> bytes:
 
 
 def write_multi_read(
-    xid: int, zxid: int, results: Iterable[tuple[Kind, Node | ErrorCode]], max_bytes: int
+    xid: int, zxid: int, results: Iterable[tuple[OpCode, Node | ErrorCode]], max_bytes: int
 ) -> Steps[list[bytes]]:
     """Encodes the response to a multi-read, in steps. Raises ResponseTooLarge."""
     response = _LongResponse(xid, zxid, max_bytes)
     for count, (kind, result) in enumerate(results, 1):
         if isinstance(result, ErrorCode):
             response.writer.i32(_ERROR).flag(False).i32(result).i32(result)
-        elif kind is Kind.GET_DATA:
+        elif kind is OpCode.GET_DATA:
             response.writer.i32(kind).flag(False).i32(0).buffer(result.data).stat(result.stat())
         else:
             response.writer.i32(kind).flag(False).i32(0)
@@ -489,19 +491,19 @@ def write_stat(xid: int, zxid: int, stat: Stat) -> bytes:
     return framed(_header(xid, zxid).stat(stat))
 
 
-def write_children(xid: int, zxid: int, kind: Kind, parent: Node, max_bytes: int) -> Steps[list[bytes]]:
+def write_children(xid: int, zxid: int, kind: OpCode, parent: Node, max_bytes: int) -> Steps[list[bytes]]:
     """Encodes the list of a znode's children, in steps. Raises ResponseTooLarge."""
     response = _LongResponse(xid, zxid, max_bytes)
     yield from _write_names(response, parent.children or ())
-    if kind is Kind.GET_CHILDREN_2:
+    if kind is OpCode.GET_CHILDREN_2:
         response.writer.stat(parent.stat())
     return response.pieces()
 
 
-def write_listing(xid: int, zxid: int, kind: Kind, parent: Node, listing: bytes, max_bytes: int) -> bytes:
+def write_listing(xid: int, zxid: int, kind: OpCode, parent: Node, listing: bytes, max_bytes: int) -> bytes:
     """Returns what `write_children` would, from the encoded count and names. Raises ResponseTooLarge."""
     writer = _header(xid, zxid).raw(listing)
-    if kind is Kind.GET_CHILDREN_2:
+    if kind is OpCode.GET_CHILDREN_2:
         writer.stat(parent.stat())
     if len(writer) > max_bytes:
         raise ResponseTooLarge

@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.configs import zookeeper_keys
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.metadata.values import value_class
 from quorate.zookeeper.acls import OPEN, Acl
 
@@ -174,7 +174,7 @@ class ZooKeeperError(ExplainedError):
         self.path: Final = path
         name = code.name
         if self.outcome_unknown:
-            self.kind = Kind.NO_ANSWER
+            self.kind = ErrorKind.NO_ANSWER
             what = f"The connection to ZooKeeper was lost ({name})."
             why, remedy = "the write may have succeeded", "check the znodes before you retry"
         else:

@@ -21,7 +21,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.configs import BROKER, TOPIC
-from quorate.metadata.image.guardrails import ON, PREFIX, Kind
+from quorate.metadata.image.guardrails import ON, PREFIX, GuardrailKind
 from quorate.metadata.image.runs import Run, records_and_runs
 from tests.console.logs import MIN_ISR, Log, config
 
@@ -311,7 +311,7 @@ def test_a_guardrail_is_active_only_if_the_log_shows_that_it_can_act(log, config
     for name, value in configs:
         log.write(config(name, MIN_ISR, value, TOPIC if name == "orders" else BROKER))
     expected = {
-        Kind.SHUTDOWN_DELAY_MS.key(): delays,
+        GuardrailKind.SHUTDOWN_DELAY_MS.key(): delays,
     }
     log.write(*(config("", key, "5000" if key.endswith(".ms") else ON, BROKER) for key in expected))
 

@@ -15,7 +15,7 @@ import quorate
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.logins.kerberos import KerberosExchange
-from quorate.metadata.explained import Kind
+from quorate.metadata.explained import ErrorKind
 from quorate.network.security.kerberos import sasl
 from quorate.network.security.kerberos.library import ClientKey, ServerKey
 from quorate.network.security.kerberos_names import NameMapping
@@ -309,10 +309,10 @@ def test_a_command_logs_in_with_the_tickets_of_kinit(realm, secured, tmp_path, m
 @pytest.mark.parametrize(
     ("changes", "kind", "why"),
     [
-        ({"keytab": "missing"}, Kind.SETTINGS, "cannot be read"),
-        ({"principal": "bob"}, Kind.SETTINGS, "has no usable key of bob"),
-        ({"server.principal": "nobody/_HOST"}, Kind.REFUSED, "nobody/127.0.0.1.* not found"),
-        ({"server.principal": "hbase/node"}, Kind.REFUSED, "authentication failed"),
+        ({"keytab": "missing"}, ErrorKind.SETTINGS, "cannot be read"),
+        ({"principal": "bob"}, ErrorKind.SETTINGS, "has no usable key of bob"),
+        ({"server.principal": "nobody/_HOST"}, ErrorKind.REFUSED, "nobody/127.0.0.1.* not found"),
+        ({"server.principal": "hbase/node"}, ErrorKind.REFUSED, "authentication failed"),
     ],
 )
 async def test_a_failed_login_says_why(realm, secured, changes, kind, why):
@@ -373,7 +373,7 @@ async def test_a_kdc_that_is_down_has_refused_nothing(realm, secured, tmp_path, 
         with pytest.raises(CannotConnect, match="check that the KDC runs") as caught:
             async with session(secured.hosts, keys):
                 pass
-    assert caught.value.kind is Kind.NO_ANSWER
+    assert caught.value.kind is ErrorKind.NO_ANSWER
 
 
 async def test_a_silent_kdc_is_not_taken_for_a_silent_server(

@@ -7,7 +7,7 @@ import pytest
 from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble import forward_links
-from quorate.ensemble.forward_links import ForwardLinks, _Kind
+from quorate.ensemble.forward_links import ForwardLinks, _LinkKind
 from quorate.ensemble.metrics import readiness
 from quorate.network.connection import ConnectFailed, FailureKind
 from tests.ensemble.cluster import members
@@ -38,7 +38,7 @@ async def with_open_lanes(directory, monkeypatch):
     dialling = Dialling(monkeypatch)
     async with members(directory) as m:
         await m.start_all(m.lines([1], observers=[2]), 1, 2)
-        await until(lambda: len(dialling.connections) == len(_Kind), every_s=0.02)
+        await until(lambda: len(dialling.connections) == len(_LinkKind), every_s=0.02)
         yield m, dialling
 
 
@@ -62,7 +62,7 @@ async def test_a_client_whose_write_cannot_be_sent_is_closed_and_a_reader_stays(
     async with with_open_lanes(tmp_path, monkeypatch) as (m, dialling):
         writer, reader = await m.client(2), await m.client(2)
         dialling.works = False
-        dialling.connections[_Kind.WRITES].close()
+        dialling.connections[_LinkKind.WRITES].close()
 
         await writer.send(1, create("/a"))
 
@@ -72,7 +72,7 @@ async def test_a_client_whose_write_cannot_be_sent_is_closed_and_a_reader_stays(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", _Kind)
+@pytest.mark.parametrize("kind", _LinkKind)
 async def test_a_member_without_clients_is_not_ready_until_its_lane_works_again(tmp_path, monkeypatch, kind):
     async with with_open_lanes(tmp_path, monkeypatch) as (m, dialling):
         running = m.running[2]
@@ -94,10 +94,10 @@ async def test_a_member_without_clients_is_not_ready_until_its_lane_works_again(
 async def test_a_lane_that_has_fallen_silent_is_replaced(tmp_path, monkeypatch):
     monkeypatch.setattr(forward_links, "_PROBE_WORKING_S", 0)
     async with with_open_lanes(tmp_path, monkeypatch) as (m, dialling):
-        silent = dialling.connections[_Kind.WRITES]
+        silent = dialling.connections[_LinkKind.WRITES]
         monkeypatch.setattr(silent, "_put", lambda *_: None)
 
-        await until(lambda: dialling.connections[_Kind.WRITES] is not silent, every_s=0.02)
+        await until(lambda: dialling.connections[_LinkKind.WRITES] is not silent, every_s=0.02)
 
         await (await m.client(2)).do(create("/a"))
 
@@ -110,7 +110,7 @@ async def test_keepalive_is_on_unless_its_key_disables_it(tmp_path, monkeypatch,
     async with members(tmp_path) as m:
         await m.start_all({**m.lines([1], observers=[2]), key: "false"}, 1, 2)
         await m.client(2)
-        to_leader = dialling.connections[_Kind.HANDSHAKES]._stream
+        to_leader = dialling.connections[_LinkKind.HANDSHAKES]._stream
         to_client = m.running[2].member.connections.all()[0].link.stream
 
         options = [

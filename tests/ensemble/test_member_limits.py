@@ -10,7 +10,7 @@ from quorate.ensemble.snapshot import BLOCK_BYTES, SnapshotEncoder
 from quorate.metadata.steps import finish
 from quorate.zookeeper.acls import MAX_ACL_BYTES, MAX_ACL_ENTRIES, Acl, Identity
 from quorate.zookeeper.client.multi_read import MultiRead
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 from quorate.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_NAMES
 from quorate.zookeeper.transactions import Created, Transaction
 from quorate.zookeeper.watches import WatchKind, watch_bytes
@@ -78,19 +78,19 @@ def multi_with_long_acls(rig):
 
 
 def multi_read(rig):
-    return rig.sending(MultiRead(Kind.GET_DATA, ["/d", "/no"] * (MANY // 2)))
+    return rig.sending(MultiRead(OpCode.GET_DATA, ["/d", "/no"] * (MANY // 2)))
 
 
 def multi_read_of_a_long_acl(rig):
     networks = [ACL(31, Id("ip", f"10.0.{index}.0/24")) for index in range(64)]
     rig.request(kazoo.SetACL("/d", networks, -1))
     rig.client.connection.identities = (Identity("ip", "127.0.0.1"),)
-    return rig.sending(MultiRead(Kind.GET_DATA, ["/d"] * 256))
+    return rig.sending(MultiRead(OpCode.GET_DATA, ["/d"] * 256))
 
 
 def lists_of_znodes(rig):
     rig.fill(EPHEMERAL)
-    children = kazoo.GetChildren("/d", None), MultiRead(Kind.GET_CHILDREN, ["/d"])
+    children = kazoo.GetChildren("/d", None), MultiRead(OpCode.GET_CHILDREN, ["/d"])
     return rig.sending(*children, count_descendants("/d"), get_ephemerals("/"))
 
 
@@ -221,8 +221,8 @@ def test_multi_read_above_the_response_limit_is_rejected() -> None:
     rig = Rig(response_bytes=50_000)
     rig.request(kazoo.SetData("/d", bytes(10_000), -1))
 
-    assert rig.request(MultiRead(Kind.GET_DATA, ["/d"] * 4)) == 0
-    assert rig.request(MultiRead(Kind.GET_DATA, ["/d"] * 5)) == ErrorCode.UNIMPLEMENTED
+    assert rig.request(MultiRead(OpCode.GET_DATA, ["/d"] * 4)) == 0
+    assert rig.request(MultiRead(OpCode.GET_DATA, ["/d"] * 5)) == ErrorCode.UNIMPLEMENTED
 
 
 def test_watch_above_the_limit_of_its_connection_is_rejected_until_one_fires() -> None:

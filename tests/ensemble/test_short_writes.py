@@ -19,7 +19,7 @@ from quorate.metadata.records import NoOpRecord, OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import decode_opaque, encode_opaque, encode_payload
 from quorate.metadata.steps import finish
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 from quorate.zookeeper.transactions import Transaction
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs import zookeeper_requests as requests
@@ -123,7 +123,7 @@ def test_a_short_write_waits_for_the_end_of_a_long_read():
     rig.client.send(set_data("/", b"changed"))
     (batch,) = rig.member.take_turn(rig.member.end.offset, 0)
     reads = multi([kazoo.GetData("/", False)] * 2000)
-    reader.send(Raw(Kind.MULTI_READ, reads.serialize()))
+    reader.send(Raw(OpCode.MULTI_READ, reads.serialize()))
     rig.member.connections.serving.work()
     assert rig.member.connections.serving.is_in_turn
 

@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.explained import Kind
+from quorate.metadata.explained import ErrorKind
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import (
@@ -448,7 +448,7 @@ async def test_authentication_failure_at_a_discovered_node_is_not_final(
     async with client_of(1) as client:
         with pytest.raises(NoResponse, match="does not take this login") as caught:
             await client.call_controller(DescribeQuorumRequest(), 5_000)
-    assert caught.value.kind is Kind.REFUSED
+    assert caught.value.kind is ErrorKind.REFUSED
     assert "`config`" in (caught.value.library_remedy or "")
 
 
@@ -473,7 +473,9 @@ async def test_disconnect_during_authentication_is_retried_a_limited_number_of_t
         else:
             with pytest.raises(CallFailed, match="ended the connection") as caught:
                 await client.call_any(READ, 30_000)
-            assert caught.value.kind is (Kind.NO_ANSWER if kind is FailureKind.DISCONNECTED else Kind.REFUSED)
+            assert caught.value.kind is (
+                ErrorKind.NO_ANSWER if kind is FailureKind.DISCONNECTED else ErrorKind.REFUSED
+            )
 
 
 async def test_an_attempt_that_the_deadline_cuts_short_keeps_the_earlier_reason(

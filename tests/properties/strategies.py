@@ -57,7 +57,7 @@ from quorate.metadata.records import (
     features,
 )
 from quorate.metadata.records.control import KRAFT_VERSION
-from quorate.metadata.records.declare import INT_RANGES, ArrayOf, Field, Kind, Scalar, StructOf
+from quorate.metadata.records.declare import INT_RANGES, ArrayOf, Field, FieldType, Scalar, StructOf
 
 UUIDS = st.uuids(allow_nil=True)
 TEXTS = st.text(max_size=12)
@@ -72,7 +72,7 @@ _SCALARS: dict[Scalar, st.SearchStrategy[Any]] = {
 }
 
 
-def values(kind: Kind, version: int = 0) -> st.SearchStrategy[Any]:
+def values(kind: FieldType, version: int = 0) -> st.SearchStrategy[Any]:
     """Any value of a declared kind."""
     match kind:
         case Scalar():

@@ -15,7 +15,7 @@ from quorate.ensemble.reads import Reads
 from quorate.ensemble.serving import RequestScheduler
 from quorate.sim import options
 from quorate.zookeeper import messages
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 from tests.sim.planted_bugs import planted
 
 
@@ -237,11 +237,11 @@ def sync_answered_locally():
     honest = Reads.answer
 
     def answer(self, connection, request):
-        if request.kind is not Kind.SYNC:
+        if request.kind is not OpCode.SYNC:
             return (yield from honest(self, connection, request))
         return self._output.send(connection, messages.write_token(request.xid, self._state.last_zxid, b"/"))
 
-    without = messages.REPLICATED_KINDS - {Kind.SYNC}
+    without = messages.REPLICATED_KINDS - {OpCode.SYNC}
     with (
         patch.object(serving, "REPLICATED_KINDS", without),
         patch("quorate.sim.ensemble.clients.REPLICATED_KINDS", without),

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from quorate.sim.history import Ending, History, Kind, Observed, Operation
+from quorate.sim.history import Ending, History, Observed, Operation, OperationKind
 
 
 class HistoryBuilder:
@@ -12,7 +12,7 @@ class HistoryBuilder:
         self.history = History()
         self._moment = 0
 
-    def begin(self, kind: Kind, count: int = 1) -> Operation:
+    def begin(self, kind: OperationKind, count: int = 1) -> Operation:
         self._moment += 1
         return self.history.begin(1, kind, "t", self._moment, count)
 
@@ -21,11 +21,11 @@ class HistoryBuilder:
         operation.ending, operation.ended = ending, self._moment
         return operation
 
-    def do(self, kind: Kind, ending: Ending = Ending.DONE, count: int = 1) -> Operation:
+    def do(self, kind: OperationKind, ending: Ending = Ending.DONE, count: int = 1) -> Operation:
         return self.end(self.begin(kind, count), ending)
 
     def read(self, *seen: object, stale: bool = True) -> None:
-        operation = self.do(Kind.READ)
+        operation = self.do(OperationKind.READ)
         operation.seen = (int(str(seen[0])), str(seen[1])) if seen else None
         operation.stale = stale
 
@@ -39,12 +39,12 @@ def created(operation: Operation) -> Sequence[str]:
 
 def test_the_checker_accepts_a_sequential_history() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE)
-    change = built.do(Kind.SET)
+    create = built.do(OperationKind.CREATE)
+    change = built.do(OperationKind.SET)
     built.read(1, change.value)
-    built.do(Kind.GROW, count=3)
-    built.do(Kind.DELETE)
-    built.do(Kind.SET, Ending.REJECTED)
+    built.do(OperationKind.GROW, count=3)
+    built.do(OperationKind.DELETE)
+    built.do(OperationKind.SET, Ending.REJECTED)
     built.read()
 
     assert built.is_linearizable(*created(create), change.value, "partition", "partition", "deleted")
@@ -52,8 +52,8 @@ def test_the_checker_accepts_a_sequential_history() -> None:
 
 def test_the_checker_rejects_an_acknowledged_write_missing_from_the_log() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE)
-    built.do(Kind.DELETE)
+    create = built.do(OperationKind.CREATE)
+    built.do(OperationKind.DELETE)
 
     assert not built.is_linearizable(*created(create))
     assert built.is_linearizable(*created(create), "deleted")
@@ -61,15 +61,15 @@ def test_the_checker_rejects_an_acknowledged_write_missing_from_the_log() -> Non
 
 def test_the_checker_rejects_a_logged_write_that_no_client_sent() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE)
+    create = built.do(OperationKind.CREATE)
 
     assert not built.is_linearizable(*created(create), "deleted")
 
 
 def test_a_delete_with_an_unknown_outcome_may_or_may_not_take_effect() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE)
-    built.begin(Kind.DELETE)
+    create = built.do(OperationKind.CREATE)
+    built.begin(OperationKind.DELETE)
 
     assert built.is_linearizable(*created(create))
     assert built.is_linearizable(*created(create), "deleted")
@@ -77,30 +77,30 @@ def test_a_delete_with_an_unknown_outcome_may_or_may_not_take_effect() -> None:
 
 def test_two_deletes_cannot_both_have_deleted_one_topic() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE)
-    built.do(Kind.DELETE)
-    built.do(Kind.DELETE)
+    create = built.do(OperationKind.CREATE)
+    built.do(OperationKind.DELETE)
+    built.do(OperationKind.DELETE)
 
     assert not built.is_linearizable(*created(create), "deleted")
 
 
 def test_only_concurrent_operations_may_be_reordered() -> None:
     at_once, in_turn = HistoryBuilder(), HistoryBuilder()
-    first, second = at_once.begin(Kind.CREATE), at_once.begin(Kind.SET)
+    first, second = at_once.begin(OperationKind.CREATE), at_once.begin(OperationKind.SET)
     at_once.end(second, Ending.REJECTED)
     at_once.end(first)
-    third = at_once.do(Kind.SET)
+    third = at_once.do(OperationKind.SET)
     assert at_once.is_linearizable(*created(first), third.value)
 
-    create = in_turn.do(Kind.CREATE)
-    one, other = in_turn.do(Kind.SET), in_turn.do(Kind.SET)
+    create = in_turn.do(OperationKind.CREATE)
+    one, other = in_turn.do(OperationKind.SET), in_turn.do(OperationKind.SET)
     assert not in_turn.is_linearizable(*created(create), other.value, one.value)
 
 
 def test_a_stale_read_is_accepted_only_where_stale_reads_are_allowed() -> None:
     for stale in (True, False):
         built = HistoryBuilder()
-        create = built.do(Kind.CREATE)
+        create = built.do(OperationKind.CREATE)
         built.read(stale=stale)
 
         assert built.is_linearizable(*created(create)) is stale
@@ -108,9 +108,9 @@ def test_a_stale_read_is_accepted_only_where_stale_reads_are_allowed() -> None:
 
 def test_the_checker_rejects_a_read_of_a_future_write() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE)
+    create = built.do(OperationKind.CREATE)
     built.read(1, "100002")
-    change = built.do(Kind.SET)
+    change = built.do(OperationKind.SET)
     change.value = "100002"
 
     assert not built.is_linearizable(*created(create), "100002")
@@ -118,18 +118,18 @@ def test_the_checker_rejects_a_read_of_a_future_write() -> None:
 
 def test_the_checker_rejects_unknown_topic_for_a_topic_that_existed() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE)
-    built.do(Kind.SET, Ending.REJECTED)
+    create = built.do(OperationKind.CREATE)
+    built.do(OperationKind.SET, Ending.REJECTED)
 
     assert not built.is_linearizable(*created(create))
 
 
 def test_the_checker_compares_partition_counts() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE, count=2)
-    built.do(Kind.GROW, Ending.REJECTED, count=2)
-    built.do(Kind.GROW, count=3)
-    late = built.do(Kind.GROW, Ending.REJECTED, count=5)
+    create = built.do(OperationKind.CREATE, count=2)
+    built.do(OperationKind.GROW, Ending.REJECTED, count=2)
+    built.do(OperationKind.GROW, count=3)
+    late = built.do(OperationKind.GROW, Ending.REJECTED, count=5)
 
     assert not built.is_linearizable(*created(create), "partition")
     built.history.operations.remove(late)
@@ -144,7 +144,7 @@ def test_a_partial_read_is_checked_on_the_fields_that_it_shows() -> None:
         (Observed.VALUE, (9, "100002"), False),
     ):
         built = HistoryBuilder()
-        create = built.do(Kind.CREATE, count=2)
+        create = built.do(OperationKind.CREATE, count=2)
         built.read(*seen, stale=False)
         built.history.operations[-1].observed = observed
 
@@ -154,20 +154,20 @@ def test_a_partial_read_is_checked_on_the_fields_that_it_shows() -> None:
 def test_a_probe_is_checked_as_a_read_of_the_topics_existence() -> None:
     for ending, fine in ((Ending.REJECTED, True), (Ending.DONE, False)):
         built = HistoryBuilder()
-        assert built.do(Kind.PROBE).ending is Ending.DONE
-        create = built.do(Kind.CREATE)
-        built.do(Kind.PROBE, ending)
+        assert built.do(OperationKind.PROBE).ending is Ending.DONE
+        create = built.do(OperationKind.CREATE)
+        built.do(OperationKind.PROBE, ending)
 
         assert built.is_linearizable(*created(create)) is fine
 
 
 def test_a_contradiction_is_reported_with_its_context() -> None:
     built = HistoryBuilder()
-    create = built.do(Kind.CREATE)
-    changes = [built.do(Kind.SET) for _ in range(200)]
+    create = built.do(OperationKind.CREATE)
+    changes = [built.do(OperationKind.SET) for _ in range(200)]
     built.read(1, changes[100].value, stale=False)
     old = built.history.operations[-1]
-    changes += [built.do(Kind.SET) for _ in range(200)]
+    changes += [built.do(OperationKind.SET) for _ in range(200)]
     effects = (*created(create), *(one.value for one in changes))
 
     told = built.history.problem({"t": effects})

@@ -21,9 +21,9 @@ from quorate.sim.history import (
     Effect,
     Ending,
     History,
-    Kind,
     Observed,
     Operation,
+    OperationKind,
     TopicState,
     after,
     allows,
@@ -74,9 +74,18 @@ def _explains(order: Sequence[Operation], effects: Sequence[Effect]) -> bool:
 
 
 KINDS: Final = (
-    (Kind.CREATE, Kind.CREATE, Kind.SET, Kind.DELETE, Kind.GROW, Kind.READ, Kind.READ, Kind.PROBE),
-    (Kind.CREATE, Kind.GROW, Kind.GROW, Kind.GROW, Kind.READ),
-    (Kind.CREATE, Kind.READ),
+    (
+        OperationKind.CREATE,
+        OperationKind.CREATE,
+        OperationKind.SET,
+        OperationKind.DELETE,
+        OperationKind.GROW,
+        OperationKind.READ,
+        OperationKind.READ,
+        OperationKind.PROBE,
+    ),
+    (OperationKind.CREATE, OperationKind.GROW, OperationKind.GROW, OperationKind.GROW, OperationKind.READ),
+    (OperationKind.CREATE, OperationKind.READ),
 )
 
 
@@ -90,7 +99,7 @@ def small_history(rng: random.Random) -> tuple[History, list[Effect]]:
     kinds = rng.choice(KINDS)
     for began, ended in spans:
         kind = rng.choice(kinds)
-        partitions = rng.randint(2, 4) if kind is Kind.GROW else rng.choice([1, 1, 2, 3])
+        partitions = rng.randint(2, 4) if kind is OperationKind.GROW else rng.choice([1, 1, 2, 3])
         one = history.begin(rng.randint(1, 3), kind, "t", began, partitions)
         one.ended = ended
     effects = _happen(history.operations, rng)
@@ -113,7 +122,7 @@ def _happen(operations: Sequence[Operation], rng: random.Random) -> list[Effect]
     effects: list[Effect] = []
     for one in sorted(operations, key=lambda one: rng.uniform(one.began, one.ended)):
         one.ending = Ending.DONE
-        if one.kind is Kind.READ:
+        if one.kind is OperationKind.READ:
             one.stale = rng.random() < 0.4
             one.observed = rng.choice([Observed.ALL, Observed.ALL, Observed.PARTITIONS, Observed.VALUE])
             one.seen = _seen(rng.choice(states) if one.stale else state, one.observed)
@@ -121,7 +130,7 @@ def _happen(operations: Sequence[Operation], rng: random.Random) -> list[Effect]
             one.ending = Ending.NOTHING_DONE
         elif rng.random() < 0.1:
             one.ending, one.ended = Ending.UNKNOWN, FOR_EVER  # it did not happen
-        elif one.kind is Kind.PROBE:
+        elif one.kind is OperationKind.PROBE:
             one.ending = Ending.DONE if allows(one, state) else Ending.REJECTED
         elif allows(one, state):
             effects += log_changes_of(one, state)
@@ -135,7 +144,7 @@ def _happen(operations: Sequence[Operation], rng: random.Random) -> list[Effect]
 
 
 def _spoil(operations: Sequence[Operation], effects: list[Effect], rng: random.Random) -> None:
-    reads = [other for other in operations if other.kind is Kind.READ]
+    reads = [other for other in operations if other.kind is OperationKind.READ]
     one = rng.choice(reads or operations)
     match rng.randrange(6):
         case 0 if effects:
@@ -148,7 +157,7 @@ def _spoil(operations: Sequence[Operation], effects: list[Effect], rng: random.R
             one.ending = rng.choice([Ending.DONE, Ending.REJECTED, Ending.NOTHING_DONE])
         case 4:
             one.seen = rng.choice([None, *((other.count, other.value) for other in operations)])
-        case _ if one.kind is Kind.READ:  # nothing else may ever be old
+        case _ if one.kind is OperationKind.READ:  # nothing else may ever be old
             one.stale = not one.stale
         case _:
             pass
@@ -229,13 +238,13 @@ MUTANTS: Final[Mapping[str, tuple[Any, str, Callable[..., Any]]]] = {
     "a read fits whatever the register holds": (
         subject,
         "allows",
-        lambda operation, state: operation.kind is Kind.READ or allows(operation, state),
+        lambda operation, state: operation.kind is OperationKind.READ or allows(operation, state),
     ),
     "a read of one half is held to the other": (
         subject,
         "allows",
         lambda operation, state: (
-            operation.seen == state if operation.kind is Kind.READ else allows(operation, state)
+            operation.seen == state if operation.kind is OperationKind.READ else allows(operation, state)
         ),
     ),
     "refusals say nothing": (
@@ -246,7 +255,7 @@ MUTANTS: Final[Mapping[str, tuple[Any, str, Callable[..., Any]]]] = {
     "probes say nothing": (
         subject,
         "allows",
-        lambda operation, state: operation.kind is Kind.PROBE or allows(operation, state),
+        lambda operation, state: operation.kind is OperationKind.PROBE or allows(operation, state),
     ),
     "only the first way on is tried": (
         _SEARCH,

@@ -12,7 +12,7 @@ import attrs
 import pytest
 
 from quorate.raft.core.transitions import RoleName
-from quorate.sim.history import Ending, Kind
+from quorate.sim.history import Ending, OperationKind
 from quorate.sim.kinds import KINDS
 from quorate.sim.node import SimNode
 from quorate.sim.options import WorldOptions, without
@@ -41,7 +41,7 @@ EXPECTED_MARKS = (
     "write replaced",
 )
 
-CHANGES = (Kind.CREATE, Kind.DELETE, Kind.GROW, Kind.SET)
+CHANGES = (OperationKind.CREATE, OperationKind.DELETE, OperationKind.GROW, OperationKind.SET)
 EXPECTED_OF_WHOLE_CLUSTERS = (
     "a broker's partitions are changed in slices",
     "response comes too late",

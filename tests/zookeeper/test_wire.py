@@ -12,9 +12,9 @@ from quorate.zookeeper.client.multi_read import MultiRead as Theirs
 from quorate.zookeeper.messages import (
     Connect,
     InvalidRequest,
-    Kind,
     Multi,
     MultiRead,
+    OpCode,
     Read,
     read_connect,
     read_request,
@@ -53,7 +53,7 @@ def sent(request: object, xid: int = 7) -> bytes:
         (kazoo.GetACL("/a"), "/a"),
         (
             kazoo.Transaction([kazoo.Create("/a", b"", OPEN_ACL_UNSAFE, 0), kazoo.CheckVersion("/b", 4)]),
-            Multi([Create("/a", b""), Check("/b", 4)], [Kind.CREATE, Kind.CHECK]),
+            Multi([Create("/a", b""), Check("/b", 4)], [OpCode.CREATE, OpCode.CHECK]),
         ),
     ],
     ids=lambda one: type(one).__name__,
@@ -80,7 +80,7 @@ def test_open_acls_are_decoded_to_one_shared_object() -> None:
 def test_multi_read_request_is_decoded() -> None:
 
     assert decoded(sent(Theirs(8, ["/a", "/b"]))).body == MultiRead(
-        [(Kind.GET_CHILDREN, "/a"), (Kind.GET_CHILDREN, "/b")]
+        [(OpCode.GET_CHILDREN, "/a"), (OpCode.GET_CHILDREN, "/b")]
     )
 
 

@@ -19,7 +19,7 @@ from quorate.server.metrics import (
     process_metrics,
     quorum_metrics,
 )
-from quorate.server.metrics.families import PREFIX, Family, Kind
+from quorate.server.metrics.families import PREFIX, Family, MetricType
 from tools.pages import ROOT
 
 PAGE: Final = ROOT / "docs" / "metrics.md"
@@ -87,7 +87,7 @@ def families(
 def declared_by(role: Literal["controller", "broker"], *, tls: bool = False) -> set[str]:
     """The names that a parser gives to families: those of counters lose their suffix."""
     return {
-        family.name.removesuffix("_total") if family.kind is Kind.COUNTER else family.name
+        family.name.removesuffix("_total") if family.kind is MetricType.COUNTER else family.name
         for family in families(role, tls=tls, migrating=False)
     }
 

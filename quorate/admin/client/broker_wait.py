@@ -23,7 +23,7 @@ from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.explained import Kind
+from quorate.metadata.explained import ErrorKind
 from quorate.metadata.protocol.cluster import MetadataResponse, MetadataResponsePartition
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.network.addresses import Address
@@ -84,7 +84,7 @@ async def observe_broker(session: Session, broker: int) -> Observation:
     try:
         return await _observe_broker(session, broker)
     except (NoResponse, TimedOut, Refused) as error:
-        if isinstance(error, NoResponse) and error.kind is Kind.REFUSED:
+        if isinstance(error, NoResponse) and error.kind is ErrorKind.REFUSED:
             raise
         return Observation([" ".join(str(error).split())])
 
@@ -131,7 +131,7 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
     kinds = [failure.kind for failure in failures.values()]
     if kinds.count(FailureKind.AUTHENTICATION_FAILED) == len(addresses):
         reasons = {addresses[id]: failure.text for id, failure in failures.items()}
-        raise NoResponse("Authentication failed at the brokers", reasons, Kind.REFUSED)
+        raise NoResponse("Authentication failed at the brokers", reasons, ErrorKind.REFUSED)
     return [
         f"broker {id} does not respond at {addresses[id]}: {failure.text}" for id, failure in failures.items()
     ]

@@ -10,7 +10,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, Replica
+from quorate.admin.client.quorum_health import DISPLAY_NAMES, Implementation, QuorumView, Replica
 from quorate.admin.client.quorum_view import check_reachable, describe_quorum, quorum_view
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session, call_nodes
@@ -111,8 +111,8 @@ def check_voters(view: QuorumView, target_id: int) -> tuple[Replica, Replica]:
             f"controller {voter.id} {_problem(voter)}" for voter in view.voters if voter not in healthy
         ]
         raise _Obstacle(failed, why="\n".join(["no majority is healthy:", *problems]), remedy=_SEE_STATUS)
-    if leader.kind is Kind.KAFKA and target.kind is Kind.KAFKA:
-        via = next((voter.id for voter in healthy if voter.kind is Kind.QUORATE), None)
+    if leader.kind is Implementation.KAFKA and target.kind is Implementation.KAFKA:
+        via = next((voter.id for voter in healthy if voter.kind is Implementation.QUORATE), None)
         raise Refused(
             failed,
             why=f"controllers {leader.id} and {target_id} both run Kafka, which cannot move the leadership on request",
@@ -140,7 +140,7 @@ async def _validate(
 ) -> tuple[Address, MoveLeaderRequest, list[str]]:
     """Runs all checks. Returns the address of the controller that must act, its request, and the warnings."""
     leader, target = check_voters(view, target_id)
-    actor = target if leader.kind is Kind.KAFKA else leader
+    actor = target if leader.kind is Implementation.KAFKA else leader
     addresses = {
         voter.id: parse_server(voter.address) for voter in view.voters if voter.kind and voter.address
     }
@@ -189,9 +189,9 @@ def pre_vote_warnings(view: QuorumView, target: Replica, apis: Mapping[Any, Mapp
 
     Such a follower rejects it even after EndQuorumEpoch. A candidate that meets a Kafka 3.9 voter skips the pre-vote.
     """
-    kafka = [voter for voter in view.voters if voter.kind is Kind.KAFKA and voter.id in apis]
+    kafka = [voter for voter in view.voters if voter.kind is Implementation.KAFKA and voter.id in apis]
     all_pre_vote = all(apis[voter.id].get(VoteRequest.api_key, 0) >= _PRE_VOTE_VERSION for voter in kafka)
-    granting = 1 + sum(voter.kind is Kind.QUORATE for voter in view.voters)
+    granting = 1 + sum(voter.kind is Implementation.QUORATE for voter in view.voters)
     if target not in kafka or not all_pre_vote or granting > len(view.voters) // 2:
         return []
     warning = (

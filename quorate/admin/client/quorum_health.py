@@ -67,7 +67,7 @@ _ASK_CONTROLLER: Final = (
 )
 
 
-class Kind(enum.StrEnum):
+class Implementation(enum.StrEnum):
     """The implementation that a node runs: Quorate or Apache Kafka."""
 
     QUORATE = "quorate"
@@ -82,7 +82,7 @@ class Replica:
     role: str
     address: str | None
     directory_id: uuid.UUID | None = None
-    kind: Kind | None = None
+    kind: Implementation | None = None
     """The node's implementation, or None if it could not be asked. The leader knows no observer's address."""
     leads: bool = False
     log_end_offset: int | None = None
@@ -228,8 +228,10 @@ class QuorumView:
         ]
 
     def _mixed_quorum_notes(self) -> list[str]:
-        kafka_leads = any(voter.id == self.leader_id and voter.kind is Kind.KAFKA for voter in self.voters)
-        candidates = [voter for voter in self.voters if voter.kind is Kind.QUORATE]
+        kafka_leads = any(
+            voter.id == self.leader_id and voter.kind is Implementation.KAFKA for voter in self.voters
+        )
+        candidates = [voter for voter in self.voters if voter.kind is Implementation.QUORATE]
         if not kafka_leads or not candidates:
             return []
         best = min(candidates, key=lambda voter: voter.state != "in step")
@@ -267,7 +269,7 @@ class QuorumView:
         if self.leader_id is not None:
             replaced = [voter.id for voter in self.voters if voter.is_replaced]
             if replaced and not self.is_ensemble:  # an ensemble member rejoins the voters automatically
-                is_mixed = any(replica.kind is Kind.KAFKA for replica in self.replicas)
+                is_mixed = any(replica.kind is Implementation.KAFKA for replica in self.replicas)
                 condition = "to make the new controller a voter" if is_mixed else "if its former disk is lost"
                 return f"{condition}, run `quorate quorum replace-controller {replaced[0]}`"
             return self._start_remedy()

@@ -20,7 +20,7 @@ from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.node_state import NodeState, node_state, seen_by_leader
 from quorate.admin.client.partitions import NO_TOPICS
-from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
+from quorate.admin.client.quorum_health import LAGGING_MS, Implementation, QuorumView, Replica
 from quorate.admin.client.session import Session, call_nodes
 from quorate.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.cluster.node_client import (
@@ -167,13 +167,13 @@ def is_from_ensemble(responses: Iterable[Any]) -> bool:
     return any(api.api_key == DescribeMemberRequest.api_key for api in offered)
 
 
-def kind_of(versions: ApiVersionsResponse | Failure | None) -> Kind | None:
+def kind_of(versions: ApiVersionsResponse | Failure | None) -> Implementation | None:
     """Returns the implementation that sent this response, or None for a failure or a Kafka broker."""
     if not isinstance(versions, ApiVersionsResponse):
         return None
     if versions.is_from_kafka_controller:
-        return Kind.KAFKA
-    return Kind.QUORATE if versions.quorum_name or versions.replica_id >= 0 else None
+        return Implementation.KAFKA
+    return Implementation.QUORATE if versions.quorum_name or versions.replica_id >= 0 else None
 
 
 def _with_vote(voter: Replica, address: Address, responses: Mapping[Any, Any]) -> Replica:
@@ -182,7 +182,7 @@ def _with_vote(voter: Replica, address: Address, responses: Mapping[Any, Any]) -
     """
     versions = responses[address, API_VERSIONS]
     voter = with_identity(voter, versions, responses[address])
-    if kind_of(versions) is not Kind.QUORATE and is_from_another_node(responses.get(voter.id)):
+    if kind_of(versions) is not Implementation.QUORATE and is_from_another_node(responses.get(voter.id)):
         why = (
             f"the process at {address} is another node; correct advertised.listeners of controller {voter.id}"
         )
@@ -220,7 +220,7 @@ def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tup
     replaced = {
         replica.id
         for replica in replicas
-        if replica.kind is Kind.KAFKA
+        if replica.kind is Implementation.KAFKA
         and replica.id in fetching
         and replica.directory_id
         and not _is_fetching(replica)
@@ -231,9 +231,9 @@ def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tup
             why = f"the process at {replica.address} is a Kafka controller with a new directory"
             return attrs.evolve(replica, kind=None, no_vote=why, is_replaced=True)
         if replica.role == "observer" and (replica.id, replica.directory_id) in identified:
-            return attrs.evolve(replica, kind=Kind.QUORATE)
+            return attrs.evolve(replica, kind=Implementation.QUORATE)
         if replica.role == "observer" and replica.id in replaced and _is_fetching(replica):
-            return attrs.evolve(replica, kind=Kind.KAFKA)
+            return attrs.evolve(replica, kind=Implementation.KAFKA)
         return replica
 
     return tuple(map(completed, replicas))

@@ -17,7 +17,7 @@ from quorate.cli.terminal.page_options import NoBrowserOption, PortOption
 from quorate.cli.terminal.show_page import show
 from quorate.console.actions import Actions
 from quorate.console.site import console_site
-from quorate.console.sources import LiveSource, Source, stored_sources
+from quorate.console.sources import HistorySource, LiveSource, stored_sources
 from quorate.metadata.command_errors import WrongUsage
 
 Directories = Annotated[
@@ -68,7 +68,7 @@ def console(
             "The console cannot change a directory.", remedy="omit --allow-changes, or use --bootstrap"
         )
 
-    async def serve(sources: Sequence[Source], actions: Actions | None) -> None:
+    async def serve(sources: Sequence[HistorySource], actions: Actions | None) -> None:
         async with trio.open_nursery() as nursery:
             for source in sources:
                 nursery.start_soon(source.run)

@@ -19,7 +19,7 @@ from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
-from quorate.metadata.image.guardrails import DEFINITIONS, ON, PREFIX, Guardrails, Kind, why_invalid
+from quorate.metadata.image.guardrails import DEFINITIONS, ON, PREFIX, GuardrailKind, Guardrails, why_invalid
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
@@ -52,7 +52,7 @@ async def list_guardrails(session: CommandSession) -> None:
 
 
 def _set_help() -> str:
-    groups = itertools.groupby(Kind, lambda kind: DEFINITIONS[kind].group)
+    groups = itertools.groupby(GuardrailKind, lambda kind: DEFINITIONS[kind].group)
     paragraphs = (f"{group}: {', '.join(kind.usage for kind in kinds)}." for group, kinds in groups)
     return "\n\n".join(("Sets guardrails, all or none (docs/guardrails.md).", *paragraphs))
 
@@ -110,7 +110,7 @@ async def remove_guardrails(
     remaining = stored.parsed().changed(values)
     warnings = [
         f"topic {topic} is still protected by {key.removeprefix(PREFIX)}"
-        for topic in sorted(Guardrails.of(values).subjects(Kind.PROTECT_TOPIC))
+        for topic in sorted(Guardrails.of(values).subjects(GuardrailKind.PROTECT_TOPIC))
         if (key := remaining.protection(topic))
     ]
     documents = [{"name": name, "existed": was_set} for name, was_set in existed.items()]

@@ -18,4 +18,4 @@ EXIT_CODES: Final = {
     "unhealthy": UNHEALTHY,
     "interrupted": INTERRUPTED,
 }
-"""The exit code for each value of `metadata.explained.Kind`."""
+"""The exit code for each value of `metadata.explained.ErrorKind`."""

@@ -26,7 +26,7 @@ from quorate.server.config.settings import InvalidSettings, RawSettings, environ
 if TYPE_CHECKING:
     from quorate.zookeeper_mode.node import ZooKeeperNode
 
-Kind = TypeVar("Kind", bound=NodeConfig)
+_Config = TypeVar("_Config", bound=NodeConfig)
 
 
 def load_controller(path: pathlib.Path) -> ControllerConfig:
@@ -107,7 +107,7 @@ def warn_of_jvm_flags(*, uses_zookeeper: bool = False) -> None:
             warn([f"{flag.origin}: {flag.key}: it is ignored for ZooKeeper; use quorate.zookeeper.sasl.*"])
 
 
-def _validated(kind: type[Kind], raw: RawSettings) -> Kind:
+def _validated(kind: type[_Config], raw: RawSettings) -> _Config:
     warn_of_jvm_flags()
     config, warnings = kind.from_file(raw, os.environ, socket.gethostname())
     warn(warnings)

@@ -7,7 +7,7 @@ from typing import Any, Final
 import attrs
 import typer
 
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 
 ETCDCTL_OPTIONS: Final = {"--endpoints": "--bootstrap", "--write-out": "--output", "-w": "--output"}
 """etcdctl's global options, which may come before the command."""
@@ -43,7 +43,7 @@ UsageError: Final[Any] = typer.BadParameter.__mro__[1]
 class Unparsable(ExplainedError):
     """A usage error that is found before any command runs."""
 
-    kind = Kind.USAGE
+    kind = ErrorKind.USAGE
 
 
 @attrs.frozen

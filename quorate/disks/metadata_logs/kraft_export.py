@@ -68,7 +68,7 @@ class Exported:
 
 
 @attrs.frozen(kw_only=True)
-class _Source:
+class _ExportSource:
     """The log and image of the Quorate directory that is exported."""
 
     meta: MetaProperties
@@ -139,7 +139,7 @@ def export_dynamic(
     return _verify_export(source, directory, into, node_id, directory_id, epoch, voters)
 
 
-def _new_epoch_batches(source: _Source, epoch: Epoch, voters: VotersRecord) -> Iterator[RecordBatch]:
+def _new_epoch_batches(source: _ExportSource, epoch: Epoch, voters: VotersRecord) -> Iterator[RecordBatch]:
     """Yields the batches that start the new epoch, followed by a NoOp record.
 
     Kafka's metadata shell waits for the last record, and never receives it if it is in a control batch.
@@ -201,7 +201,7 @@ def export_static(
     return _verify_export(source, directory, into, node_id, directory_id, epoch, None)
 
 
-def _read_source(directory: pathlib.Path) -> _Source:
+def _read_source(directory: pathlib.Path) -> _ExportSource:
     refuse_kafka_directory(directory)
     meta = read_meta(_FILES, directory)
     holder = locked_by(_FILES, directory)
@@ -243,7 +243,7 @@ def _read_source(directory: pathlib.Path) -> _Source:
         stored_epoch = QuorumStateFile(_FILES, directory).read().epoch
     except StorageRefused:
         stored_epoch = end.epoch
-    return _Source(
+    return _ExportSource(
         meta=meta,
         files=files,
         image=image,
@@ -269,7 +269,7 @@ def bootstrap_checkpoint(level: int) -> bytes:
 
 
 def _verify_export(
-    source: _Source,
+    source: _ExportSource,
     directory: pathlib.Path,
     into: pathlib.Path,
     node_id: NodeId,

@@ -51,7 +51,7 @@ _BYTES_PER_APPEND: Final = 1024 * 1024
 
 
 @attrs.frozen(kw_only=True)
-class Source:
+class ImportSource:
     """The Kafka metadata log that was chosen for import, with its image and the other candidates."""
 
     chosen: KraftDirectory
@@ -94,7 +94,7 @@ class Source:
         return warnings
 
 
-def read_source(directories: Sequence[pathlib.Path]) -> Source:
+def read_source(directories: Sequence[pathlib.Path]) -> ImportSource:
     """Reads all directories, and chooses the longest log by epoch, then offset, as an election does.
 
     Raises:
@@ -124,7 +124,7 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
     except ReplayError as error:
         raise unreadable(chosen.path, error) from error
     check_levels(chosen.path, image)
-    return Source(
+    return ImportSource(
         chosen=chosen, candidates=candidates, image=image, transaction_open=is_open, append_time_ms=time_ms
     )
 
@@ -206,7 +206,7 @@ def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
 class Imported:
     """The result of an import: the created directory and its voters."""
 
-    source: Source
+    source: ImportSource
     directory: pathlib.Path
     meta: MetaProperties
     voters: VotersRecord
@@ -215,7 +215,7 @@ class Imported:
 
 
 def import_kraft(
-    source: Source,
+    source: ImportSource,
     *,
     directory: pathlib.Path,
     node_id: NodeId,
@@ -279,7 +279,7 @@ def write_log(
         log.close()
 
 
-def _check_ids(source: Source, voters: VotersRecord) -> None:
+def _check_ids(source: ImportSource, voters: VotersRecord) -> None:
     """Rejects voter ids that belong to brokers, as the ids of Kafka nodes in combined mode do."""
     brokers = source.image.cluster.brokers
     conflicting_ids = [str(voter.voter_id) for voter in voters.voters if voter.voter_id in brokers]

@@ -12,13 +12,13 @@ import attrs
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.member import Member
 from quorate.raft.status.quorum import QuorumStatus
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 
 VERSION: Final = "3.9.0-quorate, built on 12/01/2026 00:00 UTC"
 """The release of ZooKeeper whose protocol a member speaks. kazoo parses it in `envi`, and go-zookeeper in `srvr`."""
 MAX_LISTED_CLIENTS: Final = 1000
 NOT_SERVING: Final = "This ZooKeeper instance is not currently serving requests"
-_OPERATIONS: Final = {kind.value: kind.name.replace("_", "")[:4] for kind in Kind}
+_OPERATIONS: Final = {kind.value: kind.name.replace("_", "")[:4] for kind in OpCode}
 """The short name that `cons` gives each kind of request."""
 
 Mode = Literal["standalone", "leader", "follower", "observer"]

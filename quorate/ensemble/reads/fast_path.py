@@ -16,7 +16,7 @@ from quorate.ensemble.reads.listings import Listings
 from quorate.zookeeper import lease_probe
 from quorate.zookeeper.acls import OPEN, Permission, permits
 from quorate.zookeeper.jute import STAT
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 from quorate.zookeeper.state import ServerState
 from quorate.zookeeper.tree import Node
 from quorate.zookeeper.watches import WatchKind, watch_bytes
@@ -39,10 +39,10 @@ _UTF8_BYTES: Final = 3
 """The most bytes that one character of a znode's name can take."""
 
 # Comparing with the members of an enum is slow.
-_EXISTS: Final = int(Kind.EXISTS)
-_GET_DATA: Final = int(Kind.GET_DATA)
-_GET_CHILDREN: Final = int(Kind.GET_CHILDREN)
-_KINDS: Final = frozenset({_EXISTS, _GET_DATA, _GET_CHILDREN, int(Kind.GET_CHILDREN_2)})
+_EXISTS: Final = int(OpCode.EXISTS)
+_GET_DATA: Final = int(OpCode.GET_DATA)
+_GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
+_KINDS: Final = frozenset({_EXISTS, _GET_DATA, _GET_CHILDREN, int(OpCode.GET_CHILDREN_2)})
 _NO_NODE: Final = int(ErrorCode.NO_NODE)
 
 

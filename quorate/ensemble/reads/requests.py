@@ -14,8 +14,8 @@ from quorate.zookeeper.messages import (
     AUTHENTICATION_KINDS,
     Auth,
     InvalidRequest,
-    Kind,
     MultiRead,
+    OpCode,
     Read,
     Request,
     ResponseTooLarge,
@@ -82,7 +82,9 @@ class Reads:
         except ResponseTooLarge:
             output.warn(_LARGE_RESPONSE, connection, limit=self._limits.response_bytes)
             # After UNIMPLEMENTED, clients read one znode at a time, as with servers before 3.6.
-            code = ErrorCode.UNIMPLEMENTED if request.kind is Kind.MULTI_READ else ErrorCode.MARSHALLING_ERROR
+            code = (
+                ErrorCode.UNIMPLEMENTED if request.kind is OpCode.MULTI_READ else ErrorCode.MARSHALLING_ERROR
+            )
             pieces = [messages.write_error(request.xid, state.last_zxid, code)]
         if pieces:
             output.send(connection, *pieces)
@@ -119,32 +121,32 @@ class Reads:
                 return self.authenticator.add_auth(connection, xid, request.body)
             case bytes(token):
                 return self.authenticator.continue_sasl(connection, xid, token)
-            case str(path) if kind is Kind.GET_ACL:
+            case str(path) if kind is OpCode.GET_ACL:
                 return [messages.write_acl(xid, zxid, *state.acl(path, connection.read_identities))]
-            case str(prefix) if kind is Kind.GET_EPHEMERALS:
+            case str(prefix) if kind is OpCode.GET_EPHEMERALS:
                 paths = yield from self._ephemerals(connection, prefix)
                 return (yield from messages.write_paths(xid, zxid, paths, limit))
             case str(path):  # The request is getAllChildrenNumber.
                 state.readable(path, connection.read_identities)
                 count = yield from self._count_descendants(path)
                 return [messages.write_number(xid, zxid, count)]
-            case _ if kind is Kind.WHO_AM_I:
+            case _ if kind is OpCode.WHO_AM_I:
                 return [messages.write_identities(xid, zxid, connection.identities)]
             case _:  # The request is a ping that had to wait in the queue, or has an xid of its own.
                 return [messages.write_ok(messages.PING_XID, zxid)]
 
     # ---- znodes --------------------------------------------------------------------------------------
 
-    def _read(self, connection: Connection, kind: Kind, xid: int, read: Read) -> Steps[list[bytes]]:
+    def _read(self, connection: Connection, kind: OpCode, xid: int, read: Read) -> Steps[list[bytes]]:
         """Answers getData, exists or getChildren, and sets its watch."""
         state = self._state
         identities = connection.read_identities
         if read.watch:
             self._require_room_for_watch(connection, read.path)
         watcher = connection if read.watch else None
-        if kind is Kind.GET_DATA:
+        if kind is OpCode.GET_DATA:
             return [messages.write_data(xid, state.last_zxid, state.get(read.path, watcher, identities))]
-        if kind is Kind.EXISTS:
+        if kind is OpCode.EXISTS:
             stat = state.exists(read.path, watcher, identities)
             if stat is None:
                 raise ZooKeeperError(ErrorCode.NO_NODE, read.path)
@@ -199,12 +201,12 @@ class Reads:
 
     # ---- watches -------------------------------------------------------------------------------------
 
-    def _change_watches(self, connection: Connection, kind: Kind, xid: int, request: Watches) -> bytes:
+    def _change_watches(self, connection: Connection, kind: OpCode, xid: int, request: Watches) -> bytes:
         """Answers addWatch, checkWatches or removeWatches."""
         watches = self._state.watches
         zxid = self._state.last_zxid
         path = request.path
-        if kind is Kind.ADD_WATCH:
+        if kind is OpCode.ADD_WATCH:
             self._require_room_for_watch(connection, path)
             watches.add(request.kinds[0], path, connection)
             return messages.write_number(xid, zxid, 0)  # Without this body, Java's client disconnects.
@@ -213,7 +215,7 @@ class Reads:
         ]
         if not existing_kinds:
             raise ZooKeeperError(ErrorCode.NO_WATCHER, path)
-        if kind is Kind.REMOVE_WATCHES:
+        if kind is OpCode.REMOVE_WATCHES:
             for watch_kind in existing_kinds:
                 watches.remove(watch_kind, path, connection)
         return messages.write_ok(xid, zxid)
@@ -260,6 +262,6 @@ class Reads:
 
 def is_lease_probe(request: Request | InvalidRequest) -> bool:
     """Tells whether a client asks that the leader confirm its session; see `lease_probe`."""
-    if not isinstance(request, Request) or request.kind is not Kind.EXISTS:
+    if not isinstance(request, Request) or request.kind is not OpCode.EXISTS:
         return False
     return isinstance(request.body, Read) and request.body.path == lease_probe.PATH and not request.body.watch

@@ -20,7 +20,7 @@ from quorate.ensemble.storage.apache_format import LogReader, Snapshot, Transact
 from quorate.ensemble.storage.apache_replay import Replay
 from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.old_journal import FENCE
-from quorate.ensemble.storage.source import Source, SourceRefused
+from quorate.ensemble.storage.source import SourceRefused, SourceTree
 from quorate.metadata.files import Files, failing_storage, read_whole
 from quorate.zookeeper.acls import acl_bytes
 from quorate.zookeeper.paths import QUOTA, name_of, parent_of
@@ -66,7 +66,7 @@ def log_fingerprint(files: Files, directory: Path) -> bytes:
     return f"{newest.name} {checksum:08x}\n".encode()
 
 
-def read_apache_directory(files: Files, snapshots: Path, logs: Path | None) -> Source:
+def read_apache_directory(files: Files, snapshots: Path, logs: Path | None) -> SourceTree:
     """Reads the tree from two version-2/ directories, which may be the same. Without `logs` it reads only a snapshot.
 
     Raises:
@@ -105,7 +105,7 @@ def read_apache_directory(files: Files, snapshots: Path, logs: Path | None) -> S
     state.last_zxid = max(state.last_zxid, _stored_epoch(files, snapshots) << 32)
     notes += _notes_on_tree(state)
     snapshot_name = None if snapshot is None else snapshot.path.name
-    return Source(state=state, snapshot=snapshot_name, replayed=replayed, notes=tuple(notes))
+    return SourceTree(state=state, snapshot=snapshot_name, replayed=replayed, notes=tuple(notes))
 
 
 def _list_files(files: Files, directory: Path, pattern: re.Pattern[str]) -> list[_File]:

@@ -32,7 +32,7 @@ from quorate.ensemble.snapshot import MAX_PATH_AND_ACL_BYTES, SnapshotEncoder
 from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data, log_fingerprint
 from quorate.ensemble.storage.log_trace import check_trace
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
-from quorate.ensemble.storage.source import Source, SourceRefused
+from quorate.ensemble.storage.source import SourceRefused, SourceTree
 from quorate.metadata.files import (
     Files,
     RealFiles,
@@ -203,7 +203,9 @@ def _check_nothing_to_import(config: MemberConfig, files: Files) -> None:
             raise _not_imported_error(apache_directory)
 
 
-def import_tree(config: MemberConfig, read: Callable[[], Source], files: Files | None = None) -> Source:
+def import_tree(
+    config: MemberConfig, read: Callable[[], SourceTree], files: Files | None = None
+) -> SourceTree:
     """Makes the member's directory from the tree that `read` returns. It calls `read` while it holds the lock.
 
     Raises:
@@ -283,7 +285,7 @@ def _locked(files: Files, directory: Path) -> Iterator[None]:
         lock.release()
 
 
-def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> Source:
+def _convert(config: MemberConfig, read: Callable[[], SourceTree], files: Files) -> SourceTree:
     """Reads the tree, and bootstraps an ensemble from it with this member as its only voter."""
     directory = config.directory
     if config.is_observer:

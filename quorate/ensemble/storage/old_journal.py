@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ensemble.storage.old_format import Damaged, Scan, read_snapshot, scan_journal
-from quorate.ensemble.storage.source import Source, SourceRefused
+from quorate.ensemble.storage.source import SourceRefused, SourceTree
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.files import Files, read_whole
 from quorate.zookeeper.state import ServerState
@@ -34,7 +34,7 @@ def old_files(names: Iterable[str]) -> list[str]:
     return sorted(name for name in names if _NAME.fullmatch(name) and name != FENCE)
 
 
-def read_old_directory(files: Files, directory: Path) -> Source:
+def read_old_directory(files: Files, directory: Path) -> SourceTree:
     """Returns the tree and the sessions that the old server would have started with.
 
     Raises:
@@ -62,7 +62,7 @@ def read_old_directory(files: Files, directory: Path) -> Source:
         if scan.torn is not None:
             notes.append(f"{name}: {scan.torn}; left out: it was not acknowledged")
     replayed = state.last_zxid - snapshot_zxid
-    return Source(state=state, snapshot=snapshot, replayed=replayed, notes=tuple(notes))
+    return SourceTree(state=state, snapshot=snapshot, replayed=replayed, notes=tuple(notes))
 
 
 def _zxid_of(name: str) -> int:

@@ -1,4 +1,4 @@
-"""Defines `Source`, a znode tree with its sessions that was read for an import, a format conversion or a restore.
+"""Defines `SourceTree`, a znode tree with its sessions that was read for an import, a format conversion or a restore.
 
 The readers raise `SourceRefused` if the data is incomplete or unsupported.
 """
@@ -16,7 +16,7 @@ class SourceRefused(StorageRefused):
 
 
 @attrs.frozen(kw_only=True)
-class Source:
+class SourceTree:
     """A tree with its sessions, as it was read from another directory or from a backup."""
 
     state: ServerState[Any]

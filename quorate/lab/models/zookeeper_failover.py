@@ -29,7 +29,7 @@ from quorate.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.zookeeper.kafka_znodes.writer import topic_creation
 from quorate.zookeeper.kafka_znodes.writes import Put
 from quorate.zookeeper.live_tree import read_tree
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 from quorate.zookeeper.paths import ROOT, parent_of
 from quorate.zookeeper.transactions import Created
 from quorate.zookeeper.znodes import Tree, Znode
@@ -58,18 +58,18 @@ class _Reads:
     """The calls that `read_tree` makes, as the same requests that the real client sends."""
 
     async def sync(self) -> None:
-        await _round_trip(request(Kind.SYNC).text(ROOT), "Sync")
+        await _round_trip(request(OpCode.SYNC).text(ROOT), "Sync")
 
     async def get_many(self, paths: Sequence[str]) -> list[Znode | None]:
-        return await self._multi_read(Kind.GET_DATA, "Read", paths)
+        return await self._multi_read(OpCode.GET_DATA, "Read", paths)
 
     async def children_many(self, paths: Sequence[str]) -> list[list[str] | None]:
-        return await self._multi_read(Kind.GET_CHILDREN, "List", paths)
+        return await self._multi_read(OpCode.GET_CHILDREN, "List", paths)
 
-    async def _multi_read(self, kind: Kind, verb: str, paths: Sequence[str]) -> list[Any]:
+    async def _multi_read(self, kind: OpCode, verb: str, paths: Sequence[str]) -> list[Any]:
         results: list[Any] = []
         for first in range(0, len(paths), READS_PER_REQUEST):
-            window, body = paths[first : first + READS_PER_REQUEST], request(Kind.MULTI_READ)
+            window, body = paths[first : first + READS_PER_REQUEST], request(OpCode.MULTI_READ)
             for path in window:
                 body.i32(kind).flag(False).i32(-1).text(path).flag(False)
             label = f"{verb} {len(window)} znode{'s' * (len(window) > 1)}"
@@ -83,7 +83,7 @@ def _result(response: Reader, path: str) -> Znode | list[str] | None:
     if error:
         response.i32()
         return None
-    return Znode(path, response.buffer(), response.stat()) if kind == Kind.GET_DATA else response.texts()
+    return Znode(path, response.buffer(), response.stat()) if kind == OpCode.GET_DATA else response.texts()
 
 
 class Controller(Candidate):

@@ -15,7 +15,7 @@ from quorate.lab.protocols.zookeeper_session import Session, request
 from quorate.metadata.ids import NodeId
 from quorate.zookeeper.acls import OPEN
 from quorate.zookeeper.jute import Reader
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 
 QUEUE: Final = "/election"
 WORK_MS: Final = 300
@@ -66,7 +66,7 @@ class Candidate(Session):
 
     def _list(self, effects: Effects) -> None:
         self.send_request(
-            request(Kind.GET_CHILDREN).text(QUEUE).flag(False), "List znodes", self._on_list, effects
+            request(OpCode.GET_CHILDREN).text(QUEUE).flag(False), "List znodes", self._on_list, effects
         )
 
     def _on_list(self, response: Reader | None, effects: Effects) -> None:
@@ -75,14 +75,14 @@ class Candidate(Session):
         queue, prefix = sorted(response.texts(), key=number_of), f"{self._name}-{self.session}-"
         self.znode = next((znode for znode in queue if znode.startswith(prefix)), "")
         if not self.znode:
-            create = request(Kind.CREATE).text(f"{QUEUE}/{prefix}").buffer(None).acl(OPEN)
+            create = request(OpCode.CREATE).text(f"{QUEUE}/{prefix}").buffer(None).acl(OPEN)
             self.send_request(
                 create.i32(_EPHEMERAL_SEQUENTIAL), "Create znode", lambda _, then: self._list(then), effects
             )
             return
         position = queue.index(self.znode)
         target = queue[0 if self._herd or position == 0 else position - 1]
-        exists = request(Kind.EXISTS).text(f"{QUEUE}/{target}").flag(position > 0)
+        exists = request(OpCode.EXISTS).text(f"{QUEUE}/{target}").flag(position > 0)
         label = f"Watch znode {number_of(target)}" if position else "Read token"
         self.send_request(exists, label, partial(self._on_exists, target), effects)
 

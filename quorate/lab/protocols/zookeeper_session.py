@@ -19,7 +19,7 @@ from quorate.ensemble.settings import MemberSettings
 from quorate.lab.protocols.process import DeadlineReached, Effects, Event, Received
 from quorate.metadata.ids import NodeId
 from quorate.zookeeper.jute import Reader, Writer
-from quorate.zookeeper.messages import PASSWORD_BYTES, PING_XID, WATCH_XID, Kind, read_connect
+from quorate.zookeeper.messages import PASSWORD_BYTES, PING_XID, WATCH_XID, OpCode, read_connect
 from quorate.zookeeper.state import ServerState
 from quorate.zookeeper.transactions import Transaction
 
@@ -62,9 +62,9 @@ class Connection:
         return is_next
 
 
-def request(kind: Kind) -> Writer:
+def request(kind: OpCode) -> Writer:
     """The header of a request. Responses come in order, so all requests have one xid."""
-    return Writer().i32(PING_XID if kind is Kind.PING else 1).i32(kind)
+    return Writer().i32(PING_XID if kind is OpCode.PING else 1).i32(kind)
 
 
 class Server:
@@ -160,7 +160,7 @@ class Session(abc.ABC):
                 self._connect(now_ms, effects)
             case DeadlineReached() if now_ms >= self._due_ms:
                 self._due_ms = now_ms + _PING_MS
-                self._send(request(Kind.PING), PING, effects)
+                self._send(request(OpCode.PING), PING, effects)
             case Received(_, Packet() as packet) if self._connection.accept_if_next(packet):
                 self._heard_ms = now_ms
                 if packet.number == 1:

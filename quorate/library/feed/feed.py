@@ -2,7 +2,7 @@
 metadata log in a background thread, and can resume from a stored position (shell).
 
 the caller's thread or task      the Feed's thread
-Feed ── "update 7, please" ──▶ Subscription ◀─ Follower ◀─ Source ◀─ LiveLog ◀─ the quorum's leader
+Feed ── "update 7, please" ──▶ Subscription ◀─ Follower ◀─ RetryingLog ◀─ LiveLog ◀─ the quorum's leader
 """
 
 import contextlib

@@ -21,7 +21,7 @@ import trio
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.feed.positions import Position
 from quorate.library.feed.replay import Replay
-from quorate.library.feed.source import LogReplaced, Source
+from quorate.library.feed.source import LogReplaced, RetryingLog
 from quorate.library.feed.updates import has_changes, update_between
 from quorate.library.feed.values import Reason, Update
 from quorate.metadata.image.delta import MetadataDelta
@@ -39,9 +39,9 @@ _PROGRESS_INTERVAL_S: Final = 60
 
 
 class Follower:
-    """Replays the snapshots and batches of its `Source`, and passes each update to `deliver`."""
+    """Replays the snapshots and batches of its `RetryingLog`, and passes each update to `deliver`."""
 
-    def __init__(self, source: Source, deliver: Callable[[Update], Awaitable[None]]) -> None:
+    def __init__(self, source: RetryingLog, deliver: Callable[[Update], Awaitable[None]]) -> None:
         self._source = source
         self._deliver = deliver
         self._replay = Replay()

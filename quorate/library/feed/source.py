@@ -35,7 +35,7 @@ class LogReplaced(Exception):
         self.reason: Reason = reason
 
 
-class Source:
+class RetryingLog:
     """Reads snapshots and batches like `LiveLog`, but retries transient failures indefinitely."""
 
     def __init__(self, access: Access, stored: Position | None) -> None:

@@ -26,11 +26,11 @@ from quorate.library.feed.failures import (
 )
 from quorate.library.feed.follower import BACKLOG_WAIT_S, Follower
 from quorate.library.feed.positions import Position
-from quorate.library.feed.source import Source
+from quorate.library.feed.source import RetryingLog
 from quorate.library.feed.values import Update
 from quorate.library.settings import Config, log, log_warnings, raw_settings
 from quorate.metadata.errors import CannotReplay
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import CorruptBatch
@@ -57,7 +57,7 @@ class Subscription:
     it could be cancelled.
     """
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: RetryingLog) -> None:
         self._source = source
         self._follower = Follower(source, self._offer)
         self._updates: dict[int, Update] = {}
@@ -83,7 +83,7 @@ class Subscription:
             trace = trace_of(bug)
             log.error("The metadata feed has failed: %s", trace)
             self._failure = partial(
-                Error, "The feed has failed; this is a bug in Quorate.", why=trace, kind=Kind.FAULT
+                Error, "The feed has failed; this is a bug in Quorate.", why=trace, kind=ErrorKind.FAULT
             )
         self._changed.unpark_all()
 
@@ -160,7 +160,7 @@ async def open_subscription(
             await _check_log(access)
         except READ_FAILURES as failure:
             raise feed_error(failure) from None
-        subscription = Subscription(Source(access, stored))
+        subscription = Subscription(RetryingLog(access, stored))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(subscription.run, stored)
             yield subscription

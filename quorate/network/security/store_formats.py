@@ -13,7 +13,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 
 _SEQUENCE: Final = rb"\x30(?:[\x00-\x80]|\x81.|\x82..|\x83...|\x84....)"
 _PKCS12: Final = re.compile(_SEQUENCE + rb"\x02\x01\x03\x30", re.DOTALL)
@@ -42,7 +42,7 @@ _LINE: Final = 64
 class UnusableStore(ExplainedError):
     """A store cannot be read. No part of the error has any of its content."""
 
-    kind = Kind.SETTINGS
+    kind = ErrorKind.SETTINGS
 
     def __init__(self, why: str, remedy: str) -> None:
         super().__init__("Cannot read the store", why=why, remedy=remedy, brief=why)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import attrs
 
 from quorate.metadata import system
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.network.security.jks import JavaStore
 from quorate.network.security.key_choice import KeyChoice
 from quorate.network.security.peer_verification import VerifyingContext
@@ -49,7 +49,7 @@ _TOO_WEAK: Final = {
 class TlsConfigError(ExplainedError):
     """Certificates or keys cannot be used."""
 
-    kind = Kind.SETTINGS
+    kind = ErrorKind.SETTINGS
 
 
 class AmbiguousKey(TlsConfigError):

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import attrs
 
-from quorate.admin.client.quorum_health import Kind
+from quorate.admin.client.quorum_health import Implementation
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.quorum_voters import VoterReport, describe_voters, working_voters
 from quorate.admin.client.session import Session, open_session
@@ -216,7 +216,7 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
         *_log_dir_findings(file, kafka_files),
     ]
     take_over = None
-    if replaced is not None and replaced.kind is not Kind.QUORATE:
+    if replaced is not None and replaced.kind is not Implementation.QUORATE:
         findings += await _stop_findings(session, report, voters, replaced)
     if replaced is not None and _runs_kafka(replaced, file.config):
         take_over, obstacles = _plan_take_over(file, kafka, report, cluster_id)
@@ -224,7 +224,7 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
     if not any(finding.code == "target-directory" for finding in findings):
         findings += host_findings(file.config, file.start)
     if verdict.allows(voting=False):  # otherwise the controller's own connection would only time out
-        is_mixed = any(voter.kind is not Kind.QUORATE for voter in voters)
+        is_mixed = any(voter.kind is not Implementation.QUORATE for voter in voters)
         findings += await _log_findings(session, file, cluster_id, is_mixed=is_mixed)
     return attrs.evolve(
         verdict,
@@ -280,7 +280,7 @@ def _runs_kafka(voter: DescribedNode, config: ControllerConfig) -> bool:
         with contextlib.suppress(ExplainedError):
             read_meta(RealFiles(), config.metadata_log_dir)
             return False
-    return voter.kind is not Kind.QUORATE
+    return voter.kind is not Implementation.QUORATE
 
 
 def _replaced_file(

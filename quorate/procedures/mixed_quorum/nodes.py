@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import attrs
 
-from quorate.admin.client.quorum_health import Kind
+from quorate.admin.client.quorum_health import Implementation
 from quorate.admin.client.quorum_view import is_from_another_node, kind_of
 from quorate.admin.client.quorum_voters import VoterReport
 from quorate.admin.client.session import Session, call_nodes
@@ -47,13 +47,15 @@ class DescribedNode:
     has_another_id: bool = False
 
     @property
-    def kind(self) -> Kind | None:
+    def kind(self) -> Implementation | None:
         return kind_of(self.versions)
 
     @property
     def involves_kafka(self) -> bool:
         """Tells whether the node is a Kafka controller, or knows of a voter that is one."""
-        return self.kind is Kind.KAFKA or (self.report is not None and bool(self.report.unmarked_voters))
+        return self.kind is Implementation.KAFKA or (
+            self.report is not None and bool(self.report.unmarked_voters)
+        )
 
 
 async def ask_voters(session: Session, report: VoterReport) -> list[DescribedNode]:
@@ -72,7 +74,9 @@ async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[
     requests = {
         id: (
             address,
-            settings_request(id, None if kind_of(versions[id]) is Kind.KAFKA else (OBSERVED_REPORT,)),
+            settings_request(
+                id, None if kind_of(versions[id]) is Implementation.KAFKA else (OBSERVED_REPORT,)
+            ),
         )
         for id, address in addresses.items()
         if not isinstance(versions[id], Failure)
@@ -105,7 +109,7 @@ def _with_responses(
             has_another_id=is_from_another_node(configs),
             is_denied=result.error_code is ErrorCode.cluster_authorization_failed,
         )
-    if node.kind is Kind.KAFKA:
+    if node.kind is Implementation.KAFKA:
         return attrs.evolve(node, texts=described_texts(result))
     reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]
     return attrs.evolve(node, report=NodeReport.parse(reports[0]) if reports else None)

@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.client.quorum_health import Kind
+from quorate.admin.client.quorum_health import Implementation
 from quorate.admin.client.quorum_voters import Step, VoterReport, describe_voters
 from quorate.admin.client.session import Session
 from quorate.controller.mixed.compared_settings import ComparedSettings
@@ -51,7 +51,7 @@ class _Survey:
         """Tells whether this client reaches none of the other voters, as when only brokers admit it."""
         return bool(self.others) and all(voter.versions is None for voter in self.others)
 
-    def of_kind(self, kind: Kind) -> list[DescribedNode]:
+    def of_kind(self, kind: Implementation) -> list[DescribedNode]:
         return [node for node in self.others if node.kind is kind]
 
 
@@ -85,7 +85,7 @@ def _is_running(node: DescribedNode, voter: ReplicaKey, report: VoterReport) -> 
     """Tells whether the process that was asked is this voter. Kafka controllers do not report their directory."""
     if node.versions is None:
         return False
-    if node.kind is Kind.KAFKA:
+    if node.kind is Implementation.KAFKA:
         endpoint = report.endpoints.get(voter.id)
         return (
             voter in report.fetching
@@ -189,7 +189,7 @@ def _wrong_process(survey: _Survey) -> str | None:
     joining, key = survey.joining, survey.key
     if joining.versions is None:
         return f"it does not respond: {joining.error}"
-    if joining.kind is Kind.KAFKA:
+    if joining.kind is Implementation.KAFKA:
         former = survey.report.voters.get(key.id)
         if former is not None and _is_running(joining, former, survey.report):
             advice = survey.report.unsafe_stop_advice(key.id) or "stop it first"
@@ -214,11 +214,11 @@ def _not_caught_up(survey: _Survey) -> str | None:
 def _denials(survey: _Survey) -> Iterator[Incompatibility]:
     """Yields a finding if the new controller denies principals that the Kafka controllers authorize."""
     joining = survey.joining
-    if joining.kind is not Kind.QUORATE or joining.versions is None:
+    if joining.kind is not Implementation.QUORATE or joining.versions is None:
         return
     if joining.versions.denies_voters:
         yield denied_voters(joining.node_id, "Kafka voters")
-    elif joining.is_denied and any(kafka.texts is not None for kafka in survey.of_kind(Kind.KAFKA)):
+    elif joining.is_denied and any(kafka.texts is not None for kafka in survey.of_kind(Implementation.KAFKA)):
         yield denied_voters(joining.node_id, "this client, which Kafka controllers admit")
 
 
@@ -234,10 +234,10 @@ def _undescribed(survey: _Survey) -> str | None:
 def _findings(survey: _Survey) -> Iterator[Incompatibility]:
     yield from _denials(survey)
     yield from _address_findings(survey)
-    if survey.joining.kind is Kind.KAFKA:
-        kafka_nodes, quorate_nodes = [survey.joining], survey.of_kind(Kind.QUORATE)
+    if survey.joining.kind is Implementation.KAFKA:
+        kafka_nodes, quorate_nodes = [survey.joining], survey.of_kind(Implementation.QUORATE)
     else:
-        kafka_nodes, quorate_nodes = survey.of_kind(Kind.KAFKA), [survey.joining]
+        kafka_nodes, quorate_nodes = survey.of_kind(Implementation.KAFKA), [survey.joining]
     if not quorate_nodes:
         return
     if not kafka_nodes:  # the last Kafka voter is leaving, or is down
@@ -258,7 +258,7 @@ def _findings(survey: _Survey) -> Iterator[Incompatibility]:
             yield from node.report.findings or ()
             yield from settings_findings(node.report.settings, settings)
     for node in (survey.joining, *survey.others):
-        if node.kind is Kind.QUORATE and node.report is None and node.error is None:
+        if node.kind is Implementation.QUORATE and node.report is None and node.error is None:
             yield _earlier_release(node.node_id)
     yield from unchecked_node_findings((survey.joining, *survey.others))
 

@@ -8,7 +8,7 @@ from typing import Final
 from quorate.disks.kafka_disks.effective import Configs
 from quorate.disks.kafka_disks.inventory import Inventory
 from quorate.metadata.configs.java_values import listener_name, split_list
-from quorate.procedures.recovery.remarks import Kind, RecoveryRisk
+from quorate.procedures.recovery.remarks import RecoveryRisk, RemarkKind
 
 _VOTERS: Final = "controller.quorum.voters"
 _SERVERS: Final = "controller.quorum.bootstrap.servers"
@@ -39,7 +39,7 @@ def config_file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]
     for inventory in inventories:
         if changes := [*_role_changes(inventory.file), *_quorum_changes(inventory.file, servers)]:
             text = f"in {inventory.server_properties} on {inventory.host}, {'; '.join(changes)}"
-            yield RecoveryRisk(Kind.BROKER_FILE, f"broker {inventory.broker_id}", text)
+            yield RecoveryRisk(RemarkKind.BROKER_FILE, f"broker {inventory.broker_id}", text)
 
 
 def _is_combined(file: Configs) -> bool:

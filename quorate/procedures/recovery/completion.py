@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import attrs
 
-from quorate.admin.client.quorum_health import Kind, QuorumView
+from quorate.admin.client.quorum_health import Implementation, QuorumView
 from quorate.admin.text.wording import plural
 from quorate.controller.handlers import former_isr, recovery
 from quorate.controller.handlers.roll_call import roll_call_brokers
@@ -111,7 +111,7 @@ def _was_exported(view: QuorumView, image: MetadataImage) -> bool:
     it.
     """
     return (
-        any(voter.kind is Kind.KAFKA for voter in view.voters)
+        any(voter.kind is Implementation.KAFKA for voter in view.voters)
         and image.offset >= OFFSETS_SKIPPED
         and image.provenance.epoch >= EPOCHS_SKIPPED
         and image.producer_ids.next_producer_id >= recovery.IDS.margin

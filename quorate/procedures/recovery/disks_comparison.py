@@ -43,7 +43,7 @@ from quorate.procedures.recovery.disks_configs import (
     needs_tiering,
     rejected_configs,
 )
-from quorate.procedures.recovery.remarks import Kind, RecoveryRisk, partitions_text
+from quorate.procedures.recovery.remarks import RecoveryRisk, RemarkKind, partitions_text
 
 _Holders = Mapping[int, StoredReplica]
 """The stored replicas of one partition, by broker id."""
@@ -139,7 +139,9 @@ class _Comparison:
                     remedy="move that directory out of the log directory, and inspect its broker again",
                 )
         for name in sorted(self._disks.by_topic.keys() - ids.keys()):
-            self._note(Kind.SET_ASIDE, name, "it has no messages, and no disk has its id. Create it again")
+            self._note(
+                RemarkKind.SET_ASIDE, name, "it has no messages, and no disk has its id. Create it again"
+            )
         return ids
 
     def _topic(self, name: str, id_text: str) -> Iterator[AnyDataRecord]:
@@ -147,7 +149,7 @@ class _Comparison:
         existing_topic = self._image.topics.by_name(name)
         if existing_topic is not None and existing_topic.id != topic_id:
             self._note(
-                Kind.TAKEN_BACK,
+                RemarkKind.TAKEN_BACK,
                 name,
                 f"id {id_text} replaces the topic with id {uuid_to_text(existing_topic.id)}",
             )
@@ -158,7 +160,7 @@ class _Comparison:
         stored = [holder for of_partition in holders.values() for holder in of_partition.values()]
         if self._disks.has_tiered_storage and needs_tiering(configs, stored):
             configs = {**configs, TIERED: "true"}
-            self._note(Kind.TAKEN_BACK, f"{name} in tiered storage", f"it gets {TIERED}=true")
+            self._note(RemarkKind.TAKEN_BACK, f"{name} in tiered storage", f"it gets {TIERED}=true")
         yield TopicRecord(name=name, topic_id=topic_id)
         outdated = dict.fromkeys(self._image.configs.of(ResourceType.TOPIC, name))
         for key, value in {**outdated, **configs}.items():
@@ -181,7 +183,9 @@ class _Comparison:
             yield record
         if empty:
             self._note(
-                Kind.ON_NO_DISK, name, partitions_text(empty) if len(empty) < count else "the whole topic"
+                RemarkKind.ON_NO_DISK,
+                name,
+                partitions_text(empty) if len(empty) < count else "the whole topic",
             )
 
     def _holders(self, name: str, topic_id: str) -> dict[int, _Holders]:
@@ -192,7 +196,7 @@ class _Comparison:
                 holders[holder.replica.partition][holder.broker_id] = holder
             else:
                 self._note(
-                    Kind.SET_ASIDE,
+                    RemarkKind.SET_ASIDE,
                     holder.replica.name,
                     f"{holder.location} has the id {holder.replica.topic_id}",
                 )
@@ -217,14 +221,14 @@ class _Comparison:
     def _configs(self, name: str, existing_topic: TopicImage | None, count: int) -> Mapping[str, str]:
         if existing_topic is not None:
             if added := range(len(existing_topic.rows), count):
-                self._note(Kind.TAKEN_BACK, name, partitions_text(added))
+                self._note(RemarkKind.TAKEN_BACK, name, partitions_text(added))
             return self._image.configs.of(ResourceType.TOPIC, name)
         configs = guessed_configs(name, self._disks.inventories[0])
         settings = ", ".join(f"{key}={value}" for key, value in sorted(configs.items()))
         more = "; a lost broker may have had further partitions" if self._disks.lost_brokers else ""
         if self._disks.absent_brokers:
             more = "; an absent broker may have further partitions"
-        self._note(Kind.TAKEN_BACK, name, f"{partitions_text(range(count))}, with {settings}{more}")
+        self._note(RemarkKind.TAKEN_BACK, name, f"{partitions_text(range(count))}, with {settings}{more}")
         return configs
 
     def _partition(
@@ -239,11 +243,11 @@ class _Comparison:
         """Builds a partition's record. An ongoing reassignment is dropped, and every existing replica is kept."""
         isr = self._isr(before, replicas, holders)
         if before is not None and (before.is_reassigning or replicas != before.replicas):
-            self._note(Kind.MOVED, f"{name}-{index}", _move_text(before, replicas))
+            self._note(RemarkKind.MOVED, f"{name}-{index}", _move_text(before, replicas))
         complete = set() if before is None else {*before.isr, *before.eligible_leader_replicas}
         if holders and complete and complete <= self._disks.lost_brokers:
             self._note(
-                Kind.LOST_BROKER,
+                RemarkKind.LOST_BROKER,
                 f"{name}-{index}",
                 "only lost brokers were in sync, so its newest messages may be LOST",
             )
@@ -360,7 +364,7 @@ class _Comparison:
                     f"{follower.location} ends at offset {end}, "
                     f"and broker {leader.broker_id} will truncate it at {kept_to}"
                 )
-                self._note(Kind.TRUNCATED, follower.replica.name, text)
+                self._note(RemarkKind.TRUNCATED, follower.replica.name, text)
 
     def _note_strays(self) -> None:
         """Adds a remark for each stray or abandoned directory. After an earlier restore, it may be the only copy."""
@@ -374,7 +378,7 @@ class _Comparison:
                         f"To serve it, rename it to {replica_of(name)}, move {replica_of(name)} out of the log "
                         "directories of EVERY broker that has served it anew, and inspect these brokers again"
                     )
-                    self._note(Kind.SET_ASIDE, replica_of(name), text)
+                    self._note(RemarkKind.SET_ASIDE, replica_of(name), text)
 
-    def _note(self, kind: Kind, subject: str, text: str) -> None:
+    def _note(self, kind: RemarkKind, subject: str, text: str) -> None:
         self.remarks.append(RecoveryRisk(kind, subject, text))

@@ -21,7 +21,7 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import ConfigRecord
 from quorate.procedures.recovery.disks import Disks, StoredReplica
-from quorate.procedures.recovery.remarks import Kind, RecoveryRisk, partitions_text
+from quorate.procedures.recovery.remarks import RecoveryRisk, RemarkKind, partitions_text
 
 _LOOK_AHEAD_MS: Final = 86_400_000
 _ORIGINS: Final = {
@@ -110,7 +110,7 @@ def rejected_configs(image: MetadataImage, disks: Disks) -> Iterator[RecoveryRis
     """Yields a remark for each broker that will reject all its dynamic configs when it starts (KAFKA-20890)."""
     for broker in disks.inventories:
         if steps := _rejected_thread_counts(_stored_configs(image, broker)):
-            yield RecoveryRisk(Kind.REJECTED_CONFIGS, f"broker {broker.broker_id}", "; ".join(steps))
+            yield RecoveryRisk(RemarkKind.REJECTED_CONFIGS, f"broker {broker.broker_id}", "; ".join(steps))
 
 
 def _stored_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
@@ -168,7 +168,7 @@ def suspend_removals(
                 cause = f"{key}={values[key] or '?'} from {origin}"
                 affected.setdefault((key, cause), set()).add(holder.replica.partition)
         for (key, cause), indexes in affected.items():
-            kind = Kind.COMPACTION if key in _NO_COMPACTION else Kind.RETENTION
+            kind = RemarkKind.COMPACTION if key in _NO_COMPACTION else RemarkKind.RETENTION
             remarks.append(RecoveryRisk(kind, name, f"{cause}, in {partitions_text(sorted(indexes))}"))
             delta.replay(
                 ConfigRecord(

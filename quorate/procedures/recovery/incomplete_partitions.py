@@ -10,7 +10,7 @@ from quorate.metadata.ids import FIRST_FREE_UUID, LOST_DIRECTORY, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.procedures.recovery.disks import Disks, StoredReplica
-from quorate.procedures.recovery.remarks import Kind, RecoveryRisk
+from quorate.procedures.recovery.remarks import RecoveryRisk, RemarkKind
 
 
 def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool) -> Iterator[RecoveryRisk]:
@@ -40,10 +40,12 @@ def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool
                     f"the complete replica of broker {listed(complete)} was not found. "
                     f"Broker {best.broker_id} leads, and ends at offset {best.replica.end_offset}"
                 )
-                yield RecoveryRisk(Kind.NO_COMPLETE_REPLICA, name, text)
+                yield RecoveryRisk(RemarkKind.NO_COMPLETE_REPLICA, name, text)
             elif affected_brokers and not is_current:
                 yield RecoveryRisk(
-                    Kind.MISSING_DISK, name, f"its replica of broker {listed(affected_brokers)} was not found"
+                    RemarkKind.MISSING_DISK,
+                    name,
+                    f"its replica of broker {listed(affected_brokers)} was not found",
                 )
     if not is_current:
         yield from _unknown_to_the_copy(copy, disks, without_a_disk)
@@ -63,10 +65,10 @@ def _unknown_to_the_copy(
     for name, brokers in sorted(holders.items()):
         if affected_brokers := sorted(without_a_disk - brokers):
             text = f"it is newer than this copy, and broker {listed(affected_brokers)} may have had a replica"
-            yield RecoveryRisk(Kind.MISSING_DISK, name, text)
+            yield RecoveryRisk(RemarkKind.MISSING_DISK, name, text)
     for broker_id in sorted(without_a_disk - disks.lost_brokers):
         text = "its missing disk may have had further partitions, which were created or moved after this copy"
-        yield RecoveryRisk(Kind.MISSING_DISK, f"broker {broker_id}", text)
+        yield RecoveryRisk(RemarkKind.MISSING_DISK, f"broker {broker_id}", text)
 
 
 def _brokers_without_a_disk(copy: MetadataImage, disks: Disks) -> set[int]:

@@ -22,7 +22,7 @@ from quorate.procedures.recovery import disks_comparison, missing_brokers
 from quorate.procedures.recovery.attempts import OFFSETS_SKIPPED, HighestCounters
 from quorate.procedures.recovery.disks import Disks, kafka_brokers
 from quorate.procedures.recovery.live_plan import Running, running_remarks
-from quorate.procedures.recovery.remarks import Kind, RecoveryRisk, remark_lines
+from quorate.procedures.recovery.remarks import RecoveryRisk, RemarkKind, remark_lines
 from quorate.raft.core.safeguards.recovery_ids import first_epoch
 
 _OLD_INVENTORY_MS: Final = 3_600_000
@@ -286,14 +286,14 @@ def _newer_logs(disks: Disks, end: OffsetAndEpoch) -> Iterator[RecoveryRisk]:
     for inventory in disks.inventories:
         if (inventory.metadata_epoch or 0, inventory.metadata_end or 0) > (end.epoch, end.offset):
             text = f"it ends at {inventory.metadata_end}@{inventory.metadata_epoch}, and this copy at {end}"
-            yield RecoveryRisk(Kind.NEWER_LOG, f"broker {inventory.broker_id}", text)
+            yield RecoveryRisk(RemarkKind.NEWER_LOG, f"broker {inventory.broker_id}", text)
 
 
 def _old_inventories(disks: Disks, now_ms: int) -> Iterator[RecoveryRisk]:
     for inventory in disks.inventories:
         if (age_ms := now_ms - inventory.taken_at_ms) > _OLD_INVENTORY_MS:
             yield RecoveryRisk(
-                Kind.OLD_INVENTORY,
+                RemarkKind.OLD_INVENTORY,
                 f"broker {inventory.broker_id}",
                 f"it was taken {age_ms // 60_000:,} minutes ago",
             )

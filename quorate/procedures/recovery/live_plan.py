@@ -17,7 +17,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import NO_LEADER
 from quorate.procedures.recovery.attempts import OFFSETS_SKIPPED, abandoned_at, is_later
 from quorate.procedures.recovery.missing_brokers import check_named_once
-from quorate.procedures.recovery.remarks import Kind, RecoveryRisk
+from quorate.procedures.recovery.remarks import RecoveryRisk, RemarkKind
 from quorate.raft.core.safeguards.recovery_ids import EPOCHS_SKIPPED
 
 _STOP_BROKERS_REMEDY = "stop the brokers, and recover with an --inventory of each instead (docs/recovery.md)"
@@ -137,7 +137,7 @@ def _serving_brokers(copy: MetadataImage) -> set[int]:
 def running_remarks(image: MetadataImage, running: Running) -> Iterator[RecoveryRisk]:
     """Yields remarks on how the first controller will change the partitions while the brokers keep running."""
     for subject, text in _WHILE_LEADERS_ARE_ALONE.items():
-        yield RecoveryRisk(Kind.LEADER_ALONE, subject, text)
+        yield RecoveryRisk(RemarkKind.LEADER_ALONE, subject, text)
     for topic in sorted(image.topics, key=lambda topic: topic.name):
         for index, before in topic.partitions():
             name = f"{topic.name}-{index}"
@@ -147,7 +147,7 @@ def running_remarks(image: MetadataImage, running: Running) -> Iterator[Recovery
                     "only lost brokers were in sync, so its newest messages may be LOST. If it stays without a "
                     "leader, run `quorate partitions elect-leaders --election-type unclean --longest-log`"
                 )
-                yield RecoveryRisk(Kind.LOST_BROKER, name, text)
+                yield RecoveryRisk(RemarkKind.LOST_BROKER, name, text)
             elif absence.last_leader(before) in running.lost_brokers:
                 former = absence.with_safe_isr(image, before).isr
-                yield RecoveryRisk(Kind.FORMER_ISR, name, f"one of {list(former)} will lead")
+                yield RecoveryRisk(RemarkKind.FORMER_ISR, name, f"one of {list(former)} will lead")

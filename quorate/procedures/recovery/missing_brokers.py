@@ -16,7 +16,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.image.writer import broker_record
 from quorate.metadata.records import LostBroker, RecoveryStateRecord, UnregisterBrokerRecord
-from quorate.procedures.recovery.remarks import Kind, RecoveryRisk
+from quorate.procedures.recovery.remarks import RecoveryRisk, RemarkKind
 
 
 def check_named_once(copy: MetadataImage, absent: frozenset[int], lost: frozenset[int]) -> None:
@@ -94,9 +94,11 @@ def remarks_of(image: MetadataImage, lost: Collection[int]) -> Iterator[Recovery
                 f". Its replicas ({count:,} in total) stay out of sync until you start it on new disks, "
                 "or move them with `quorate brokers drain`"
             )
-        yield RecoveryRisk(Kind.LOST_BROKER, f"broker {broker_id}", text)
+        yield RecoveryRisk(RemarkKind.LOST_BROKER, f"broker {broker_id}", text)
     for broker_id in image.absent_brokers:
-        yield RecoveryRisk(Kind.ABSENT_BROKER, f"broker {broker_id}", _what_absence_means(image, broker_id))
+        yield RecoveryRisk(
+            RemarkKind.ABSENT_BROKER, f"broker {broker_id}", _what_absence_means(image, broker_id)
+        )
     if image.absent_brokers:
         yield from _suspended(image)
 
@@ -126,5 +128,5 @@ def _suspended(image: MetadataImage) -> Iterator[RecoveryRisk]:
                     f"the rest of its former ISR is {former}" if former else "no other replica is complete"
                 )
                 yield RecoveryRisk(
-                    Kind.WAITS, f"{topic.name}-{index}", f"it waits for broker {first}; {others}"
+                    RemarkKind.WAITS, f"{topic.name}-{index}", f"it waits for broker {first}; {others}"
                 )

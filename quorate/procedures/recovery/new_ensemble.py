@@ -19,7 +19,7 @@ from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import bootstrap_ensemble, import_tree
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, source_of_recovery, take_over
-from quorate.ensemble.storage.source import Source
+from quorate.ensemble.storage.source import SourceTree
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, failing_storage
@@ -90,7 +90,8 @@ def restore_member(
     take_over(state, zxid)
     cluster_id = _successor_of(backup.cluster_id)
     import_tree(
-        config, lambda: Source(state=state, snapshot=None, replayed=0, notes=(), new_cluster_id=cluster_id)
+        config,
+        lambda: SourceTree(state=state, snapshot=None, replayed=0, notes=(), new_cluster_id=cluster_id),
     )
     meta = read_meta(_FILES, config.directory, ENSEMBLE_FORMAT)
     return NewEnsemble(directory=config.directory, source_id=backup.cluster_id, meta=meta, zxid=zxid)

@@ -13,14 +13,14 @@ import attrs
 from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.ids import uuid_to_text
 from quorate.procedures.recovery.initial_metadata import InitialMetadata
-from quorate.procedures.recovery.remarks import SILENT_HOST_DELAY, Kind
+from quorate.procedures.recovery.remarks import SILENT_HOST_DELAY, RemarkKind
 
 _CONFIG_RISK_KINDS: Final = (
-    Kind.REJECTED_CONFIGS,
-    Kind.RETENTION,
-    Kind.COMPACTION,
-    Kind.NEWER_CONFIG,
-    Kind.TAKEN_BACK,
+    RemarkKind.REJECTED_CONFIGS,
+    RemarkKind.RETENTION,
+    RemarkKind.COMPACTION,
+    RemarkKind.NEWER_CONFIG,
+    RemarkKind.TAKEN_BACK,
 )
 
 
@@ -66,7 +66,7 @@ def next_steps(
     steps: list[Step] = []
     if initial_metadata.running is not None:
         steps += _prepare_addresses(initial_metadata, first)
-    elif Kind.BROKER_FILE in kinds:
+    elif RemarkKind.BROKER_FILE in kinds:
         steps.append(Step("Change the brokers' configuration as the report says, before their next start."))
     if starts_brokers:
         steps += _prepare_brokers(initial_metadata)
@@ -83,7 +83,7 @@ def next_steps(
     options = [arg for path in inventories for arg in ("--inventory", path)]
     check = _command("quorum check-recovery", "--wait", *connect_options, *options)
     steps.append(Step("Wait until the recovery is finished, and then take a backup:", (check,)))
-    if initial_metadata.running is not None and Kind.BROKER_FILE in kinds:
+    if initial_metadata.running is not None and RemarkKind.BROKER_FILE in kinds:
         steps.append(
             Step("Only then change the brokers' configuration as the report says, and do a rolling restart.")
         )
@@ -102,15 +102,15 @@ def _command(name: str, *args: object) -> str:
 
 
 def _prepare_addresses(initial_metadata: InitialMetadata, first: FirstController) -> Iterator[Step]:
-    def addresses(kind: Kind) -> list[str]:
+    def addresses(kind: RemarkKind) -> list[str]:
         return [remark.subject for remark in initial_metadata.remarks if remark.kind is kind]
 
-    if first.address in addresses(Kind.CONTROLLER_ADDRESS):
+    if first.address in addresses(RemarkKind.CONTROLLER_ADDRESS):
         yield Step(
             f"Restart no broker: it could not register. Make an address that the brokers know lead to {first.address}. "
             "If you cannot, recover with stopped brokers instead (docs/recovery.md#new-addresses)."
         )
-    if old := addresses(Kind.SILENT_HOST):
+    if old := addresses(RemarkKind.SILENT_HOST):
         yield Step(
             f"If the host of {' or '.join(old)} is down, make that address reset connections. Otherwise producers "
             f"can stall (docs/recovery.md#a-silent-host). {SILENT_HOST_DELAY}"

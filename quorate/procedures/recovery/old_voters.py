@@ -20,7 +20,7 @@ from quorate.metadata.records import Voter
 from quorate.network.addresses import Address
 from quorate.network.connection import ClientSecurity, Failure, FailureKind
 from quorate.procedures.recovery.recover import Choice
-from quorate.procedures.recovery.sources import Source, most_up_to_date
+from quorate.procedures.recovery.sources import RecoverySource, most_up_to_date
 from quorate.raft.core.voters import VoterSet
 
 _PROBE_TIMEOUT_MS: Final = 2_000
@@ -114,7 +114,7 @@ def voter_addresses(choice: Choice) -> dict[NodeId, Address]:
     }
 
 
-def voters_of(sources: Sequence[Source]) -> VoterSet:
+def voters_of(sources: Sequence[RecoverySource]) -> VoterSet:
     """Merges the voters of the readable, non-empty logs. For a repeated id, the highest-ranked log wins."""
     voters: dict[NodeId, Voter] = {}
     for source in sorted(

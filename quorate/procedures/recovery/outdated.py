@@ -20,7 +20,7 @@ from quorate.metadata.records import BrokerRegistrationChangeRecord, RegisterBro
 from quorate.metadata.records.batch import RecordBatch
 from quorate.procedures.recovery.attempts import is_later
 from quorate.procedures.recovery.inventories import INSPECT
-from quorate.procedures.recovery.sources import Source
+from quorate.procedures.recovery.sources import RecoverySource
 
 
 @attrs.frozen
@@ -32,7 +32,7 @@ class _RunEvidence:
     """A time at which the broker was running, or 0 if none is known."""
 
 
-def check_inventories(inventories: Sequence[Inventory], sources: Iterable[Source]) -> None:
+def check_inventories(inventories: Sequence[Inventory], sources: Iterable[RecoverySource]) -> None:
     """Raises `Refused` if a source shows that a broker has run after its inventory was taken."""
     for source in sources:
         suspects = [inventory for inventory in inventories if is_later(source.end, _metadata_end(inventory))]
@@ -58,7 +58,7 @@ def _metadata_end(inventory: Inventory) -> OffsetAndEpoch:
     return OffsetAndEpoch(Offset(inventory.metadata_end or 0), Epoch(inventory.metadata_epoch or 0))
 
 
-def _runs(source: Source, image: MetadataImage) -> Iterator[tuple[int, _RunEvidence]]:
+def _runs(source: RecoverySource, image: MetadataImage) -> Iterator[tuple[int, _RunEvidence]]:
     """Yields the evidence in a source that brokers have run, weakest first."""
     yield from _runs_in_image(image)
     yield from _runs_in_log(source.batches())

@@ -28,12 +28,12 @@ from quorate.procedures.recovery.old_voters import voter_addresses
 from quorate.procedures.recovery.recover import Choice
 from quorate.procedures.recovery.remarks import (
     ACCEPTED_MESSAGE_LOSS,
-    Kind,
     RecoveryRisk,
+    RemarkKind,
     accepted_risks,
     is_accepted,
 )
-from quorate.procedures.recovery.sources import Source
+from quorate.procedures.recovery.sources import RecoverySource
 from quorate.procedures.recovery.throttles import throttle_remarks
 from quorate.raft.core.safeguards.recovery_ids import EPOCHS_SKIPPED
 
@@ -68,7 +68,7 @@ def plan_initial_metadata(
     now_ms: int,
     *,
     servers: Sequence[str] = (),
-    set_aside: Sequence[Source] = (),
+    set_aside: Sequence[RecoverySource] = (),
     is_one_of_several: bool = False,
 ) -> InitialMetadata:
     """Builds the new quorum's initial metadata and the report's remarks.
@@ -130,7 +130,7 @@ def _keeping_messages(choice: Choice, planned: InitialMetadata, now_ms: int | No
     keeps_configs = (
         _is_current(choice, planned)
         and not (holds_kafka_brokers(choice.image) or holds_absent_brokers(choice.image))
-        and all(remark.kind is not Kind.REJECTED_CONFIGS for remark in planned.remarks)
+        and all(remark.kind is not RemarkKind.REJECTED_CONFIGS for remark in planned.remarks)
     )
     if planned.disks is None or keeps_configs:
         return planned
@@ -147,12 +147,12 @@ def _is_well_formed(address: Address) -> bool:
         return False
 
 
-def _is_of_cluster(source: Source, choice: Choice) -> bool:
+def _is_of_cluster(source: RecoverySource, choice: Choice) -> bool:
     return source.info is not None and source.info.meta.cluster_id == choice.info.meta.cluster_id
 
 
 def _earlier_attempts(
-    choice: Choice, unnamed: Sequence[Source]
+    choice: Choice, unnamed: Sequence[RecoverySource]
 ) -> tuple[HighestCounters, list[RecoveryStateRecord]]:
     """Returns the counters of all recent histories, and the states of their recoveries. Kafka's logs lack those."""
     chosen = choice.chosen
@@ -188,13 +188,13 @@ def _remarks(
     if initial_metadata.has_kafka_brokers:
         yield from throttle_remarks(initial_metadata.image)
     for risk in _earlier_risks(choice):
-        yield RecoveryRisk(Kind.EARLIER_RISK, "accepted" if is_accepted(risk) else "warning", risk)
+        yield RecoveryRisk(RemarkKind.EARLIER_RISK, "accepted" if is_accepted(risk) else "warning", risk)
 
 
 def _is_current(choice: Choice, initial_metadata: InitialMetadata) -> bool:
     """Tells whether the inventories prove that no broker has known later metadata than the chosen copy."""
     disks = initial_metadata.disks
-    if disks is None or any(remark.kind is Kind.NEWER_LOG for remark in initial_metadata.remarks):
+    if disks is None or any(remark.kind is RemarkKind.NEWER_LOG for remark in initial_metadata.remarks):
         return False
     if disks.lost_brokers or any(comparison.lost_after is not None for comparison in choice.comparisons):
         return False
@@ -220,7 +220,7 @@ def _inferred_config_changes(choice: Choice, servers: Sequence[str]) -> Iterator
             )
         else:
             continue
-        yield RecoveryRisk(Kind.BROKER_FILE, f"broker {broker_id}", text)
+        yield RecoveryRisk(RemarkKind.BROKER_FILE, f"broker {broker_id}", text)
 
 
 def _changed_addresses(choice: Choice, servers: Sequence[str]) -> Iterator[RecoveryRisk]:
@@ -231,14 +231,14 @@ def _changed_addresses(choice: Choice, servers: Sequence[str]) -> Iterator[Recov
             text = "RESTART NO BROKER. Point an old name or address at this host, or recover with stopped brokers"
         else:
             text = "add it to the brokers' configuration with a rolling restart, after the recovery"
-        yield RecoveryRisk(Kind.CONTROLLER_ADDRESS, address, text)
+        yield RecoveryRisk(RemarkKind.CONTROLLER_ADDRESS, address, text)
     for address in unknown_addresses(old, servers[:1]):
         yield RecoveryRisk(
-            Kind.SILENT_HOST, address, "if its host is down, make this address reset connections"
+            RemarkKind.SILENT_HOST, address, "if its host is down, make this address reset connections"
         )
 
 
-def _may_have_corrections(other: Source, choice: Choice) -> bool:
+def _may_have_corrections(other: RecoverySource, choice: Choice) -> bool:
     """Returns whether `other` is an attempt from the same source that has run, so its configs may have been
     corrected.
     """
@@ -246,7 +246,7 @@ def _may_have_corrections(other: Source, choice: Choice) -> bool:
     return has_run and other.history_end == choice.chosen.history_end
 
 
-def _config_differences(image: MetadataImage, newer: Source) -> Iterator[RecoveryRisk]:
+def _config_differences(image: MetadataImage, newer: RecoverySource) -> Iterator[RecoveryRisk]:
     other = newer.readable_image()
     resources = itertools.chain(image.configs.resources(), other.configs.resources())
     for kind, name in sorted({resource for resource, _ in resources}):
@@ -265,14 +265,14 @@ def _config_differences(image: MetadataImage, newer: Source) -> Iterator[Recover
             if current.get(key) != later.get(key)
         ]
         if differences:
-            yield RecoveryRisk(Kind.NEWER_CONFIG, subject, "; ".join(differences))
+            yield RecoveryRisk(RemarkKind.NEWER_CONFIG, subject, "; ".join(differences))
 
 
-def _newer_set_aside_logs(choice: Choice, unnamed: Sequence[Source]) -> Iterator[RecoveryRisk]:
+def _newer_set_aside_logs(choice: Choice, unnamed: Sequence[RecoverySource]) -> Iterator[RecoveryRisk]:
     for source in unnamed:
         if is_later(source.history_end, choice.chosen.history_end):
             text = f"it was set aside, and ends at {source.history_end}. This copy ends at {choice.chosen.history_end}"
-            yield RecoveryRisk(Kind.NEWER_LOG, str(source.directory), text)
+            yield RecoveryRisk(RemarkKind.NEWER_LOG, str(source.directory), text)
 
 
 def _earlier_risks(choice: Choice) -> tuple[str, ...]:

@@ -39,7 +39,7 @@ from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.network.addresses import Address
 from quorate.procedures.backups.backup import Backup
 from quorate.procedures.recovery.attempts import RESTORE, abandoned_at, is_later
-from quorate.procedures.recovery.sources import Source, most_up_to_date
+from quorate.procedures.recovery.sources import RecoverySource, most_up_to_date
 from quorate.raft.core.safeguards.recovery_ids import first_epoch
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.errors import StorageRefused
@@ -51,7 +51,7 @@ from quorate.zookeeper.state import ServerState
 class Comparison:
     """The comparison of the chosen log with another one."""
 
-    other: Source
+    other: RecoverySource
     divergence: Divergence
     topics: TopicChanges
     problem: StorageRefused | None = None
@@ -86,9 +86,9 @@ class Comparison:
 class Choice:
     """The source that a recovery continues from, and its comparison with each of the others."""
 
-    chosen: Source
+    chosen: RecoverySource
     info: DirectoryInfo
-    sources: tuple[Source, ...]
+    sources: tuple[RecoverySource, ...]
     comparisons: tuple[Comparison, ...]
     digest: bytes
     epoch: Epoch
@@ -138,7 +138,9 @@ def static_voter_addresses(info: DirectoryInfo, image: MetadataImage) -> dict[No
     }
 
 
-def choose(sources: tuple[Source, ...], requested_dir: pathlib.Path | None, epoch_above: int) -> Choice:
+def choose(
+    sources: tuple[RecoverySource, ...], requested_dir: pathlib.Path | None, epoch_above: int
+) -> Choice:
     """Chooses the requested directory, or else the one with the longest log, and replays its records.
 
     Raises:
@@ -170,11 +172,13 @@ def choose(sources: tuple[Source, ...], requested_dir: pathlib.Path | None, epoc
 
 def choice_of_backup(path: pathlib.Path, backup: Backup, epoch_above: int = 0) -> Choice:
     """Returns the `Choice` for a restore, whose only source is a backup."""
-    only = Source.of_backup(path, backup)
+    only = RecoverySource.of_backup(path, backup)
     return _choice_of(only, backup.image, (only,), epoch_above)
 
 
-def _choice_of(chosen: Source, image: MetadataImage, sources: tuple[Source, ...], epoch_above: int) -> Choice:
+def _choice_of(
+    chosen: RecoverySource, image: MetadataImage, sources: tuple[RecoverySource, ...], epoch_above: int
+) -> Choice:
     """Compares a readable copy of the metadata with the others."""
     info = chosen.info
     assert info is not None
@@ -217,7 +221,7 @@ def _with_verification_errors(salvaged: Salvage, directory: pathlib.Path) -> Sal
 
 
 def _choose_member(
-    chosen: Source, salvaged: Salvage, sources: tuple[Source, ...], epoch_above: int
+    chosen: RecoverySource, salvaged: Salvage, sources: tuple[RecoverySource, ...], epoch_above: int
 ) -> Choice:
     info = salvaged.info
     if info.meta.node_id == UNKNOWN_NODE:
@@ -247,11 +251,11 @@ def _choose_member(
     )
 
 
-def _known_epochs(sources: Sequence[Source]) -> list[int]:
+def _known_epochs(sources: Sequence[RecoverySource]) -> list[int]:
     return [source.known_epoch for source in sources]
 
 
-def _source_at(sources: Sequence[Source], requested_dir: pathlib.Path) -> Source:
+def _source_at(sources: Sequence[RecoverySource], requested_dir: pathlib.Path) -> RecoverySource:
     for source in sources:
         if source.directory == requested_dir:
             return source
@@ -263,10 +267,10 @@ def _source_at(sources: Sequence[Source], requested_dir: pathlib.Path) -> Source
 
 
 def _compare(
-    chosen: Source,
+    chosen: RecoverySource,
     info: DirectoryInfo,
     image: MetadataImage,
-    other: Source,
+    other: RecoverySource,
     other_info: DirectoryInfo,
 ) -> Comparison:
     divergence = compare_logs(chosen.directory, info.log, other.directory, other_info.log)

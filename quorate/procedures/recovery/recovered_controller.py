@@ -35,7 +35,7 @@ from quorate.procedures.recovery.new_quorum import (
     with_recovery,
 )
 from quorate.procedures.recovery.recover import Choice
-from quorate.procedures.recovery.sources import Source
+from quorate.procedures.recovery.sources import RecoverySource
 from quorate.raft.log.errors import AlreadyFormatted
 from quorate.raft.log.identity import DirectoryLock, MetaProperties, refuse_retired
 
@@ -196,7 +196,7 @@ def _locked(directory: pathlib.Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _lock_if_unchanged(source: Source) -> Iterator[None]:
+def _lock_if_unchanged(source: RecoverySource) -> Iterator[None]:
     """Checks that the source log is unchanged, and locks it if it is a Quorate controller's.
 
     A log that grew while the operator read the report shows that the old quorum has run again.

@@ -16,7 +16,7 @@ SILENT_HOST_DELAY: Final = (
 )
 
 
-class Kind(enum.Enum):
+class RemarkKind(enum.Enum):
     """A section of the report. The value is its heading, and the most harmful ones come first."""
 
     OLD_INVENTORY = "These inventories are OLD. If such a broker has served since, inspect it again:"
@@ -80,16 +80,16 @@ class Kind(enum.Enum):
 
 
 _RISKS: Final = {
-    Kind.NO_COMPLETE_REPLICA: "No complete replica was found of {}.",
-    Kind.MISSING_DISK: "A missing disk may have had the newest messages of {}.",
-    Kind.ON_NO_DISK: "Partitions of {} were on no disk, and started empty.",
-    Kind.SET_ASIDE: "Directories of {} are not served.",
-    Kind.TRUNCATED: "Replicas of {} were cut.",
-    Kind.LOST_BROKER: "Messages that only a lost broker had are lost: {}.",
-    Kind.FORMER_ISR: "The former ISR of {} was trusted.",
-    Kind.TAKEN_BACK: "The disks alone knew of {}, so configs may be guessed.",
-    Kind.RETENTION: "The retention of {} was made unlimited.",
-    Kind.COMPACTION: "The compaction of {} was suspended.",
+    RemarkKind.NO_COMPLETE_REPLICA: "No complete replica was found of {}.",
+    RemarkKind.MISSING_DISK: "A missing disk may have had the newest messages of {}.",
+    RemarkKind.ON_NO_DISK: "Partitions of {} were on no disk, and started empty.",
+    RemarkKind.SET_ASIDE: "Directories of {} are not served.",
+    RemarkKind.TRUNCATED: "Replicas of {} were cut.",
+    RemarkKind.LOST_BROKER: "Messages that only a lost broker had are lost: {}.",
+    RemarkKind.FORMER_ISR: "The former ISR of {} was trusted.",
+    RemarkKind.TAKEN_BACK: "The disks alone knew of {}, so configs may be guessed.",
+    RemarkKind.RETENTION: "The retention of {} was made unlimited.",
+    RemarkKind.COMPACTION: "The compaction of {} was suspended.",
 }
 """The risks that the log stores for `quorum check-recovery`.
 
@@ -116,7 +116,7 @@ def is_accepted(risk: str) -> bool:
 class RecoveryRisk:
     """One risk or side effect that a recovery's report asks the operator to confirm."""
 
-    kind: Kind
+    kind: RemarkKind
     subject: str
     """What the remark is about, such as a topic, a partition or a broker."""
     text: str
@@ -128,7 +128,7 @@ class RecoveryRisk:
 def remark_lines(remarks: Sequence[RecoveryRisk]) -> list[str]:
     """Lists every remark, because the operator confirms them all."""
     lines: list[str] = []
-    for kind in Kind:
+    for kind in RemarkKind:
         if entries := [f"  {remark.subject}: {remark.text}" for remark in remarks if remark.kind is kind]:
             lines += ["", kind.value, *entries]
     return lines

@@ -53,7 +53,7 @@ _ID_LENGTH: Final = 22
 
 
 @attrs.frozen(kw_only=True)
-class Source:
+class RecoverySource:
     """A directory or a backup. If it cannot be read, `problem` has the reason."""
 
     directory: pathlib.Path
@@ -72,7 +72,7 @@ class Source:
     """Whether an earlier command moved this log out of one of the given directories."""
 
     @classmethod
-    def of_backup(cls, path: pathlib.Path, backup: Backup) -> "Source":
+    def of_backup(cls, path: pathlib.Path, backup: Backup) -> "RecoverySource":
         attempt = unserved_attempt(backup.image, backup.snapshot_id)
         return cls(directory=path, is_controller=False, backup=backup, attempt=attempt)
 
@@ -255,7 +255,7 @@ def read_sources(
     warn: Warn = ignore,
     *,
     inspected_cluster: str | None = None,
-) -> tuple[Source, ...]:
+) -> tuple[RecoverySource, ...]:
     """Reads every directory and backup. Unreadable ones are reported.
 
     `cluster_id` is for directories that have lost their identity. Without it, that of the inventories is taken.
@@ -309,7 +309,7 @@ def read_sources(
     return tuple(_with_identity(source, min(clusters, default=UNKNOWN_CLUSTER)) for source in sources)
 
 
-def _with_logs_set_aside(named_sources: Sequence[Source]) -> tuple[Source, ...]:
+def _with_logs_set_aside(named_sources: Sequence[RecoverySource]) -> tuple[RecoverySource, ...]:
     """Adds logs that a premature, interrupted or repeated step has moved out of the given directories."""
     sources = {source.directory: source for source in named_sources}
     for source in named_sources:
@@ -318,7 +318,7 @@ def _with_logs_set_aside(named_sources: Sequence[Source]) -> tuple[Source, ...]:
     return tuple(sources.values())
 
 
-def _replacement_logs(named_source: Source) -> list[Source]:
+def _replacement_logs(named_source: RecoverySource) -> list[RecoverySource]:
     if named_source.attempt is not None:
         old_logs = logs_set_aside([named_source.directory])
         return [source for source in old_logs if source.end == named_source.history_end]
@@ -328,7 +328,7 @@ def _replacement_logs(named_source: Source) -> list[Source]:
     return [most_up_to_date(old_logs)] if old_logs else []
 
 
-def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[Source]:
+def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[RecoverySource]:
     """Reads the metadata logs that `storage set-aside`, `join` and `recover` have moved out of these directories."""
     paths: list[pathlib.Path] = []
     for directory in directories:
@@ -356,7 +356,7 @@ def holds_a_recovery(directory: pathlib.Path) -> bool:
         return False
 
 
-def _read_source(path: pathlib.Path) -> Source:
+def _read_source(path: pathlib.Path) -> RecoverySource:
     if path.is_file():
         return _read_backup(path)
     if path.is_dir():
@@ -368,14 +368,14 @@ def _read_source(path: pathlib.Path) -> Source:
             why="an interrupted recovery or restore has left it",
             remedy="repeat that command with the same sources",
         )
-        return Source(directory=path, is_controller=False, problem=problem)
+        return RecoverySource(directory=path, is_controller=False, problem=problem)
     source = _read_directory(path)
     if not source.is_recovered:
         return source
     return attrs.evolve(source, attempt=unserved_attempt(source.readable_image(), source.end))
 
 
-def _read_backup(path: pathlib.Path) -> Source:
+def _read_backup(path: pathlib.Path) -> RecoverySource:
     try:
         file = read_backup_file(path)
     except Refused as error:
@@ -385,18 +385,18 @@ def _read_backup(path: pathlib.Path) -> Source:
             why=error.why or error.what,
             remedy="name a node's directory, or another backup",
         )
-        return Source(directory=path, is_controller=False, problem=problem)
+        return RecoverySource(directory=path, is_controller=False, problem=problem)
     if file.is_of_ensemble:
         raise WrongUsage(
             "This is the backup of a ZooKeeper ensemble.",
             where=str(path),
             remedy="restore it with `quorate storage restore FILE zoo.cfg` (docs/ensemble-recovery.md)",
         )
-    return Source.of_backup(path, replay_backup(path, file))
+    return RecoverySource.of_backup(path, replay_backup(path, file))
 
 
-def _read_directory(directory: pathlib.Path) -> Source:
-    candidate = Source(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
+def _read_directory(directory: pathlib.Path) -> RecoverySource:
+    candidate = RecoverySource(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
     try:
         read_meta(RealFiles(), candidate.source, ENSEMBLE_FORMAT)
         candidate = attrs.evolve(candidate, is_controller=True, is_member=True)
@@ -429,7 +429,7 @@ def _check_kafka_directory_has_log(directory: pathlib.Path) -> StorageRefused | 
     )
 
 
-def _with_identity(candidate: Source, cluster_id: str) -> Source:
+def _with_identity(candidate: RecoverySource, cluster_id: str) -> RecoverySource:
     """Completes the identity of a directory that has lost meta.properties."""
     salvaged = candidate.salvage
     if salvaged is None or salvaged.has_identity:
@@ -442,12 +442,12 @@ def _with_identity(candidate: Source, cluster_id: str) -> Source:
     )
 
 
-def most_up_to_date(sources: Sequence[Source]) -> Source:
+def most_up_to_date(sources: Sequence[RecoverySource]) -> RecoverySource:
     """Returns the usable directory or backup with the highest `rank`."""
     return max((source for source in sources if source.may_be_chosen), key=lambda source: source.rank)
 
 
-def missing_path_warnings(sources: Sequence[Source]) -> list[str]:
+def missing_path_warnings(sources: Sequence[RecoverySource]) -> list[str]:
     """Returns a warning for each path that does not exist. It is no error, because its disk may be lost."""
     return [
         f"{source.directory} does not exist. If that is a typing error, the newest log may have been left out"
@@ -456,7 +456,7 @@ def missing_path_warnings(sources: Sequence[Source]) -> list[str]:
     ]
 
 
-def check_all_stopped(sources: Sequence[Source]) -> None:
+def check_all_stopped(sources: Sequence[RecoverySource]) -> None:
     """Raises `Refused` if a process uses a controller's directory. Brokers may keep running."""
     for source in sources:
         if source.process is not None and source.is_controller:

@@ -35,7 +35,7 @@ from quorate.network.security.tls import TlsConfigError
 from quorate.procedures.recovery.new_quorum import Restoration
 from quorate.procedures.recovery.old_voters import voters_of
 from quorate.procedures.recovery.recover import static_voter_addresses
-from quorate.procedures.recovery.sources import Source
+from quorate.procedures.recovery.sources import RecoverySource
 from quorate.raft.log.identity import MetaProperties
 from quorate.server.bootstrap_check import API_VERSIONS, DESCRIBE_CLUSTER
 from quorate.server.node_certificates import NodeCertificates
@@ -75,7 +75,7 @@ class _Server:
 class TakeoverCheck:
     """Looks for running controllers before a backup is restored."""
 
-    backup: Source
+    backup: RecoverySource
     node: ControllerConfig
     ignores_live_voters: bool
     reporter: Reporter

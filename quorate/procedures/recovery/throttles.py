@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.image import MetadataImage
-from quorate.procedures.recovery.remarks import Kind, RecoveryRisk
+from quorate.procedures.recovery.remarks import RecoveryRisk, RemarkKind
 
 
 def throttle_remarks(image: MetadataImage) -> Iterator[RecoveryRisk]:
     for broker, rates in _throttled_brokers(image).items():
-        yield RecoveryRisk(Kind.THROTTLE, f"broker {broker}", ", ".join(rates))
+        yield RecoveryRisk(RemarkKind.THROTTLE, f"broker {broker}", ", ".join(rates))
 
 
 def throttle_warnings(image: MetadataImage) -> Iterator[str]:

@@ -9,7 +9,7 @@ from typing import Final
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.admin.text.wording import plural
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.procedures.replicas.view import Move, View
 
 _MAX_NAMES: Final = 10
@@ -45,13 +45,13 @@ def require_unmarked(view: View, receivers: Iterable[int]) -> None:
     if marked := view.no_replicas.intersection(receivers):
         raise Refused(
             f"Broker {broker_names(marked)} takes no new replicas.",
-            why=f"the guardrail {Kind.NO_REPLICAS.key(min(marked))} is set",
+            why=f"the guardrail {GuardrailKind.NO_REPLICAS.key(min(marked))} is set",
             remedy=f"name other brokers, or run {unmark_command(marked)}",
         )
 
 
 def unmark_command(brokers: Iterable[int]) -> str:
-    return f"`quorate guardrails remove {' '.join(f'{Kind.NO_REPLICAS}.{id}' for id in sorted(brokers))}`"
+    return f"`quorate guardrails remove {' '.join(f'{GuardrailKind.NO_REPLICAS}.{id}' for id in sorted(brokers))}`"
 
 
 def require_in_sync(view: View, moves: Iterable[Move]) -> None:

@@ -16,7 +16,7 @@ from quorate.admin.client.partitions import partitions_of, read_partitions, read
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.procedures.replicas.checks import broker_names, partition_names
 from quorate.procedures.replicas.demotion_file import DemotionFile
@@ -74,7 +74,9 @@ class Demoter:
         marks = await self._marks_to_change()
         cluster, plan = await self._plan(marks)
         if marks:
-            await change_marks(self.session, Kind.LEADS_LAST, marks, lift=self.undo, validate_only=True)
+            await change_marks(
+                self.session, GuardrailKind.LEADS_LAST, marks, lift=self.undo, validate_only=True
+            )
         failures = await predict_failures(self.session, plan.orders)
         failures = _drop_failed(plan, cluster, failures)
         expected = dict(cluster.partitions)
@@ -92,7 +94,7 @@ class Demoter:
             marks = await self._marks_to_change()
             cluster, plan = await self._plan(marks)
             if marks:
-                await change_marks(self.session, Kind.LEADS_LAST, marks, lift=self.undo)
+                await change_marks(self.session, GuardrailKind.LEADS_LAST, marks, lift=self.undo)
             self.file.save(Demotions(brokers=plan.demoted | self.brokers, saved=plan.saved))
             failures = await reorder(self.session, plan.orders)
             failures = _drop_failed(plan, cluster, failures)

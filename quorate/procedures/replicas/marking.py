@@ -7,13 +7,18 @@ import attrs
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.image.guardrails import ON, Kind
+from quorate.metadata.image.guardrails import ON, GuardrailKind
 from quorate.procedures.replicas.checks import broker_names
 from quorate.procedures.replicas.throttle import configs_request
 
 
 async def change_marks(
-    session: Session, kind: Kind, brokers: Collection[int], *, lift: bool, validate_only: bool = False
+    session: Session,
+    kind: GuardrailKind,
+    brokers: Collection[int],
+    *,
+    lift: bool,
+    validate_only: bool = False,
 ) -> None:
     """Sets or lifts one mark of these brokers."""
     values = {kind.key(broker): None if lift else ON for broker in sorted(brokers)}

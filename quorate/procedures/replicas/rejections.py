@@ -3,7 +3,7 @@
 from quorate.admin.client.elections import Outcomes
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.guardrails import INTERNAL_TOPICS, Kind, refusal_message
+from quorate.metadata.image.guardrails import INTERNAL_TOPICS, GuardrailKind, refusal_message
 from quorate.procedures.replicas.reading import Reading
 from quorate.procedures.replicas.unlisted import BrokerStatus
 
@@ -32,7 +32,7 @@ def predict_rejections(reading: Reading, requested: Assignments, *, may_resize: 
             rejections[topic_partition] = (ErrorCode.invalid_replica_assignment, "; ".join(reasons))
         elif marked := _marked_receivers(reading, topic_partition, replicas):
             message = refusal_message(
-                Kind.NO_REPLICAS.key(min(marked)), f"Broker {min(marked)} takes no new replicas"
+                GuardrailKind.NO_REPLICAS.key(min(marked)), f"Broker {min(marked)} takes no new replicas"
             )
             rejections[topic_partition] = (ErrorCode.invalid_replica_assignment, message)
         elif not may_resize and len(replicas) != len(view.assignments[topic_partition]):

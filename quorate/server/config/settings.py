@@ -23,7 +23,7 @@ from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey, InvalidConfigV
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.configs.spelling import closest
 from quorate.metadata.configs.validators import ConfigValue, InRange, Validator
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.metadata.values import FROZEN_VALUES
 from quorate.network.security.jaas import LoginEntry
 
@@ -61,7 +61,7 @@ class InvalidSettings(ExplainedError):
     The text has the warnings too, because a setting that was ignored may be the cause of a problem.
     """
 
-    kind = Kind.SETTINGS
+    kind = ErrorKind.SETTINGS
 
     def __init__(self, problems: Iterable[SettingProblem], warnings: Iterable[SettingProblem] = ()) -> None:
         self.problems = tuple(problems)

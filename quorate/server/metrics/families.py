@@ -16,7 +16,7 @@ from quorate.raft.disk.histogram import Histogram
 PREFIX: Final = "quorate_"
 
 
-class Kind(enum.Enum):
+class MetricType(enum.Enum):
     """The type of a metric."""
 
     GAUGE = "gauge"
@@ -32,7 +32,7 @@ class Family:
     """The declaration of a metric: its name, type, description and labels."""
 
     name: str
-    kind: Kind
+    kind: MetricType
     meaning: str
     unit: str = ""
     """The unit, or an empty string for a plain number."""
@@ -55,14 +55,16 @@ class Sample:
     labels: tuple[str, ...] = ()
 
 
-Source = Callable[[], Iterable[Sample]]
+Sampler = Callable[[], Iterable[Sample]]
 """Reads the current values from a part of the node."""
 
 
 def gauge(
     name: str, meaning: str, *, unit: str = "", labels: tuple[str, ...] = (), kafka: str = ""
 ) -> Family:
-    return Family(name=PREFIX + name, kind=Kind.GAUGE, meaning=meaning, unit=unit, labels=labels, kafka=kafka)
+    return Family(
+        name=PREFIX + name, kind=MetricType.GAUGE, meaning=meaning, unit=unit, labels=labels, kafka=kafka
+    )
 
 
 def counter(
@@ -71,7 +73,7 @@ def counter(
     """Declares a counter. `_total` is appended to `name`."""
     return Family(
         name=f"{PREFIX}{name}_total",
-        kind=Kind.COUNTER,
+        kind=MetricType.COUNTER,
         meaning=meaning,
         unit=unit,
         labels=labels,
@@ -80,8 +82,10 @@ def counter(
 
 
 def state_set(name: str, meaning: str, states: Iterable[str], *, kafka: str = "") -> Family:
-    return Family(name=PREFIX + name, kind=Kind.STATE, meaning=meaning, states=tuple(states), kafka=kafka)
+    return Family(
+        name=PREFIX + name, kind=MetricType.STATE, meaning=meaning, states=tuple(states), kafka=kafka
+    )
 
 
 def histogram(name: str, meaning: str, *, unit: str, kafka: str = "") -> Family:
-    return Family(name=PREFIX + name, kind=Kind.HISTOGRAM, meaning=meaning, unit=unit, kafka=kafka)
+    return Family(name=PREFIX + name, kind=MetricType.HISTOGRAM, meaning=meaning, unit=unit, kafka=kafka)

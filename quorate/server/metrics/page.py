@@ -15,7 +15,7 @@ from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector, CollectorRegistry
 
 from quorate.raft.disk.histogram import Histogram
-from quorate.server.metrics.families import Family, Kind, Sample, Source
+from quorate.server.metrics.families import Family, MetricType, Sample, Sampler
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -23,7 +23,7 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 class NodeCollector(Collector):
     """A Prometheus collector that reads the node's metric sources at each scrape."""
 
-    def __init__(self, sources: Sequence[Source]) -> None:
+    def __init__(self, sources: Sequence[Sampler]) -> None:
         self._sources = tuple(sources)
 
     def collect(self) -> Iterator[Metric]:
@@ -34,7 +34,7 @@ class NodeCollector(Collector):
         return (_metric(family, samples) for family, samples in by_family.items())
 
 
-def registry_of(sources: Sequence[Source]) -> CollectorRegistry:
+def registry_of(sources: Sequence[Sampler]) -> CollectorRegistry:
     """A registry with these sources and the process's own metrics, independent of the global registry."""
     registry = CollectorRegistry()
     registry.register(NodeCollector(sources))
@@ -48,22 +48,22 @@ def render(registry: CollectorRegistry) -> bytes:
 
 def _metric(family: Family, samples: Iterable[Sample]) -> Metric:
     match family.kind:
-        case Kind.GAUGE:
+        case MetricType.GAUGE:
             gauge = GaugeMetricFamily(family.name, family.meaning, labels=family.labels)
             for sample in samples:
                 gauge.add_metric(sample.labels, _number(sample))
             return gauge
-        case Kind.COUNTER:
+        case MetricType.COUNTER:
             counter = CounterMetricFamily(family.name, family.meaning, labels=family.labels)
             for sample in samples:
                 counter.add_metric(sample.labels, _number(sample))
             return counter
-        case Kind.STATE:
+        case MetricType.STATE:
             states = StateSetMetricFamily(family.name, family.meaning, labels=family.labels)
             for sample in samples:
                 states.add_metric(sample.labels, {state: state == sample.value for state in family.states})
             return states
-        case Kind.HISTOGRAM:
+        case MetricType.HISTOGRAM:
             histogram = HistogramMetricFamily(family.name, family.meaning, labels=family.labels)
             for sample in samples:
                 value = sample.value

@@ -13,7 +13,7 @@ import trio
 
 from quorate.raft.disk.histogram import Histogram
 from quorate.server.log_sink import LogSink
-from quorate.server.metrics.families import Family, Kind, Sample, counter, gauge, histogram
+from quorate.server.metrics.families import Family, MetricType, Sample, counter, gauge, histogram
 
 _LAG_SAMPLE_S: Final = 0.25
 _LAG_BOUNDS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
@@ -31,7 +31,7 @@ LINES_DROPPED: Final = counter(
 )
 
 
-def _client_library_metric(name: str, meaning: str, unit: str, kind: Kind = Kind.GAUGE) -> Family:
+def _client_library_metric(name: str, meaning: str, unit: str, kind: MetricType = MetricType.GAUGE) -> Family:
     return Family(name=f"process_{name}", kind=kind, meaning=meaning, unit=unit)
 
 
@@ -41,7 +41,7 @@ PROMETHEUS_CLIENT_METRICS: Final[tuple[Family, ...]] = (
     _client_library_metric(
         "start_time_seconds", "When the process started, since the Unix epoch.", "seconds"
     ),
-    _client_library_metric("cpu_seconds_total", "User and system time spent.", "seconds", Kind.COUNTER),
+    _client_library_metric("cpu_seconds_total", "User and system time spent.", "seconds", MetricType.COUNTER),
     _client_library_metric("open_fds", "Open file descriptors.", ""),
     _client_library_metric("max_fds", "Limit on open file descriptors.", ""),
 )

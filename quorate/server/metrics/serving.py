@@ -10,7 +10,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.raft.node import RaftNode
 from quorate.server.metrics.certificate_metrics import HasCertificates, certificate_samples
 from quorate.server.metrics.endpoint import MetricsServer
-from quorate.server.metrics.families import Source
+from quorate.server.metrics.families import Sampler
 from quorate.server.metrics.health import Checks, shutdown_check
 from quorate.server.metrics.image_metrics import image_samples
 from quorate.server.metrics.node_metrics import CountedListener, listener_samples, node_samples
@@ -28,7 +28,7 @@ async def serve_metrics(
     image: Callable[[], MetadataImage | None],
     listeners: Callable[[], Sequence[CountedListener]],
     certificates: HasCertificates,
-    role_metrics: Source,
+    role_metrics: Sampler,
     readiness: Callable[[], Checks],
     stop: trio.Event,
     render_more: Callable[[], Awaitable[bytes]] | None = None,

@@ -22,11 +22,11 @@ from quorate.sim.ensemble.timeliness import LATE_MS, Timeliness
 from quorate.sim.ensemble.workloads import Workload
 from quorate.sim.node import SimNode
 from quorate.zookeeper.jute import Reader, Writer
-from quorate.zookeeper.messages import PING_XID, REPLICATED_KINDS, WATCH_XID, Kind
+from quorate.zookeeper.messages import PING_XID, REPLICATED_KINDS, WATCH_XID, OpCode
 from quorate.zookeeper.watches import WatchKind
 from quorate.zookeeper.znodes import ErrorCode, EventType
 
-_PING: Final = Writer().i32(PING_XID).i32(Kind.PING).done()
+_PING: Final = Writer().i32(PING_XID).i32(OpCode.PING).done()
 _FIRED: Final = {
     EventType.CREATED: (WatchKind.DATA,),
     EventType.DATA_CHANGED: (WatchKind.DATA,),
@@ -168,7 +168,7 @@ class Client:
         chance = self._rng.random() if self.is_erratic else 1.0
         ops = generate_ops(self._rng, b"%d.%d" % (self.id, self._xid), has_cost=self._options.work_ms > 0)
         if chance < 0.05:
-            ops += [ephemeral(self._rng), Op(Kind.CLOSE)]
+            ops += [ephemeral(self._rng), Op(OpCode.CLOSE)]
         for op in ops:
             self._send_request(pipe, op)
         if 0.05 <= chance < 0.06 or (self._options.work_ms and 0.1 <= chance < 0.14):
@@ -227,7 +227,7 @@ class Client:
             if self._pending:
                 self._pending[0] = self._pending[0]._replace(sent_ms=self._heard_ms)
             self._on_response(pipe, pending, zxid, error, reader)
-            if not self._pending and pending.op.kind is not Kind.CLOSE:
+            if not self._pending and pending.op.kind is not OpCode.CLOSE:
                 self._schedule_requests(pipe)
 
     def _on_connected(self, pipe: Pipe, response: Reader) -> None:
@@ -259,7 +259,7 @@ class Client:
     def _on_event(self, event_type: EventType, _state: int, path: str) -> None:
         self._marks["watch event"] += 1
         fired = [kind for kind in _FIRED[event_type] if self._watches.pop((kind, path), None) is not None]
-        is_restoring = bool(self._pending) and self._pending[0].op.kind is Kind.SET_WATCHES
+        is_restoring = bool(self._pending) and self._pending[0].op.kind is OpCode.SET_WATCHES
         check(
             bool(fired) or is_restoring, f"{self._name} gets an event for {path} before it knows of its watch"
         )
@@ -269,7 +269,7 @@ class Client:
         if op.kind not in REPLICATED_KINDS:
             invariants.on_read(self._name, pipe.connection.attachment, pending.number, zxid)
         check(zxid >= self._last_zxid, f"{self._name} sees zxid {zxid:#x} after {self._last_zxid:#x}")
-        if op.kind is Kind.SYNC:
+        if op.kind is OpCode.SYNC:
             check(zxid >= pending.seen_zxid, f"{self._name} reads stale data after a sync")
         elif op.kind in REPLICATED_KINDS:
             entry = invariants.entries[zxid]
@@ -283,19 +283,19 @@ class Client:
                 f"the write of {self._name} is not linearizable",
             )
             self.acknowledged.append(zxid)
-        elif op.kind is Kind.SET_WATCHES:
+        elif op.kind is OpCode.SET_WATCHES:
             self._on_watches_restored(zxid)
-        elif op.kind is not Kind.MULTI_READ:
+        elif op.kind is not OpCode.MULTI_READ:
             self._check_read(op, zxid, error, body)
         for (kind, path), since in self._watches.items():
             check(
                 not invariants.has_changed(kind, path, since, zxid),
                 f"{self._name} sees a change of {path} before its event",
             )
-        if op.watch and self.session and (error is ErrorCode.OK or op.kind is Kind.EXISTS):
-            self._watches[WatchKind.CHILDREN if op.kind is Kind.GET_CHILDREN else WatchKind.DATA, op.path] = (
-                zxid
-            )
+        if op.watch and self.session and (error is ErrorCode.OK or op.kind is OpCode.EXISTS):
+            self._watches[
+                WatchKind.CHILDREN if op.kind is OpCode.GET_CHILDREN else WatchKind.DATA, op.path
+            ] = zxid
         self._last_zxid, invariants.seen_zxid = zxid, max(zxid, invariants.seen_zxid)
 
     def _on_watches_restored(self, zxid: int) -> None:
@@ -312,12 +312,12 @@ class Client:
         node = self._invariants.views[zxid].get(op.path)
         if node is None or error is not ErrorCode.OK:
             is_right = node is None and error is ErrorCode.NO_NODE
-        elif op.kind is Kind.GET_CHILDREN:
+        elif op.kind is OpCode.GET_CHILDREN:
             is_right = tuple(body.texts()) == node[2]
         else:
-            is_right = (op.kind is Kind.EXISTS or body.buffer() == node[0]) and body.stat().mzxid == node[1][
-                0
-            ]
+            is_right = (op.kind is OpCode.EXISTS or body.buffer() == node[0]) and body.stat().mzxid == node[
+                1
+            ][0]
         check(
             is_right, f"{self._name} reads a state of {op.path} that the tree did not have at zxid {zxid:#x}"
         )

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 from quorate.ensemble.records import Entry
 from quorate.metadata.errors import check
 from quorate.metadata.steps import finish
-from quorate.zookeeper.messages import Kind, Multi, read_request
+from quorate.zookeeper.messages import Multi, OpCode, read_request
 from quorate.zookeeper.paths import parent_of
 from quorate.zookeeper.pending_write import PendingWrite, Write
 from quorate.zookeeper.state import ServerState
@@ -149,7 +149,7 @@ class EnsembleInvariants:
                 return ErrorCode.OK, (pending.add(request.body),)
         except ZooKeeperError as error:
             return error.code, ()
-        return ErrorCode.OK, (SessionClosed(session),) if request.kind is Kind.CLOSE else ()
+        return ErrorCode.OK, (SessionClosed(session),) if request.kind is OpCode.CLOSE else ()
 
     def _check_leader_record(self, entry: Entry) -> None:
         """Checks a record that the leader wrote by itself: a session expiry, or a container or TTL deletion."""

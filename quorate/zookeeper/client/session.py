@@ -23,7 +23,7 @@ from kazoo.protocol.states import KazooState, KeeperState
 from kazoo.retry import KazooRetry
 from kazoo.security import ACL, Id
 
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.network.security.kerberos.sasl import KdcUnreachable, KerberosError
 from quorate.zookeeper import lease_probe
 from quorate.zookeeper.acls import OPEN, Acl
@@ -179,7 +179,7 @@ class KazooZooKeeper:
             f"No ZooKeeper session at {self._settings.hosts}.",
             why="; ".join(problems),
             remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
-            kind=Kind.NO_ANSWER,
+            kind=ErrorKind.NO_ANSWER,
         )
 
     @property
@@ -211,7 +211,7 @@ class KazooZooKeeper:
                     f"No ZooKeeper session at {self._settings.hosts}.",
                     why=str(error),
                     remedy="correct that, or use a mechanism other than GSSAPI",
-                    kind=Kind.SETTINGS,
+                    kind=ErrorKind.SETTINGS,
                 ) from None
         elif self._settings.sasl is not None and not PURESASL_AVAILABLE:
             await trio.lowlevel.checkpoint()
@@ -219,7 +219,7 @@ class KazooZooKeeper:
                 f"No ZooKeeper session at {self._settings.hosts}.",
                 why="SASL is configured, and the package pure-sasl is not installed",
                 remedy="install it: pip install pure-sasl",
-                kind=Kind.SETTINGS,
+                kind=ErrorKind.SETTINGS,
             )
         if self._settings.tls:
             from quorate.network.security.tls import TlsConfigError
@@ -231,14 +231,14 @@ class KazooZooKeeper:
                     f"No ZooKeeper session at {self._settings.hosts}. {error.what}.",
                     why=error.why,
                     remedy=error.remedy,
-                    kind=Kind.SETTINGS,
+                    kind=ErrorKind.SETTINGS,
                 ) from None
 
     def _failed_auth(self) -> CannotConnect:
         problem = self._client.kerberos_problem
-        kind, remedy = Kind.REFUSED, "check user, password and mechanism"
+        kind, remedy = ErrorKind.REFUSED, "check user, password and mechanism"
         if isinstance(problem, KdcUnreachable):
-            kind, remedy = Kind.NO_ANSWER, "check that the KDC runs, and its address in krb5.conf"
+            kind, remedy = ErrorKind.NO_ANSWER, "check that the KDC runs, and its address in krb5.conf"
         elif self._client.kerberos_key is not None:
             remedy = "check the keytab or run kinit, and check the server's principal and its log"
         return CannotConnect(
@@ -257,7 +257,7 @@ class KazooZooKeeper:
             why="\n".join(reasons),
             remedy="check the host and the port, zookeeper.ssl.truststore.location and "
             "zookeeper.ssl.keystore.location",
-            kind=Kind.REFUSED,
+            kind=ErrorKind.REFUSED,
         )
 
     def _wake_start(self) -> None:
@@ -269,7 +269,7 @@ class KazooZooKeeper:
                 f"No ZooKeeper session at {self._settings.hosts}.",
                 why="the server requires authentication that this client has not provided",
                 remedy="set quorate.zookeeper.sasl.username and .password, or authenticate as the server requires",
-                kind=Kind.REFUSED,
+                kind=ErrorKind.REFUSED,
             ) from None
 
     async def _wait_until_authenticated(self, *, confirm: bool = False) -> None:

@@ -16,7 +16,7 @@ from quorate.metadata.configs.effective import (
     effective_topic_configs,
 )
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.metadata.protocol.configs import (
     DescribeConfigsResourceResult,
     DescribeConfigsResponse,
@@ -67,7 +67,7 @@ class Brokers:
         state.add_broker(1)
         state.add_broker(2)
         state.add_topic("orders", [1])
-        cluster = {**self.cluster, Kind.PROTECT_TOPIC.key("orders"): "true"}
+        cluster = {**self.cluster, GuardrailKind.PROTECT_TOPIC.key("orders"): "true"}
         for holder, values in (
             ((BROKER, ""), cluster),
             ((BROKER, "1"), self.first),

@@ -7,7 +7,7 @@ import pytest
 
 from quorate.admin.client import leader_move
 from quorate.admin.client.leader_move import check_voters, pre_vote_warnings
-from quorate.admin.client.quorum_health import Kind, QuorumView, Replica
+from quorate.admin.client.quorum_health import Implementation, QuorumView, Replica
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.protocol.raft import VoteRequest
 
@@ -19,7 +19,7 @@ def view_of(kinds, leader_id=1, **changes):
             id=id,
             role="voter",
             address=f"host-{id}:9093",
-            kind=Kind.KAFKA if letter == "K" else Kind.QUORATE,
+            kind=Implementation.KAFKA if letter == "K" else Implementation.QUORATE,
             leads=id == leader_id,
             fetched_ms_ago=0,
             caught_up_ms_ago=0,

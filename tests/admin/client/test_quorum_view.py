@@ -5,7 +5,7 @@ import uuid
 import attrs
 import pytest
 
-from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
+from quorate.admin.client.quorum_health import LAGGING_MS, Implementation, QuorumView, Replica
 from quorate.admin.client.quorum_view import (
     quorum_view,
     remarks,
@@ -436,7 +436,7 @@ def test_a_silent_voter_whose_address_has_a_fetching_controller_of_kafka_is_repl
     former = attrs.evolve(
         observer,
         role="voter",
-        kind=Kind.KAFKA,
+        kind=Implementation.KAFKA,
         directory_id=uuid.UUID(int=1),
         fetched_ms_ago=voter_fetched_ms_ago,
     )
@@ -444,7 +444,9 @@ def test_a_silent_voter_whose_address_has_a_fetching_controller_of_kafka_is_repl
     voter, observer = with_observers([former, observer], [])
 
     assert (voter.is_replaced, voter.can_vote) == (is_replaced, not is_replaced)
-    assert (voter.kind, observer.kind) == ((None, Kind.KAFKA) if is_replaced else (Kind.KAFKA, None))
+    assert (voter.kind, observer.kind) == (
+        (None, Implementation.KAFKA) if is_replaced else (Implementation.KAFKA, None)
+    )
 
 
 def test_a_broker_that_knows_no_voters_leads_to_a_controller():

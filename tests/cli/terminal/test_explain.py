@@ -8,7 +8,7 @@ from quorate.cli.terminal.exit_codes import EXIT_CODES
 from quorate.cli.terminal.explain import translate
 from quorate.metadata import command_errors as errors
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
-from quorate.metadata.explained import Kind
+from quorate.metadata.explained import ErrorKind
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import ConnectFailed, FailureKind
@@ -81,7 +81,7 @@ def test_the_error_document_has_a_member_for_each_part():
 
 
 def test_every_kind_of_error_has_an_exit_code():
-    assert set(Kind) == EXIT_CODES.keys()
+    assert set(ErrorKind) == EXIT_CODES.keys()
 
 
 def test_unusable_settings_are_reported_as_refused_with_their_parts():

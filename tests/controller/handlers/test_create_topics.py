@@ -13,7 +13,7 @@ from quorate.metadata.configs.effective import new_topic_configs
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.metadata.protocol.topics import (
     CreatableReplicaAssignment,
     CreatableTopic,
@@ -268,7 +268,7 @@ def test_the_caches_of_brokers_do_not_change_a_placement(monkeypatch: pytest.Mon
             lambda: None,
             lambda: cluster.add_broker(7, directories=2),
             lambda: cluster.add_broker(1, fenced=True),
-            lambda: cluster.mark(Kind.NO_REPLICAS, 2),
+            lambda: cluster.mark(GuardrailKind.NO_REPLICAS, 2),
         ]
         for number, change in enumerate(changes):
             change()

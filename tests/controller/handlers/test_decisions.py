@@ -12,7 +12,7 @@ import pytest
 from quorate.controller.handlers import decisions, elections, isr
 from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.partition_change import PartitionView, Target, without
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.metadata.image.runs import as_record
 from quorate.metadata.image.table import PAGE_ROWS
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord, PartitionChangeRecord
@@ -50,7 +50,7 @@ def decide_plainly(self, row):
 def with_and_without_cache(operation, seed):
     rng = random.Random(seed)
     cluster = drawn_cluster(rng, lightweight=seed % 2 == 1)
-    cluster.mark(Kind.LEADS_LAST, *rng.sample(BROKERS, 3 if seed % 3 else 0))
+    cluster.mark(GuardrailKind.LEADS_LAST, *rng.sample(BROKERS, 3 if seed % 3 else 0))
     arguments = (cluster.context(), rng.choice(BROKERS[:-1]), all_rows(cluster))
     cached = [*operation(*arguments)]
     with pytest.MonkeyPatch.context() as patch:

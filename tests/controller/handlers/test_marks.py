@@ -8,7 +8,7 @@ from quorate.controller.handlers import elections, isr
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.partition_health import NOT_PREFERRED, IsrCounter, health_samples
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.metadata.protocol import topics
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord, PartitionChangeRecord
 from quorate.metadata.records.features import ELR_VERSION
@@ -63,7 +63,7 @@ def holders(cluster, name):
 
 
 def test_placement_skips_a_marked_broker(cluster):
-    cluster.mark(Kind.NO_REPLICAS, 3)
+    cluster.mark(GuardrailKind.NO_REPLICAS, 3)
 
     assert not any(
         result.error_code
@@ -74,7 +74,7 @@ def test_placement_skips_a_marked_broker(cluster):
 
 @pytest.mark.parametrize(("factor", "is_cause"), [(3, True), (4, False)])
 def test_failed_placement_names_the_mark_only_if_it_is_the_cause(cluster, factor, is_cause):
-    cluster.mark(Kind.NO_REPLICAS, 0, 3)
+    cluster.mark(GuardrailKind.NO_REPLICAS, 0, 3)
 
     result = create(cluster, "t", factor)
 
@@ -87,7 +87,7 @@ def test_failed_placement_names_the_mark_only_if_it_is_the_cause(cluster, factor
 def test_no_assignment_adds_a_marked_broker(cluster):
     cluster.add_topic("t", (1, 2))
     cluster.add_topic(OFFSETS, (1, 2))
-    cluster.mark(Kind.NO_REPLICAS, 3)
+    cluster.mark(GuardrailKind.NO_REPLICAS, 3)
 
     for result in (
         create(cluster, "u", (1, 3)),
@@ -104,7 +104,7 @@ def test_no_assignment_adds_a_marked_broker(cluster):
 
 @pytest.mark.parametrize("replicas", [2, 3, (3,)])
 def test_an_internal_topic_uses_a_marked_broker_that_it_needs(cluster, replicas):
-    cluster.mark(Kind.NO_REPLICAS, 3)
+    cluster.mark(GuardrailKind.NO_REPLICAS, 3)
     cluster.set_broker(2, fenced=True)
 
     assert not create(cluster, OFFSETS, replicas).error_code
@@ -113,7 +113,7 @@ def test_an_internal_topic_uses_a_marked_broker_that_it_needs(cluster, replicas)
 
 def test_a_marked_broker_keeps_its_replica_in_a_reordering_and_a_cancellation(cluster):
     cluster.add_topic("t", (3, 1))
-    cluster.mark(Kind.NO_REPLICAS, 3)
+    cluster.mark(GuardrailKind.NO_REPLICAS, 3)
 
     for replicas in ((1, 3), (1, 2), None):
         assert not reassign(cluster, "t", replicas).error_code
@@ -121,7 +121,7 @@ def test_a_marked_broker_keeps_its_replica_in_a_reordering_and_a_cancellation(cl
 
 
 def test_a_marked_broker_leads_a_new_or_reassigned_partition_only_as_the_last_resort(cluster):
-    cluster.mark(Kind.LEADS_LAST, 3)
+    cluster.mark(GuardrailKind.LEADS_LAST, 3)
     for name, replicas in {"a": (3, 1), "b": (3,), "c": (1, 3, 2)}.items():
         create(cluster, name, replicas)
     reassign(cluster, "c", (3, 2))
@@ -138,7 +138,7 @@ def test_fencing_elects_a_marked_broker_last_but_before_an_unclean_leader(cluste
     cluster.replay(
         [ConfigRecord(resource_type=4, resource_name="", name="unclean.leader.election.enable", value="true")]
     )
-    cluster.mark(Kind.LEADS_LAST, 3)
+    cluster.mark(GuardrailKind.LEADS_LAST, 3)
 
     cluster.replay(isr.fence(cluster.context(), cluster.broker(1)).records)
 
@@ -157,7 +157,7 @@ def test_an_unmarked_eligible_replica_is_elected_first(cluster):
             eligible,
         ]
     )
-    cluster.mark(Kind.LEADS_LAST, 3)
+    cluster.mark(GuardrailKind.LEADS_LAST, 3)
 
     cluster.replay(elections.elect_leaderless(cluster.context(), all_rows(cluster)).records)
 
@@ -170,7 +170,7 @@ def test_a_preferred_election_of_all_partitions_follows_the_marks(cluster):
     cluster.add_topic("c", (3, 1, 2), isr=(3,))
     cluster.add_topic("d", (3, 1, 2), leader=1)
     cluster.add_topic("e", (3,))
-    cluster.mark(Kind.LEADS_LAST, 3)
+    cluster.mark(GuardrailKind.LEADS_LAST, 3)
 
     response = send(cluster, topics.ElectLeadersRequest(election_type=0, topic_partitions=None))
 
@@ -187,8 +187,8 @@ async def test_the_imbalance_metric_follows_the_marks():
     counter = IsrCounter(cluster.config, lambda: cluster.image)
     counts = set()
     for marked in (BROKERS[:1], BROKERS[:3], ()):
-        cluster.mark(Kind.LEADS_LAST, *BROKERS, value=None)
-        cluster.mark(Kind.LEADS_LAST, *marked)
+        cluster.mark(GuardrailKind.LEADS_LAST, *BROKERS, value=None)
+        cluster.mark(GuardrailKind.LEADS_LAST, *marked)
         finish(counter.count(cluster.image))
 
         expected = sum(

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.controller.handlers.shutdown_check import Obstacle, ShutdownCheck
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.metadata.image.table import PAGE_ROWS
 from quorate.metadata.records import (
     NO_LEADER,
@@ -107,7 +107,7 @@ def test_a_replica_is_awaited_only_if_it_can_catch_up(cluster, state, is_awaited
     if state == "unregistered":
         cluster.replay([UnregisterBrokerRecord(broker_id=3, broker_epoch=cluster.broker(3).epoch)])
     if state == "waiting":
-        key = Kind.SHUTDOWN_DELAY_MS.key()
+        key = GuardrailKind.SHUTDOWN_DELAY_MS.key()
         cluster.replay([ConfigRecord(resource_type=4, resource_name="", name=key, value="1000")])
         cluster.sessions.note_shutdown_request(3, 0)
 

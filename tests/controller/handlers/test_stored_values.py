@@ -9,7 +9,7 @@ from quorate.controller.handlers.topics import create_topics
 from quorate.metadata.configs.effective import effective_topic_configs
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.metadata.isr_conditions import parse_min_isr
 from quorate.metadata.protocol.topics import CreatableTopicConfig
 from tests.controller.cluster_state import ClusterState
@@ -38,9 +38,11 @@ def test_no_stored_value_makes_a_request_fail(text, synonym):
         cluster.add_broker(id)
     cluster.add_topic("orders", [1, 2, 3])
     defaults = [key.synonyms[synonym].name for key in TOPIC_KEYS.values() if key.synonyms]
-    cluster.replay(config_record(BROKER, "", key, text) for key in [*defaults, *map(Kind.key, Kind)])
+    cluster.replay(
+        config_record(BROKER, "", key, text) for key in [*defaults, *map(GuardrailKind.key, GuardrailKind)]
+    )
     cluster.replay(config_record(TOPIC, "orders", key, text) for key in TOPIC_KEYS)
-    cluster.replay([config_record(BROKER, "", Kind.PROTECT_TOPIC.key("orders"), "true")])
+    cluster.replay([config_record(BROKER, "", GuardrailKind.PROTECT_TOPIC.key("orders"), "true")])
 
     context = cluster.context()
     assert context.min_isr("orders") == context.min_isr("new") == MIN_ISRS[text]

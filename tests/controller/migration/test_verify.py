@@ -11,7 +11,7 @@ import attrs
 import pytest
 
 from quorate.controller.migration.checks import Facts, Outcome
-from quorate.controller.migration.difference import Kind
+from quorate.controller.migration.difference import DifferenceKind
 from quorate.controller.migration.verify import EXPECTED, Phase, Verification, VerifyOptions, verify
 from quorate.metadata.findings import Category
 from quorate.metadata.image.delta import MetadataDelta
@@ -258,7 +258,10 @@ def test_verify_finds_a_missing_record() -> None:
             continue
         place = next(i for i, record in enumerate(records) if type(record) is kind)
         verification = _verify(tree, _image(records[:place] + records[place + 1 :]))
-        assert {d.kind for d in verification.differences} <= {Kind.ONLY_ZOOKEEPER, Kind.DIFFERENT}
+        assert {d.kind for d in verification.differences} <= {
+            DifferenceKind.ONLY_ZOOKEEPER,
+            DifferenceKind.DIFFERENT,
+        }
         assert verification.differences, kind
 
 
@@ -279,7 +282,7 @@ def test_verify_finds_an_extra_record(more: AnyDataRecord) -> None:
     verification = _verify(tree, _image([*_records(tree), more]))
 
     reported = [*verification.differences, *verification.expected]
-    assert [d.kind for d in reported] == [Kind.ONLY_LOG]
+    assert [d.kind for d in reported] == [DifferenceKind.ONLY_LOG]
 
 
 # ---- mutations of the tree: change one value in the JSON of each znode, and it is found

@@ -82,7 +82,7 @@ class Injector:
             case Kind.MARK:
                 keys = [
                     kind.key(*fault.brokers)
-                    for kind in (guardrails.Kind.LEADS_LAST, guardrails.Kind.NO_REPLICAS)
+                    for kind in (guardrails.GuardrailKind.LEADS_LAST, guardrails.GuardrailKind.NO_REPLICAS)
                 ]
                 await servers.set_configs(dict.fromkeys(keys, guardrails.ON))
                 await trio.sleep_until(end)

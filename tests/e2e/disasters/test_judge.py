@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from quorate.procedures.recovery.remarks import Kind
+from quorate.procedures.recovery.remarks import RemarkKind
 from tests.e2e.disasters.judge import OTHER_DECISIONS, RISKS, Message, Promises
 
 CONSUMED = Message(topic="orders", partition=0, offset=0, value="consumed")
@@ -141,7 +141,9 @@ def test_judge_excuses_a_group_only_where_it_had_read_what_is_gone() -> None:
 
 
 def test_risks_are_kinds_of_the_report() -> None:
-    assert {*RISKS, *OTHER_DECISIONS, "waits", "leader_alone"}.issubset(kind.name.lower() for kind in Kind)
+    assert {*RISKS, *OTHER_DECISIONS, "waits", "leader_alone"}.issubset(
+        kind.name.lower() for kind in RemarkKind
+    )
 
 
 def test_judge_excuses_a_deleted_topic_and_rejects_its_messages_in_a_successor() -> None:

@@ -8,7 +8,7 @@ from kazoo.protocol import serialization as kazoo
 from kazoo.security import make_digest_acl_credential
 
 from quorate.zookeeper.jute import Writer
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 from tests.e2e.ensemble.sides import SECRETS, Ask, Move, Step, auth
 from tests.rigs.zookeeper_requests import WHO_AM_I, Raw, create, multi
 
@@ -108,9 +108,15 @@ _ODD_IDS_BY_SCHEME: Final = {
     ),
 }
 ODD_IDS: Final = tuple((scheme, one) for scheme, ids in _ODD_IDS_BY_SCHEME.items() for one in ids)
-_CREATES: Final = (Kind.CREATE, Kind.CREATE_2, Kind.CREATE_CONTAINER, Kind.CREATE_TTL)
-_READS: Final = (Kind.EXISTS, Kind.GET_DATA, Kind.GET_CHILDREN, Kind.GET_CHILDREN_2)
-_OF_A_PATH: Final = (Kind.GET_ACL, Kind.GET_ACL, Kind.SYNC, Kind.GET_EPHEMERALS, Kind.GET_ALL_CHILDREN_NUMBER)
+_CREATES: Final = (OpCode.CREATE, OpCode.CREATE_2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL)
+_READS: Final = (OpCode.EXISTS, OpCode.GET_DATA, OpCode.GET_CHILDREN, OpCode.GET_CHILDREN_2)
+_OF_A_PATH: Final = (
+    OpCode.GET_ACL,
+    OpCode.GET_ACL,
+    OpCode.SYNC,
+    OpCode.GET_EPHEMERALS,
+    OpCode.GET_ALL_CHILDREN_NUMBER,
+)
 _LONG_TTL_MS: Final = 10**9
 
 
@@ -149,7 +155,7 @@ class _Draw:
             lambda: Raw(rng.choice(_READS), self._path().flag(rng.random() < 0.6).done()): 26,
             lambda: Raw(rng.choice(_OF_A_PATH), self._path().done()): 10,
             self._multi_read: 3,
-            lambda: Raw(Kind.ADD_WATCH, self._path().i32(self._usually([0, 1], [-1, 2])).done()): 3,
+            lambda: Raw(OpCode.ADD_WATCH, self._path().i32(self._usually([0, 1], [-1, 2])).done()): 3,
             self._check_or_remove_watches: 5,
             self._rare: 3,
         }
@@ -159,17 +165,17 @@ class _Draw:
         logins = [auth("ip", b""), auth("moon", b"x"), auth("sasl", b"x"), auth("digest", None)]
         close = Raw(kazoo.CloseInstance.type)
         return self._rng.choice(
-            [WHO_AM_I, close, close, close, Raw(Kind.PING), Raw(77), self._rng.choice(logins)]
+            [WHO_AM_I, close, close, close, Raw(OpCode.PING), Raw(77), self._rng.choice(logins)]
         )
 
     def _multi_read(self) -> Raw:
         rng = self._rng
-        kinds = [rng.choice([Kind.GET_DATA, Kind.GET_CHILDREN]) for _ in range(rng.randrange(1, 4))]
+        kinds = [rng.choice([OpCode.GET_DATA, OpCode.GET_CHILDREN]) for _ in range(rng.randrange(1, 4))]
         reads = [Raw(kind, self._path().flag(rng.random() < 0.5).done()) for kind in kinds]
-        return Raw(Kind.MULTI_READ, multi(reads).body)
+        return Raw(OpCode.MULTI_READ, multi(reads).body)
 
     def _check_or_remove_watches(self) -> Raw:
-        kind = self._rng.choice([Kind.CHECK_WATCHES, Kind.REMOVE_WATCHES])
+        kind = self._rng.choice([OpCode.CHECK_WATCHES, OpCode.REMOVE_WATCHES])
         return Raw(kind, self._path().i32(self._usually(range(1, 6), [0, 6])).done())
 
     def _watched(self) -> str:
@@ -196,12 +202,12 @@ class _Draw:
 
     def _write(self, *, in_multi: bool = False) -> Raw:
         rng = self._rng
-        others = [*[Kind.DELETE] * 3, *[Kind.SET_DATA] * 2, Kind.CHECK if in_multi else Kind.SET_ACL]
-        kind = rng.choice([*_CREATES, Kind.CREATE, Kind.CREATE_2, *others])
-        writer = self._path(least_names=kind is Kind.SET_ACL)  # the root stays open to all
-        if kind in (*_CREATES, Kind.SET_DATA):
+        others = [*[OpCode.DELETE] * 3, *[OpCode.SET_DATA] * 2, OpCode.CHECK if in_multi else OpCode.SET_ACL]
+        kind = rng.choice([*_CREATES, OpCode.CREATE, OpCode.CREATE_2, *others])
+        writer = self._path(least_names=kind is OpCode.SET_ACL)  # the root stays open to all
+        if kind in (*_CREATES, OpCode.SET_DATA):
             writer.buffer(rng.choice([None, b"", b"x", rng.randbytes(rng.randrange(50))]))
-        if kind in (*_CREATES, Kind.SET_ACL):
+        if kind in (*_CREATES, OpCode.SET_ACL):
             self._add_acl(writer)
         if kind in _CREATES:
             self._add_mode(writer, kind)
@@ -209,12 +215,12 @@ class _Draw:
             writer.i32(rng.choice([-1, -1, -1, 0, 0, 1, 2, -2]))
         return Raw(kind, writer.done())
 
-    def _add_mode(self, writer: Writer, kind: Kind) -> None:
-        usual = {Kind.CREATE_CONTAINER: [4], Kind.CREATE_TTL: [5, 6]}.get(kind, [0, 0, 0, 0, 1, 2, 3])
+    def _add_mode(self, writer: Writer, kind: OpCode) -> None:
+        usual = {OpCode.CREATE_CONTAINER: [4], OpCode.CREATE_TTL: [5, 6]}.get(kind, [0, 0, 0, 0, 1, 2, 3])
         # Apache's server validates an ephemeral container as ephemeral, and stores it as a container.
-        odd = [-1, 0, 2, 4, 5, 6, 7] if kind is Kind.CREATE_CONTAINER else range(-1, 8)
+        odd = [-1, 0, 2, 4, 5, 6, 7] if kind is OpCode.CREATE_CONTAINER else range(-1, 8)
         mode = self._usually(usual, odd)
         writer.i32(mode)
-        if kind is Kind.CREATE_TTL:
+        if kind is OpCode.CREATE_TTL:
             # With other flags, it would commit a negative TTL, and then fail to apply it.
             writer.i64(self._usually([_LONG_TTL_MS, 2**40 - 1], [0, 2**40, *([-1] if mode in usual else [])]))

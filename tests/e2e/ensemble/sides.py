@@ -12,7 +12,7 @@ import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.zookeeper.jute import Reader, Writer
-from quorate.zookeeper.messages import WATCH_XID, Kind
+from quorate.zookeeper.messages import WATCH_XID, OpCode
 from quorate.zookeeper.znodes import ErrorCode
 from tests.rigs.zookeeper_client import Port, RawClient
 from tests.rigs.zookeeper_requests import Raw, Reply, encoded
@@ -51,7 +51,7 @@ class Observed(NamedTuple):
 
 
 def auth(scheme: str, secret: bytes | None) -> Raw:
-    return Raw(Kind.AUTH, Writer().i32(0).text(scheme).buffer(secret).done())
+    return Raw(OpCode.AUTH, Writer().i32(0).text(scheme).buffer(secret).done())
 
 
 class Side:
@@ -81,7 +81,7 @@ class Side:
         client, request = step.client, step.request
         reply = await self._exchange(client, request, step.xid)
         self._note_zxid(reply)
-        is_ending = request.type == Kind.CLOSE
+        is_ending = request.type == OpCode.CLOSE
         is_closed = is_ending or not await self._catch_up(client)
         if self._closes_late and not is_closed and reply and reply.error == ErrorCode.UNIMPLEMENTED:
             is_closed = not await self._catch_up(client)
@@ -105,7 +105,7 @@ class Side:
             writer.i32(len(paths))
             for path in paths:
                 writer.text(path)
-        restored = await self._exchange(move.client, Raw(Kind.SET_WATCHES_2, writer.done()), -8)
+        restored = await self._exchange(move.client, Raw(OpCode.SET_WATCHES_2, writer.done()), -8)
         assert reply is not None
         assert restored is not None
         return Observed(reply.error, False, (restored.xid, restored.error), await self._take_events())
@@ -159,7 +159,7 @@ class Side:
         return self._result(kind, reader), body[reader.position :]
 
     def _result(self, kind: int, reader: Reader) -> object:
-        if kind in (Kind.MULTI, Kind.MULTI_READ):
+        if kind in (OpCode.MULTI, OpCode.MULTI_READ):
             results = []
             while not (head := reader.fields(struct.Struct("!ibi")))[1]:
                 results.append(
@@ -180,14 +180,14 @@ class Side:
         def identities() -> object:
             return sorted((reader.text(), reader.text()) for _ in range(reader.count()))
 
-        with_stat = (Kind.GET_DATA, Kind.CREATE_2, Kind.CREATE_CONTAINER, Kind.CREATE_TTL)
+        with_stat = (OpCode.GET_DATA, OpCode.CREATE_2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL)
         fields: dict[int, Sequence[Callable[[], object]]] = {
-            **dict.fromkeys((Kind.EXISTS, Kind.SET_DATA, Kind.SET_ACL), (stat,)),
-            **dict.fromkeys((Kind.GET_CHILDREN, Kind.GET_EPHEMERALS), (names,)),
+            **dict.fromkeys((OpCode.EXISTS, OpCode.SET_DATA, OpCode.SET_ACL), (stat,)),
+            **dict.fromkeys((OpCode.GET_CHILDREN, OpCode.GET_EPHEMERALS), (names,)),
             **dict.fromkeys(with_stat, (reader.buffer, stat)),
-            Kind.CREATE: [reader.buffer],
-            Kind.GET_ACL: [reader.acl, stat],
-            Kind.GET_CHILDREN_2: [names, stat],
-            Kind.WHO_AM_I: [identities],
+            OpCode.CREATE: [reader.buffer],
+            OpCode.GET_ACL: [reader.acl, stat],
+            OpCode.GET_CHILDREN_2: [names, stat],
+            OpCode.WHO_AM_I: [identities],
         }
         return [read() for read in fields.get(kind, ())]

@@ -15,7 +15,7 @@ from kazoo.protocol import serialization as kazoo
 from kazoo.security import ACL, Id
 
 from quorate.zookeeper.jute import Writer
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 from quorate.zookeeper.znodes import ErrorCode
 from tests import ROOT
 from tests.e2e.ensemble.drawn_steps import ODD_IDS, drawn_steps
@@ -114,10 +114,10 @@ def with_acl(path: str, *ids: tuple[str, str]) -> Raw:
     writer = Writer().text(path).buffer(b"").i32(len(ids))
     for scheme, name in ids:
         writer.i32(31).text(scheme).text(name)
-    return Raw(Kind.CREATE, writer.i32(0).done())
+    return Raw(OpCode.CREATE, writer.i32(0).done())
 
 
-def of_path(kind: Kind, path: bytes | None, rest: bytes = b"") -> Raw:
+def of_path(kind: OpCode, path: bytes | None, rest: bytes = b"") -> Raw:
     return Raw(kind, Writer().buffer(path).raw(rest).done())
 
 
@@ -155,12 +155,12 @@ def odd_ids(top: str) -> Iterator[Any]:
 
 def odd_creates(top: str) -> Iterator[Any]:
     """Every type with all flags: alone, and as the second op of a multi."""
-    kinds = (Kind.CREATE, Kind.CREATE_2, Kind.CREATE_CONTAINER, Kind.CREATE_TTL)
+    kinds = (OpCode.CREATE, OpCode.CREATE_2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL)
     for kind, flags in itertools.product(kinds, range(-1, 8)):
         for place in ("alone", "in-multi"):
             path = f"{top}/{kind}{flags}{place}"
             one = create_with_ttl(path, 10**9, flags)
-            one = one if kind is Kind.CREATE_TTL else Raw(kind, one.body[:-8])
+            one = one if kind is OpCode.CREATE_TTL else Raw(kind, one.body[:-8])
             yield one if place == "alone" else multi([set_data(top), one, set_data(top)])
             yield kazoo.Exists(path, None)
     for ttl_ms in (0, -1, 2**40):
@@ -181,24 +181,29 @@ def refused_writes(top: str) -> Iterator[Any]:
 
 def odd_reads(top: str) -> Iterator[Any]:
     for path in (None, b"a", top.encode() + b"/\0", top.encode() + b"/\xff"):
-        for kind in (Kind.EXISTS, Kind.GET_DATA, Kind.GET_CHILDREN, Kind.GET_CHILDREN_2):
+        for kind in (OpCode.EXISTS, OpCode.GET_DATA, OpCode.GET_CHILDREN, OpCode.GET_CHILDREN_2):
             yield of_path(kind, path, b"\1")
-        yield from (of_path(kind, path) for kind in (Kind.GET_ACL, Kind.GET_ALL_CHILDREN_NUMBER))
+        yield from (of_path(kind, path) for kind in (OpCode.GET_ACL, OpCode.GET_ALL_CHILDREN_NUMBER))
     yield from map(kazoo.Sync, ("a", "/\0", "\ufeffé", "/é\U0001f600\uffff\U0010ffff" * 9_000))
     yield create(f"{top}/e", EPHEMERAL)
     yield from map(get_ephemerals, ("", " ", " / ", "\0", "\u2003", f" {top}"))
-    yield from (of_path(Kind.GET_EPHEMERALS, None), add_watch("", 1), add_watch(f"{top}/", 1), set_data(top))
+    yield from (
+        of_path(OpCode.GET_EPHEMERALS, None),
+        add_watch("", 1),
+        add_watch(f"{top}/", 1),
+        set_data(top),
+    )
 
 
 def malformed(top: str) -> Iterator[Any]:
     yield from (Raw(number) for number in (0, 10, 77, -1))
     yield kazoo.CheckVersion(top, -1)
     yield from (multi([one]) for one in (Raw(77), kazoo.Exists(top, None), kazoo.GetData(top, None)))
-    yield Raw(Kind.MULTI_READ, multi([delete(top)]).body)
-    yield from (Raw(kind) for kind in (Kind.AUTH, Kind.SASL, Kind.MULTI, Kind.SET_WATCHES))
-    yield Raw(Kind.SET_WATCHES, bytes(8) + b"\x7f\xff\xff\xff")
-    yield of_path(Kind.SET_DATA, top.encode(), Writer().i32(-2).i32(-1).done())
-    yield from (of_path(kind, None, bytes(8)) for kind in (Kind.DELETE, Kind.SET_DATA))
+    yield Raw(OpCode.MULTI_READ, multi([delete(top)]).body)
+    yield from (Raw(kind) for kind in (OpCode.AUTH, OpCode.SASL, OpCode.MULTI, OpCode.SET_WATCHES))
+    yield Raw(OpCode.SET_WATCHES, bytes(8) + b"\x7f\xff\xff\xff")
+    yield of_path(OpCode.SET_DATA, top.encode(), Writer().i32(-2).i32(-1).done())
+    yield from (of_path(kind, None, bytes(8)) for kind in (OpCode.DELETE, OpCode.SET_DATA))
     yield kazoo.Reconfig(None, "3", None, -1)
 
 
@@ -214,7 +219,7 @@ def logins(top: str) -> Iterator[Any]:
     )
     for number, secret in enumerate(secrets):
         yield from (auth("digest", secret), WHO_AM_I, create(f"{top}/{number}", 0, CREATORS))
-        yield from (kazoo.GetACL(f"{top}/{number}"), Raw(Kind.CLOSE))
+        yield from (kazoo.GetACL(f"{top}/{number}"), Raw(OpCode.CLOSE))
     yield from (auth(scheme, b"x") for scheme in ("ip", "sasl", "x509", "world", "super", "", "Digest"))
     yield from (sasl(b""), WHO_AM_I)
 
@@ -254,7 +259,7 @@ async def test_empty_path_reads_the_root(apache: int, tmp_path: pathlib.Path) ->
     async with paired(apache, tmp_path) as pair:
         for port in (*pair.apache, *pair.quorate):
             client = await port.connected(timeout_ms=40_000)
-            for kind in (Kind.EXISTS, Kind.GET_DATA, Kind.GET_CHILDREN, Kind.GET_ACL):
+            for kind in (OpCode.EXISTS, OpCode.GET_DATA, OpCode.GET_CHILDREN, OpCode.GET_ACL):
                 empty, root = [await client.call(of_path(kind, path, b"\0")) for path in (b"", b"/")]
                 assert (empty.error, empty.body) == (0, root.body)
             counts = [(await client.call(count_descendants(path))).read().i32() for path in ("", "/")]

@@ -28,7 +28,7 @@ from quorate.metadata.protocol import cluster, configs, raft, topics
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterClient, NoResponse, OutcomeUnknown, open_client
 from quorate.network.connection import ClientSecurity, ConnectFailed, Connection, Failure, connect
-from quorate.sim.history import KINDS_WITH_VALUE, Ending, History, Kind, Observed, Operation
+from quorate.sim.history import KINDS_WITH_VALUE, Ending, History, Observed, Operation, OperationKind
 from quorate.sim.images import UNIQUE_KEY
 from quorate.sim.sessions import ending_of, request_of
 
@@ -37,12 +37,12 @@ SLOTS: Final = 6
 ASKED_OF_A_TOPIC: Final = 300
 """After so many operations a topic name is replaced."""
 _KINDS: Final = (
-    *[Kind.CREATE] * 4,
-    *[Kind.SET] * 8,
-    *[Kind.DELETE] * 2,
-    Kind.GROW,
-    *[Kind.PROBE] * 3,
-    *[Kind.READ] * 14,
+    *[OperationKind.CREATE] * 4,
+    *[OperationKind.SET] * 8,
+    *[OperationKind.DELETE] * 2,
+    OperationKind.GROW,
+    *[OperationKind.PROBE] * 3,
+    *[OperationKind.READ] * 14,
 )
 _READS: Final = ("Metadata", "DescribeConfigs", "DescribeTopicPartitions")
 _CONNECT_MS: Final = 2_000
@@ -178,7 +178,7 @@ class Client:
         kind = rng.choice(_KINDS)
         operation = self._begin(kind, record.topic(), rng.randint(1, _MOST_PARTITIONS))
         patience_s = rng.uniform(*self._pace.patience_s)
-        if kind is Kind.READ:
+        if kind is OperationKind.READ:
             patience_s = self._pace.patient_s if rng.random() < 0.2 else patience_s
             await self.read(
                 operation, self._choose_node(), rng.choice(_READS), int(patience_s * 1000), nursery
@@ -186,7 +186,7 @@ class Client:
         else:
             await self._write(client, whom, operation, int(patience_s * 1000))
 
-    def _begin(self, kind: Kind, topic: str, count: int = 1) -> Operation:
+    def _begin(self, kind: OperationKind, topic: str, count: int = 1) -> Operation:
         record = self._record
         operation = record.history.begin(self._number, kind, topic, record.moment(), count)
         operation.where = f"{time.monotonic() - record.began_s:.3f}"
@@ -235,7 +235,7 @@ class Client:
         """Reads each topic at the active controller. Returns whether it served all reads."""
         for name in names:
             for way in _READS:
-                operation = self._begin(Kind.READ, name)
+                operation = self._begin(OperationKind.READ, name)
                 await self.read(operation, self._active, way, 5_000, nursery)
                 if operation.ending is not Ending.DONE or operation.stale:
                     return False
@@ -298,7 +298,7 @@ class LongWriter(Client):
         self._at_once = _MOST_LONG_TOPICS
 
     async def _ask_something(self, client: ClusterClient, whom: str, nursery: trio.Nursery) -> None:
-        operations = [self._begin(Kind.CREATE, name) for name in self._missing[: self._at_once]]
+        operations = [self._begin(OperationKind.CREATE, name) for name in self._missing[: self._at_once]]
         if not operations:
             self.stopping = True
             return
@@ -321,7 +321,7 @@ def long_value(value: str) -> str:
 
 
 def _with_long_values(request: Any, operation: Operation, keys: Sequence[str]) -> Any:
-    field = "topics" if operation.kind is Kind.CREATE else "resources"
+    field = "topics" if operation.kind is OperationKind.CREATE else "resources"
     (item,) = getattr(request, field)
     more = [attrs.evolve(item.configs[0], name=key, value=long_value(operation.value)) for key in keys]
     return attrs.evolve(request, **{field: (attrs.evolve(item, configs=(*item.configs, *more)),)})
@@ -336,9 +336,9 @@ class Seen:
 
 
 def _request_of(operation: Operation) -> Any:
-    if operation.kind is not Kind.PROBE:
+    if operation.kind is not OperationKind.PROBE:
         return request_of(operation)
-    return attrs.evolve(request_of(attrs.evolve(operation, kind=Kind.CREATE)), validate_only=True)
+    return attrs.evolve(request_of(attrs.evolve(operation, kind=OperationKind.CREATE)), validate_only=True)
 
 
 _QUORUM: Final = raft.DescribeQuorumRequest(

@@ -9,7 +9,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.sim.history import Ending, Kind, Observed, Operation
+from quorate.sim.history import Ending, Observed, Operation, OperationKind
 from tests.e2e.conftest import full, skip
 from tests.e2e.faults.clients import Pace
 from tests.e2e.faults.harness import AFTERWARDS, Finding, Plan, under_fault
@@ -78,7 +78,13 @@ def _check_that_tampering_is_detected(finding: Finding) -> None:
 
     moment = record.moment() + 1
     old = Operation(
-        number=0, client=99, kind=Kind.READ, topic=topic, began=moment, ended=moment + 1, ending=Ending.DONE
+        number=0,
+        client=99,
+        kind=OperationKind.READ,
+        topic=topic,
+        began=moment,
+        ended=moment + 1,
+        ending=Ending.DONE,
     )
     old.seen, old.observed = (0, values[0]), Observed.VALUE
     record.history.operations.append(old)
@@ -89,7 +95,9 @@ def _check_that_tampering_is_detected(finding: Finding) -> None:
     record.history.operations.remove(old)
 
     lost = next(
-        one for one in record.history.operations if one.kind is Kind.SET and one.ending is Ending.DONE
+        one
+        for one in record.history.operations
+        if one.kind is OperationKind.SET and one.ending is Ending.DONE
     )
     changes.effects[lost.topic].remove(lost.value)
     del changes.written[lost.value]

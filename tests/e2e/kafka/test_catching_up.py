@@ -17,7 +17,7 @@ from quorate.metadata.ids import METADATA_TOPIC
 from quorate.metadata.protocol import brokers, raft, topics
 from quorate.network.cluster_client import ClusterClient, open_client
 from quorate.network.ports import HeldPorts
-from quorate.sim.history import Ending, History, Kind
+from quorate.sim.history import Ending, History, OperationKind
 from quorate.sim.sessions import ending_of, request_of
 from tests.e2e.conftest import needs
 from tests.e2e.faults.kafka_broker import registration
@@ -60,7 +60,10 @@ async def write(client: ClusterClient, waits_s: list[float]) -> None:
     """One config value after the other, until cancelled."""
     history = History()
     for moment in itertools.count():
-        request, began_s = request_of(history.begin(1, Kind.SET, "topic-0", moment)), trio.current_time()
+        request, began_s = (
+            request_of(history.begin(1, OperationKind.SET, "topic-0", moment)),
+            trio.current_time(),
+        )
         assert ending_of(await client.call_controller(request, TIMEOUT_MS)) is Ending.DONE
         waits_s.append(trio.current_time() - began_s)
         await trio.sleep(0.01)

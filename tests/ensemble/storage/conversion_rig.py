@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ensemble.config.member_config import MemberConfig
-from quorate.ensemble.storage.source import Source
+from quorate.ensemble.storage.source import SourceTree
 from quorate.metadata.files import Files, Mode
 from quorate.metadata.ids import NodeId
 from quorate.raft.log.directory import open_directory
@@ -65,8 +65,8 @@ def state_after(count: int = len(HISTORY)) -> ServerState[Any]:
     return state
 
 
-def source() -> Source:
-    return Source(state=state_after(), snapshot=None, replayed=0, notes=())
+def source() -> SourceTree:
+    return SourceTree(state=state_after(), snapshot=None, replayed=0, notes=())
 
 
 def finishes(disk: FaultyFiles, work: Callable[[], object], steps: int, rng: random.Random) -> bool:

@@ -10,7 +10,7 @@ import pytest
 from quorate.ensemble.storage.apache_directory import read_apache_directory
 from quorate.ensemble.storage.apache_format import read_snapshot
 from quorate.ensemble.storage.compression import TooLarge, unpacked
-from quorate.ensemble.storage.source import Source, SourceRefused
+from quorate.ensemble.storage.source import SourceRefused, SourceTree
 from quorate.metadata.files import RealFiles
 from quorate.zookeeper.acls import OPEN, READ_ONLY, Acl
 from quorate.zookeeper.znodes import CONTAINER
@@ -28,13 +28,13 @@ A, B, C = (apache_create(zxid, f"/{name}") for zxid, name in enumerate("abc", 1)
 EPOCH: Final = 1 << 32
 
 
-def read(directory: Path, contents: dict[str, bytes], *, with_logs: bool = True) -> Source:
+def read(directory: Path, contents: dict[str, bytes], *, with_logs: bool = True) -> SourceTree:
     for name, content in contents.items():
         (directory / name).write_bytes(content)
     return read_apache_directory(RealFiles(), directory, directory if with_logs else None)
 
 
-def names(source: Source) -> str:
+def names(source: SourceTree) -> str:
     return "".join(name for name in source.state.tree.children("/") if name != "zookeeper")
 
 

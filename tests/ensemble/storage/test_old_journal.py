@@ -6,7 +6,7 @@ from typing import Any, Final
 import pytest
 
 from quorate.ensemble.storage.old_journal import FENCE, read_old_directory
-from quorate.ensemble.storage.source import Source, SourceRefused
+from quorate.ensemble.storage.source import SourceRefused, SourceTree
 from quorate.metadata.files import RealFiles
 from quorate.zookeeper.acls import OPEN
 from quorate.zookeeper.state import ServerState
@@ -30,13 +30,13 @@ def state_after(*transactions: Transaction) -> ServerState[Any]:
     return state
 
 
-def read(directory: Path, contents: dict[str, bytes]) -> Source:
+def read(directory: Path, contents: dict[str, bytes]) -> SourceTree:
     for name, content in contents.items():
         (directory / name).write_bytes(content)
     return read_old_directory(RealFiles(), directory)
 
 
-def names(source: Source) -> str:
+def names(source: SourceTree) -> str:
     return "".join(name for name in source.state.tree.children("/") if name != "zookeeper")
 
 

@@ -29,7 +29,7 @@ from quorate.metadata.steps import finish
 from quorate.zookeeper import messages
 from quorate.zookeeper.acls import OPEN, Acl, Identity
 from quorate.zookeeper.jute import Writer
-from quorate.zookeeper.messages import Kind
+from quorate.zookeeper.messages import OpCode
 from quorate.zookeeper.state import ServerState
 from quorate.zookeeper.znodes import JUTE_MAXBUFFER
 from tests.fuzz.target import SEPARATOR, Parser, Target
@@ -122,7 +122,7 @@ def _loaded(written: list[bytes]) -> ServerState[Any]:
     return finish(load_state([RecordBatch.seal(records, base_offset=0, epoch=1, append_time_ms=0)]))
 
 
-def _request(kind: Kind) -> Writer:
+def _request(kind: OpCode) -> Writer:
     return Writer().i32(1).i32(kind)
 
 
@@ -132,19 +132,19 @@ def _in_multi(writer: Writer, kind: int) -> Writer:
 
 def _requests() -> Iterator[Writer]:
     acl = (Acl(31, "auth", ""), Acl(1, "ip", "10.0.0.0/8"), Acl(1, "digest", "bob:x"), *OPEN)
-    yield _request(Kind.CREATE).text("/a").buffer(b"one").acl(OPEN).i32(0)
-    yield _request(Kind.AUTH).i32(0).text("digest").buffer(b"alice:secret")
-    yield _request(Kind.CREATE_2).text("/a/b").buffer(None).acl(acl).i32(3)
-    for kind in (Kind.EXISTS, Kind.GET_DATA, Kind.GET_CHILDREN, Kind.GET_CHILDREN_2):
+    yield _request(OpCode.CREATE).text("/a").buffer(b"one").acl(OPEN).i32(0)
+    yield _request(OpCode.AUTH).i32(0).text("digest").buffer(b"alice:secret")
+    yield _request(OpCode.CREATE_2).text("/a/b").buffer(None).acl(acl).i32(3)
+    for kind in (OpCode.EXISTS, OpCode.GET_DATA, OpCode.GET_CHILDREN, OpCode.GET_CHILDREN_2):
         yield _request(kind).text("/a").flag(True)
-    yield from (_request(kind).text("/a") for kind in (Kind.SYNC, Kind.GET_ACL))
-    yield _request(Kind.SET_WATCHES).i64(0).i32(1).text("/a").i32(1).text("/b").i32(1).text("/")
-    yield _request(Kind.SET_DATA).text("/a").buffer(b"two").i32(-1)
-    yield _request(Kind.SET_ACL).text("/a").acl(OPEN).i32(0)
-    multi = _in_multi(_request(Kind.MULTI), Kind.CHECK).text("/a").i32(-1)
-    multi = _in_multi(multi, Kind.CREATE).text("/c").buffer(b"").acl(OPEN).i32(0)
-    yield _in_multi(_in_multi(multi, Kind.DELETE).text("/c").i32(0), -1)
-    yield _in_multi(_in_multi(_request(Kind.MULTI_READ), Kind.GET_DATA).text("/a").flag(False), -1)
+    yield from (_request(kind).text("/a") for kind in (OpCode.SYNC, OpCode.GET_ACL))
+    yield _request(OpCode.SET_WATCHES).i64(0).i32(1).text("/a").i32(1).text("/b").i32(1).text("/")
+    yield _request(OpCode.SET_DATA).text("/a").buffer(b"two").i32(-1)
+    yield _request(OpCode.SET_ACL).text("/a").acl(OPEN).i32(0)
+    multi = _in_multi(_request(OpCode.MULTI), OpCode.CHECK).text("/a").i32(-1)
+    multi = _in_multi(multi, OpCode.CREATE).text("/c").buffer(b"").acl(OPEN).i32(0)
+    yield _in_multi(_in_multi(multi, OpCode.DELETE).text("/c").i32(0), -1)
+    yield _in_multi(_in_multi(_request(OpCode.MULTI_READ), OpCode.GET_DATA).text("/a").flag(False), -1)
     for one in (
         requests.add_watch("/", requests.RECURSIVE),
         requests.create_container("/container"),
@@ -157,8 +157,8 @@ def _requests() -> Iterator[Writer]:
         requests.WHO_AM_I,
     ):
         yield Writer().raw(requests.encoded(1, one))
-    yield _request(Kind.DELETE).text("/a").i32(-1)
-    yield from map(_request, (Kind.PING, Kind.CLOSE))
+    yield _request(OpCode.DELETE).text("/a").i32(-1)
+    yield from map(_request, (OpCode.PING, OpCode.CLOSE))
 
 
 def _frames() -> list[bytes]:

@@ -12,7 +12,7 @@ from quorate.ensemble.storage.apache_format import Unreadable
 from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.conversion import import_tree
 from quorate.ensemble.storage.old_journal import read_old_directory
-from quorate.ensemble.storage.source import Source, SourceRefused
+from quorate.ensemble.storage.source import SourceRefused, SourceTree
 from quorate.metadata.files import replace_file
 from quorate.zookeeper.acls import OPEN, READ_ONLY
 from quorate.zookeeper.jute import Writer
@@ -65,7 +65,7 @@ def _framed(data: bytes) -> bytes:
     return b"".join(map(building.frame, data.split(SEPARATOR)))
 
 
-def _convert(contents: dict[str, bytes], read: Callable[[FaultyFiles], Source]) -> None:
+def _convert(contents: dict[str, bytes], read: Callable[[FaultyFiles], SourceTree]) -> None:
     """A member must be able to load what the conversion has committed."""
     before, after, home = FaultyFiles(), FaultyFiles(), Path("member")
     for name, content in contents.items():

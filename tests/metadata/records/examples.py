@@ -7,7 +7,7 @@ from typing import Any
 import attrs
 
 from quorate.metadata.records import ALL_RECORDS
-from quorate.metadata.records.declare import ArrayOf, Field, Kind, Scalar, StructOf
+from quorate.metadata.records.declare import ArrayOf, Field, FieldType, Scalar, StructOf
 
 _SAMPLES: dict[Scalar, Any] = {
     Scalar.BOOL: True,
@@ -23,7 +23,7 @@ _SAMPLES: dict[Scalar, Any] = {
 }
 
 
-def _sample(kind: Kind, version: int) -> Any:
+def _sample(kind: FieldType, version: int) -> Any:
     match kind:
         case Scalar():
             return _SAMPLES[kind]

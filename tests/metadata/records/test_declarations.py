@@ -7,7 +7,7 @@ import attrs
 import pytest
 
 from quorate.metadata.records import CONTROL_RECORDS, DATA_RECORDS, UNCHANGED, ConfigRecord, Record
-from quorate.metadata.records.declare import ArrayOf, DataRecord, Field, Kind, Scalar, StructOf
+from quorate.metadata.records.declare import ArrayOf, DataRecord, Field, FieldType, Scalar, StructOf
 from tests import ROOT
 
 SCHEMAS = ROOT / "tests" / "artefacts" / "kafka" / "record-schemas.json"
@@ -89,7 +89,7 @@ def kafka_type(field: Field) -> str:
     return type_name(field.declared.kind)
 
 
-def type_name(kind: Kind) -> str:
+def type_name(kind: FieldType) -> str:
     match kind:
         case Scalar():
             return kind.value

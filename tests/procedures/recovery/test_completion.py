@@ -7,7 +7,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.client.quorum_health import Kind, QuorumView, Replica
+from quorate.admin.client.quorum_health import Implementation, QuorumView, Replica
 from quorate.cluster.node_client import RequestOptions
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import quorum_name
@@ -174,8 +174,10 @@ def test_kafkas_controllers_pass_only_with_the_counters_of_a_recovery(site):
     site.restore("--accept-message-loss")
     exported = attrs.evolve(site.start().image, recoveries=(), recovery_state=None)
 
-    assert steps(exported, kind=Kind.KAFKA) == []
-    assert steps(site.cluster.image, kind=Kind.KAFKA) == ["This quorum was never recovered or restored"]
+    assert steps(exported, kind=Implementation.KAFKA) == []
+    assert steps(site.cluster.image, kind=Implementation.KAFKA) == [
+        "This quorum was never recovered or restored"
+    ]
 
 
 async def test_an_old_controller_of_kafka_fails_the_check_while_it_runs():

@@ -8,7 +8,7 @@ import pytest
 from quorate.metadata import system
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from quorate.procedures.replicas.demotion import Demoter
 from quorate.procedures.replicas.demotion_file import DemotionFile
@@ -46,7 +46,7 @@ def layout(cluster):
     "goal", [Drain([1]), Factor(frozenset("a"), 4), Rebalance(None)], ids=["drain", "factor", "rebalance"]
 )
 async def test_a_move_adds_no_replica_to_a_marked_broker_and_keeps_its_present_ones(cluster, goal):
-    cluster.state.mark(Kind.NO_REPLICAS, 3, 4)
+    cluster.state.mark(GuardrailKind.NO_REPLICAS, 3, 4)
 
     moves = await cluster.reach(goal)
 
@@ -63,14 +63,14 @@ async def test_a_move_adds_no_replica_to_a_marked_broker_and_keeps_its_present_o
     ],
 )
 async def test_a_plan_that_needs_a_marked_broker_says_how_to_lift_the_mark(cluster, plan):
-    cluster.state.mark(Kind.NO_REPLICAS, 4)
+    cluster.state.mark(GuardrailKind.NO_REPLICAS, 4)
 
     with pytest.raises(Refused, match=r"guardrails remove no\.replicas\.4"):
         plan((await read_cluster(cluster)).view)
 
 
 async def test_a_mark_does_not_hide_the_status_of_an_unlisted_broker(cluster):
-    cluster.state.mark(Kind.NO_REPLICAS, 1, 2)
+    cluster.state.mark(GuardrailKind.NO_REPLICAS, 1, 2)
     cluster.state.set_broker(1, fenced=True)
     cluster.unlisted = (1, 2)
 
@@ -79,7 +79,7 @@ async def test_a_mark_does_not_hide_the_status_of_an_unlisted_broker(cluster):
 
 async def test_a_move_stops_when_its_target_is_marked(cluster):
     def mark(_plan):
-        cluster.state.mark(Kind.NO_REPLICAS, 4)
+        cluster.state.mark(GuardrailKind.NO_REPLICAS, 4)
         cluster.catch_up()
 
     cluster.on_confirmation = mark
@@ -89,7 +89,7 @@ async def test_a_move_stops_when_its_target_is_marked(cluster):
 
 async def test_a_rebalance_evens_out_the_leaders_of_the_unmarked_brokers(cluster):
     cluster.state.add_topic("b", *[(1, 2, 3)] * 14)
-    cluster.state.mark(Kind.LEADS_LAST, 1)
+    cluster.state.mark(GuardrailKind.LEADS_LAST, 1)
 
     await cluster.reach(Rebalance(None))
 
@@ -100,7 +100,7 @@ async def test_a_rebalance_evens_out_the_leaders_of_the_unmarked_brokers(cluster
 
 
 async def test_a_rebalance_moves_replicas_if_all_brokers_lead_last(cluster):
-    cluster.state.mark(Kind.LEADS_LAST, 1, 2, 3, 4, 5)
+    cluster.state.mark(GuardrailKind.LEADS_LAST, 1, 2, 3, 4, 5)
     assert await cluster.reach(Rebalance(None))
 
 
@@ -124,7 +124,7 @@ async def test_a_demotion_with_a_mark_also_reorders_and_any_part_of_it_can_be_un
 
 async def test_a_demotion_gives_no_leadership_to_a_marked_broker(cluster):
     cluster.state.add_topic("b", (1, 2, 3), (1, 2))
-    cluster.state.mark(Kind.LEADS_LAST, 2)
+    cluster.state.mark(GuardrailKind.LEADS_LAST, 2)
 
     result = await demoter(cluster, 1).run()
 

@@ -13,9 +13,9 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.procedures.backups import rotation
 from quorate.raft.disk.histogram import Histogram
 from quorate.server.metrics.families import (
-    Kind,
+    MetricType,
     Sample,
-    Source,
+    Sampler,
     counter,
     gauge,
     histogram,
@@ -28,7 +28,7 @@ from tests.controller.cluster_state import ClusterState
 from tools.pages.metrics import declared_in, families
 
 
-def series(*sources: Source) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
+def series(*sources: Sampler) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
     """Everything that a scrape of these sources finds, but for the process's own values."""
     text = render(registry_of(sources)).decode()
     return {
@@ -142,7 +142,7 @@ def test_metric_names_follow_the_conventions_of_prometheus(role) -> None:  # typ
     assert len({family.name for family in declared}) == len(declared)
     for family in declared:
         assert re.fullmatch(r"(quorate|process)_[a-z0-9_]+", family.name)
-        assert family.name.endswith("_total") == (family.kind is Kind.COUNTER)
+        assert family.name.endswith("_total") == (family.kind is MetricType.COUNTER)
         assert "_ms" not in family.name
         assert family.meaning.endswith(".")
         if "seconds" in family.name or "bytes" in family.name:

@@ -21,7 +21,7 @@ from quorate.cli.terminal.move_steps import MoveCommand, listed_ids, partition_d
 from quorate.cli.terminal.options import YesOption
 from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused, WrongUsage
-from quorate.metadata.image.guardrails import Kind
+from quorate.metadata.image.guardrails import GuardrailKind
 from quorate.network.addresses import Address
 from quorate.procedures.replicas import disks
 from quorate.procedures.replicas.checks import partition_names, unmark_command
@@ -111,7 +111,7 @@ async def drain(
 
 async def _mark(session: CommandSession, drained: Sequence[int], *, dry_run: bool) -> bool:
     """Sets `no.replicas`, and returns whether all voters enforce it."""
-    await change_marks(session, Kind.NO_REPLICAS, drained, lift=False, validate_only=dry_run)
+    await change_marks(session, GuardrailKind.NO_REPLICAS, drained, lift=False, validate_only=dry_run)
     announce(
         f"{'Would set' if dry_run else 'Set'} the mark no.replicas of broker {listed_ids(drained)}. "
         f"To lift it, run {unmark_command(drained)}."
@@ -126,7 +126,7 @@ async def _cancel(command: MoveCommand, drained: Sequence[int], *, lifts_mark: b
     session = command.session
     marked = (await read_marks(session.write, drained)).no_replicas
     if lifts_mark:
-        await change_marks(session, Kind.NO_REPLICAS, drained, lift=True)
+        await change_marks(session, GuardrailKind.NO_REPLICAS, drained, lift=True)
         if marked:
             announce(f"Lifted the mark no.replicas of broker {listed_ids(sorted(marked))}.")
     elif marked:

@@ -21,7 +21,7 @@ from quorate.cli.terminal.command_line import related, with_target
 from quorate.cli.terminal.output import announce
 from quorate.cluster.node_client import PROBE_MS
 from quorate.metadata.command_errors import TimedOut, Unhealthy
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.procedures.recovery.completion_check import Verdict, evaluate_recovery
 from quorate.procedures.recovery.disks import Disks
 from quorate.procedures.recovery.inventories import read_inventories
@@ -167,6 +167,6 @@ async def _result_or_timeout(check: Callable[[], Awaitable[_Result]]) -> _Result
     try:
         return await check()
     except ExplainedError as error:
-        if error.kind is not Kind.NO_ANSWER:
+        if error.kind is not ErrorKind.NO_ANSWER:
             raise
         return error

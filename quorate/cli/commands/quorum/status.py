@@ -7,7 +7,7 @@ from typing import Annotated
 import trio
 import typer
 
-from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, Replica
+from quorate.admin.client.quorum_health import DISPLAY_NAMES, Implementation, QuorumView, Replica
 from quorate.admin.client.quorum_view import check_reachable, quorum_view
 from quorate.admin.client.running_brokers import has_guardrails, with_broker_findings, with_broker_notes
 from quorate.admin.text.table import Table
@@ -53,7 +53,7 @@ def headline(view: QuorumView) -> str:
 
 def _table(view: QuorumView) -> Table:
     """Returns the table of nodes. It has a KIND column only if there is a Kafka node."""
-    if all(replica.kind is not Kind.KAFKA for replica in view.replicas):
+    if all(replica.kind is not Implementation.KAFKA for replica in view.replicas):
         return Table(_TITLES, [_row(replica) for replica in view.replicas])
     return Table((*_TITLES, "KIND"), [(*_row(replica), replica.kind) for replica in view.replicas])
 

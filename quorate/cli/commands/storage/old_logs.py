@@ -60,7 +60,7 @@ _OtherLostOption = Annotated[
 ]
 
 
-class _Kind(enum.Enum):
+class _NodeKind(enum.Enum):
     """The kind of a stopped node. Each value tells the operator what follows once its log is set aside."""
 
     NODE = (
@@ -76,14 +76,14 @@ class _Kind(enum.Enum):
 
 
 class _Node(NamedTuple):
-    kind: _Kind
+    kind: _NodeKind
     directory: pathlib.Path
     data_dir: pathlib.Path | None = None
     """The dataDir of a member, which may differ from the directory of its log."""
 
     @property
     def format(self) -> str:
-        return ENSEMBLE_FORMAT if self.kind is _Kind.MEMBER else FORMAT
+        return ENSEMBLE_FORMAT if self.kind is _NodeKind.MEMBER else FORMAT
 
 
 @offline_command
@@ -173,7 +173,7 @@ def _read_node(config: pathlib.Path) -> _Node:
     settings = {} if config.suffix == ".toml" else read_settings(config)
     if "dataDir" in settings:
         member, _ = read_zoo_cfg(config)
-        return _Node(_Kind.MEMBER, member.directory, member.data_dir)
+        return _Node(_NodeKind.MEMBER, member.directory, member.data_dir)
     log_dirs = settings.get("log.dirs") or settings.get("log.dir", "")
     named = settings.get("metadata.log.dir") or next(iter(split_list(log_dirs)), "")
     directory = pathlib.Path(named).absolute()
@@ -181,7 +181,7 @@ def _read_node(config: pathlib.Path) -> _Node:
     if named and roles == {"controller"}:
         identities = (directory, directory / SETTING_ASIDE, *set_aside_folders(directory)[-1:])
         if next((is_kafka for path in identities if (is_kafka := _was_kafkas(path)) is not None), False):
-            return _Node(_Kind.KAFKA_CONTROLLER, directory)
+            return _Node(_NodeKind.KAFKA_CONTROLLER, directory)
     elif named and is_kafka_directory(directory):
         if roles != {"broker"}:
             raise Refused(
@@ -190,8 +190,8 @@ def _read_node(config: pathlib.Path) -> _Node:
                 why="voters without their logs would bootstrap an empty cluster, and make a stray of every partition",
                 remedy="first make it the configuration of a broker whose bootstrap servers are the new controllers",
             )
-        return _Node(_Kind.KAFKA_BROKER, directory)
-    return _Node(_Kind.NODE, load_either(config).metadata_log_dir)
+        return _Node(_NodeKind.KAFKA_BROKER, directory)
+    return _Node(_NodeKind.NODE, load_either(config).metadata_log_dir)
 
 
 def _was_kafkas(directory: pathlib.Path) -> bool | None:
@@ -200,14 +200,14 @@ def _was_kafkas(directory: pathlib.Path) -> bool | None:
 
 
 def _check_epoch(node: _Node, epoch: int | None) -> None:
-    if node.kind is _Kind.KAFKA_BROKER and epoch is None:
+    if node.kind is _NodeKind.KAFKA_BROKER and epoch is None:
         raise WrongUsage(
             "A Kafka broker needs --epoch.",
             why="without a log and an epoch it would follow any quorum, also old controllers that return",
             remedy="run `quorate storage recover` first, which prints the epoch. For a quorum that is running, "
             "`quorate quorum status` shows it",
         )
-    if node.kind is not _Kind.KAFKA_BROKER and epoch is not None:
+    if node.kind is not _NodeKind.KAFKA_BROKER and epoch is not None:
         raise WrongUsage(
             "--epoch is only for Kafka brokers.",
             why=f"{node.directory} has no meta.properties of such a broker",

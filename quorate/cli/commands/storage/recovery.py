@@ -223,7 +223,7 @@ def recover_storage(
 
 def _read_sources(
     printer: Printer, named: Sequence[pathlib.Path], order: _RecoveryOptions, cluster_id: str | None
-) -> tuple[sources.Source, ...]:
+) -> tuple[sources.RecoverySource, ...]:
     """Reads the given logs and backups.
 
     An earlier attempt in the new controller's directory is included, so that the command can be repeated. So is a
