@@ -26,8 +26,8 @@ from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import NodeId
 from quorate.metadata.ownership import copy_access
 from quorate.procedures.backups.tree_backup import TreeBackup
+from quorate.procedures.recovery.live_voter_check import check_live_members
 from quorate.procedures.recovery.new_quorum import SourceChanged
-from quorate.procedures.recovery.takeover import check_member_takeover
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.errors import AlreadyFormatted
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
@@ -109,7 +109,7 @@ def check_peers(config: MemberConfig, cluster_id: str, *, ignores_live_voters: b
     """
     answers = trio.run(describe_peers, config, PeerSecurity(config).client_security)
     if not ignores_live_voters:
-        trio.run(check_member_takeover, config, cluster_id, answers)
+        trio.run(check_live_members, config, cluster_id, answers)
     with_log = [
         f"member {peer} at {config.address(peer)} responds: it has the log of another ensemble. "
         "Stop it, and run `quorate storage set-aside` for it"

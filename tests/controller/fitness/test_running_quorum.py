@@ -407,5 +407,5 @@ async def test_a_voter_that_has_taken_part_cannot_repeat_the_restore(tmp_path, m
         assert "has taken part" in (await restore(3)).err
         await quorum.tasks[2].stop(30)
         await quorum.restart(1, {})
-        monkeypatch.setattr("quorate.procedures.recovery.takeover._LEADER_TIMEOUT_MS", 500)
+        monkeypatch.setattr("quorate.procedures.recovery.live_voter_check._LEADER_TIMEOUT_MS", 500)
         assert "No leader confirms" in (await restore(3)).err

@@ -55,6 +55,7 @@ from quorate.procedures.recovery import old_voters, plan, recover, recovered_con
 from quorate.procedures.recovery.disks import Disks
 from quorate.procedures.recovery.initial_metadata import InitialMetadata, NoInventoryPolicy
 from quorate.procedures.recovery.live_plan import Running
+from quorate.procedures.recovery.live_voter_check import LiveVoterCheck
 from quorate.procedures.recovery.new_ensemble import check_peers, recover_member, restore_member
 from quorate.procedures.recovery.new_quorum import undo_interrupted_exchange
 from quorate.procedures.recovery.next_steps import FirstController, next_steps, step_lines
@@ -66,7 +67,6 @@ from quorate.procedures.recovery.recovery_text import (
     done_lines,
     loss_warnings,
 )
-from quorate.procedures.recovery.takeover import TakeoverCheck
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.raft.log.layout import SETTING_ASIDE
 from quorate.zookeeper.state import ServerState
@@ -378,8 +378,10 @@ def restore_storage(
         set_aside=sources.logs_set_aside([node.metadata_log_dir]),
         is_one_of_several=len(initial) > 1,
     )
-    takeover = TakeoverCheck(choice.chosen, node, ignore_live_voters, printer)
-    _restore_controller(printer, replayed, beginning, takeover, initial, cluster_id=cluster_id, order=order)
+    live_voters = LiveVoterCheck(choice.chosen, node, ignore_live_voters, printer)
+    _restore_controller(
+        printer, replayed, beginning, live_voters, initial, cluster_id=cluster_id, order=order
+    )
     printer.warn(beginning.warnings())
 
 
@@ -394,13 +396,13 @@ def _restore_controller(
     printer: Printer,
     backup: Backup,
     beginning: InitialMetadata,
-    takeover: TakeoverCheck,
+    live_voters: LiveVoterCheck,
     initial: Sequence[InitialVoter],
     *,
     cluster_id: str | None,
     order: _RecoveryOptions,
 ) -> None:
-    node = takeover.node
+    node = live_voters.node
     report = restore.report(backup, beginning, wall_ms())
     if beginning.disks is not None and not order.dry_run:
         beginning.check_not_broker_id(node.node_id)
@@ -416,12 +418,12 @@ def _restore_controller(
         initial=initial,
         cluster_id=cluster_id,
         rng=random.SystemRandom(),
-        check=takeover.run,
+        check=live_voters.run,
         dry_run=order.dry_run,
     )
     if order.dry_run:
         printer.show({"dry_run": True, "backup": backup.document(), **beginning.document()}, *report)
-        printer.warn(takeover.warnings)
+        printer.warn(live_voters.warnings)
         return
     warn_about_voters(initial, node)
     document = {"dry_run": False, **restore.document(result), **beginning.document()}
@@ -436,7 +438,7 @@ def _restore_controller(
     steps = next_steps(beginning, first, order.inventories)
     document["next_steps"] = [step.document() for step in steps]
     printer.show(document, *report, *restore.lines(result), *step_lines(steps))
-    printer.warn(takeover.warnings)
+    printer.warn(live_voters.warnings)
 
 
 def _recover_member(

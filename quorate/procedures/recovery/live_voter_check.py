@@ -1,4 +1,4 @@
-"""Keeps `storage restore` from taking over the address of a voter whose quorum still runs.
+"""Keeps `storage restore` from using the address of a voter whose quorum still runs.
 
 Voters stop when a restored quorum responds at the address of one of them (`controller.succession`). So restoring a
 backup on a voter that has lost its disk would stop the healthy majority. A restore at any other address, such as the
@@ -72,7 +72,7 @@ class _Server:
 
 
 @attrs.define
-class TakeoverCheck:
+class LiveVoterCheck:
     """Looks for running controllers before a backup is restored."""
 
     backup: RecoverySource
@@ -92,7 +92,7 @@ class TakeoverCheck:
         if self.ignores_live_voters:
             return
         if affected:
-            raise _takeover_error(map(str, affected), _REPLACE_REMEDY)
+            raise _live_voters_error(map(str, affected), _REPLACE_REMEDY)
         if (why := trio.run(self._why_not_first_start, restoration)) is not None:
             raise Refused(
                 "The quorum of this restore is already running. Nothing was changed.",
@@ -142,10 +142,10 @@ class TakeoverCheck:
             if server.quorum_name is None or is_quorum_of(server.quorum_name, meta.cluster_id):
                 self.warnings.append(f"{server}. {_TWO_QUORUMS_WARNING}")
             if server.voters:
-                is_taken_over = await _overlap(server.voters, new)
+                is_displaced = await _overlap(server.voters, new)
             else:
-                is_taken_over = was_voter or (server.quorum_name is not None and await _overlap(listed, new))
-            if is_taken_over and server.may_vote:
+                is_displaced = was_voter or (server.quorum_name is not None and await _overlap(listed, new))
+            if is_displaced and server.may_vote:
                 affected.append(server)
         return affected
 
@@ -165,7 +165,7 @@ class TakeoverCheck:
         return RequestOptions(timeout_ms=_TIMEOUT_MS)
 
 
-async def check_member_takeover(config: MemberConfig, cluster_id: str, answers: Answers) -> None:
+async def check_live_members(config: MemberConfig, cluster_id: str, answers: Answers) -> None:
     """Raises `Refused` if running members of the backup's ensemble list this member's address."""
     reasons = []
     for peer, response in responses(answers).items():
@@ -181,10 +181,10 @@ async def check_member_takeover(config: MemberConfig, cluster_id: str, answers: 
         if is_listed:
             reasons.append(f"member {peer} at {config.address(peer)} responds")
     if reasons:
-        raise _takeover_error(reasons, "start it with an empty dataDir")
+        raise _live_voters_error(reasons, "start it with an empty dataDir")
 
 
-def _takeover_error(reasons: Iterable[str], how_to_replace: str) -> Refused:
+def _live_voters_error(reasons: Iterable[str], how_to_replace: str) -> Refused:
     return Refused(
         "This restore would take over a voter's address while other voters are running. Nothing was changed.",
         why="\n".join(
