@@ -16,5 +16,6 @@ class TeamAuthorizer:
         teams = json.loads(self.file.read_text()).get(context.principal, [])
         prefixes = tuple(f"{team}." for team in teams)
         return [
-            one.resource_type is Resource.TOPIC and one.resource_name.startswith(prefixes) for one in actions
+            action.resource_type is Resource.TOPIC and action.resource_name.startswith(prefixes)
+            for action in actions
         ]
