@@ -34,8 +34,8 @@ def bootstrap(request, cluster):
 
 @pytest.fixture
 def run(capsys):
-    def run_command(*words):
-        code = main(words)
+    def run_command(*arguments):
+        code = main(arguments)
         return Ran(code, *capsys.readouterr())
 
     return run_command
