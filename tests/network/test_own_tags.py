@@ -1,10 +1,11 @@
-"""Quorate's own tagged fields reach its nodes and commands, and no other client. kio fails on them."""
+"""Quorate's own tagged fields reach its nodes and commands, and no other client. Some clients fail on them."""
 
+import io
 import uuid
 
 import attrs
 import pytest
-from kio.serial import entity_reader
+from kio.serial import entity_reader, entity_writer
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import raft
@@ -51,14 +52,16 @@ def filled(plan):
     return plan.value_class(**values)
 
 
-def kio_reads(api_key, version, frame):
-    """Whether kio can read the frame, which has no length prefix."""
+def has_only_kafkas_fields(api_key, version, frame):
+    """Whether kio writes the frame again as it has read it. The frame has no length prefix."""
     schema = load_response_schema(api_key, version)
+    written = io.BytesIO()
     try:
-        _, size = entity_reader(schema.__header_schema__)(frame, 0)
-        return size + entity_reader(schema)(frame, size)[1] == len(frame)
-    except KeyError:  # an unknown tag
+        for part in (schema.__header_schema__, schema):
+            entity_writer(part)(written, entity_reader(part)(frame, written.tell())[0])
+    except KeyError:  # kio skips an unknown tag only since 0.7
         return False
+    return written.getvalue() == frame
 
 
 def call_of(request, *, own_tags, client_id="tester"):
@@ -80,8 +83,8 @@ def test_every_response_for_other_clients_has_only_kafkas_fields(api):
         assert (ours != theirs) == response_has_own_tags(api.key, version)
         if ours != theirs:
             assert decode_response(api.key, version, ours) == response
-            assert not kio_reads(api.key, version, ours)
-        assert kio_reads(api.key, version, theirs)
+            assert not has_only_kafkas_fields(api.key, version, ours)
+        assert has_only_kafkas_fields(api.key, version, theirs)
 
 
 def identify(service):
@@ -117,7 +120,7 @@ async def test_listener_sends_own_tags_after_the_client_names_quorate(names, own
 
         assert served.service.calls[0].own_tags == own_tags
         if names:
-            assert kio_reads(API_VERSIONS, 3, frame) != own_tags
+            assert has_only_kafkas_fields(API_VERSIONS, 3, frame) != own_tags
 
 
 @pytest.mark.parametrize(("name", "replica_id"), [("kio", -1), ("quorate", 3000)])
@@ -157,7 +160,7 @@ def test_forwarded_response_has_own_tags_only_for_quorate(
     outer, broker = call_of(envelope_of(call), own_tags=broker_is_quorate)
 
     open_envelope(outer, APIS.keys(), lambda: 77).respond(QUORUM)
-    assert kio_reads(outer.api_key, 0, broker.frames[0]) != broker_is_quorate
+    assert has_only_kafkas_fields(outer.api_key, 0, broker.frames[0]) != broker_is_quorate
     frame = broker.responses[0].response_data
     if broker_is_quorate:  # Kafka's brokers pass the bytes on
         call.relay_response(frame)
@@ -166,7 +169,7 @@ def test_forwarded_response_has_own_tags_only_for_quorate(
     assert decode_response(QUORUM_KEY, version, frame) == (
         QUORUM if own_tags else attrs.evolve(QUORUM, remarks="")
     )
-    assert kio_reads(QUORUM_KEY, version, frame) != own_tags
+    assert has_only_kafkas_fields(QUORUM_KEY, version, frame) != own_tags
 
 
 def test_invalid_forwarded_response_becomes_an_error_response():
