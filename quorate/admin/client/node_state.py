@@ -56,13 +56,19 @@ def node_state(response: object, *, is_seen: bool | None) -> NodeState:
 async def seen_by_leader(
     session: Session, responses: Mapping[int, object], *, only_voters: bool = False
 ) -> dict[int, bool | None]:
-    """Tells whether the nodes that seem down by these responses still lead or fetch. It is empty without a leader.
+    """Returns `heard_by_leader` for the nodes that seem down by these responses."""
+    down = {id for id, response in responses.items() if node_state(response, is_seen=False) is NodeState.DOWN}
+    return await heard_by_leader(session, down, only_voters=only_voters)
+
+
+async def heard_by_leader(
+    session: Session, ids: Collection[int], *, only_voters: bool
+) -> dict[int, bool | None]:
+    """Watches whether these nodes still lead or fetch. The result is empty without a leader.
 
     None means that the node has never fetched from this leader: the leader is new, or a broker is in ZooKeeper mode.
     """
-    pending = {
-        id for id, response in responses.items() if node_state(response, is_seen=False) is NodeState.DOWN
-    }
+    pending = {*ids}
     seen: dict[int, bool | None] = {}
     fetches: defaultdict[int, set[int]] = defaultdict(set)
     starts_ms: dict[int, int] = {}  # by epoch, because each leader has its own clock

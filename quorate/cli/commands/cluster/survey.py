@@ -223,7 +223,7 @@ async def _read_log(session: Session, survey: Survey, listed: Mapping[int, Regis
             defaults = defaults or min_isr.BrokerDefaults(
                 await min_isr.ask_brokers(session, serving_addresses(diagnosis.probes)), at_controller=True
             )
-            required = defaults.effective(_logged_setting(image, topic.name), part.leader)
+            required = defaults.effective(logged_setting(image, topic.name), part.leader)
             health.add(
                 Degraded(
                     part.leader >= 0,
@@ -243,7 +243,7 @@ async def _read_log(session: Session, survey: Survey, listed: Mapping[int, Regis
     survey.totals = totals
 
 
-def _logged_setting(image: "MetadataImage", topic: str) -> min_isr.Setting:
+def logged_setting(image: "MetadataImage", topic: str) -> min_isr.Setting:
     for source, configs in (
         (ConfigSource.TOPIC, image.configs.of(ResourceType.TOPIC, topic)),
         (ConfigSource.DYNAMIC_DEFAULT_BROKER, image.configs.of(ResourceType.BROKER, "")),
