@@ -71,7 +71,6 @@ class BrokerServer:
             config.authorizer,
             published,
             at_controller=False,
-            former_grants=config.former_spelling_grants,
             hook=load_custom_authorizer(config),
         )
         self._kraft_version = kraft_version

@@ -59,7 +59,6 @@ class WaitingService:
             config.authorizer,
             lambda: None,
             at_controller=True,
-            former_grants=config.former_spelling_grants,
             hook=load_custom_authorizer(config),
         )
 

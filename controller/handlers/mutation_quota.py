@@ -17,7 +17,6 @@ import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.result import reject
-from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.settings import QuotaKey, QuotasImage
 
@@ -92,8 +91,7 @@ class MutationQuotas:
         self, quotas: QuotasImage, principal: str, client_id: str | None, now_ms: int, *, strict: bool
     ) -> PartitionBudget:
         """This client's budget for a request."""
-        user, *former = (spelling.partition(":")[2] for spelling in spellings(principal))
-        quota = quota_of(quotas, user, client_id or "", *former)
+        quota = quota_of(quotas, principal.partition(":")[2], client_id or "")
         if quota is None:
             return PartitionBudget()
         key, rate = quota
@@ -130,19 +128,13 @@ class MutationQuotas:
                 del self._buckets[owner]
 
 
-def quota_of(
-    quotas: QuotasImage, user: str, client_id: str, former_user: str | None = None
-) -> tuple[BucketKey, float] | None:
-    """Returns the most specific quota that applies (KIP-546's order), and the key of its bucket.
-
-    `former_user` is the former spelling of the user's name. Among equally specific quotas, that of `user` comes
-    first.
-    """
-    names = (user,) if former_user is None else (user, former_user)
+def quota_of(quotas: QuotasImage, user: str, client_id: str) -> tuple[BucketKey, float] | None:
+    """Returns the most specific quota that applies (KIP-546's order), and the key of its bucket."""
     pair_key, user_key, client_key = (user, client_id), (user, ""), ("", client_id)
     lookups: tuple[tuple[QuotaKey, BucketKey], ...] = (
-        *[(((_CLIENT, client), (_USER, name)), pair_key) for client in (client_id, None) for name in names],
-        *[(((_USER, name),), user_key) for name in names],
+        (((_CLIENT, client_id), (_USER, user)), pair_key),
+        (((_CLIENT, None), (_USER, user)), pair_key),
+        (((_USER, user),), user_key),
         (((_CLIENT, client_id), (_USER, None)), pair_key),
         (((_CLIENT, None), (_USER, None)), pair_key),
         (((_USER, None),), user_key),

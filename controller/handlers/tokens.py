@@ -11,7 +11,7 @@ import attrs
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, reject
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, all_spellings, spellings
+from quorate.metadata.acls.spellings import RespelledPrincipal
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.image.security import DelegationToken, token_hmac
@@ -46,8 +46,8 @@ def create_delegation_token(
     """
     check_token_request_allowed(context.principal, by_token=context.by_token)
     owner = _owner(context, request)
-    if owner in spellings(context.principal):
-        owner = _own_spelling(context)
+    if owner == context.principal:
+        _check_no_former_deny(context)
     elif not context.permits(Operation.CREATE_TOKENS, Resource.USER, owner):
         reject(
             ErrorCode.delegation_token_authorization_failed,
@@ -152,35 +152,23 @@ def _secret(context: Context) -> str:
     return secret
 
 
-def _own_spelling(context: Context) -> str:
-    """Returns the spelling of the caller's principal that owns its new token.
-
-    A client that authenticates with the token has only this spelling, and must not escape a DENY ACL.
-    """
-    all_names, own_names = all_spellings(context.principal), spellings(context.principal)
-    if len(all_names) == 1:
-        return context.principal
-    acls = [acl for acl in context.image.acls.by_id.values() if acl.principal in all_names]
-    denied = {acl.principal for acl in acls if acl.permission_type == Permission.DENY}
-    if len(denied) > 1:
+def _check_no_former_deny(context: Context) -> None:
+    """Rejects a caller whose token would escape a DENY ACL: a token has only Kafka's spelling of its owner."""
+    principal = context.principal
+    if isinstance(principal, RespelledPrincipal) and any(
+        acl.principal == principal.former and acl.permission_type == Permission.DENY
+        for acl in context.image.acls.by_id.values()
+    ):
         reject(
             ErrorCode.delegation_token_authorization_failed,
-            f"DENY ACLs name both {all_names[0]} and its former spelling {all_names[1]}, and a token has only "
-            "one owner. Write all of them in the new spelling.",
+            f"A DENY ACL names {principal.former}, the former spelling of {principal}, and would not apply to a "
+            "token. Write it in the new spelling.",
         )
-    if not denied <= set(own_names):
-        reject(
-            ErrorCode.delegation_token_authorization_failed,
-            f"A DENY ACL names {all_names[1]}, the former spelling of {all_names[0]}, and would not apply to a token. "
-            f"Write it in the new spelling, or set {FORMER_SPELLING_KEY} until then.",
-        )
-    named = denied or {acl.principal for acl in acls} | context.config.super_users
-    return next((spelling for spelling in own_names if spelling in named), all_names[0])
 
 
 def _owner(context: Context, request: CreateDelegationTokenRequest) -> str:
     if not request.owner_principal_name:
-        return context.principal
+        return str(context.principal)
     if not request.owner_principal_type:
         reject(ErrorCode.invalid_principal_type, "The owner's principal type is missing. Use the type User.")
     return _join_principal(request.owner_principal_type, request.owner_principal_name)

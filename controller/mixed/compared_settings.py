@@ -15,7 +15,6 @@ import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import Incompatibility
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.connect_string import ConnectString
 from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
@@ -63,7 +62,6 @@ SECRETS: Final = (TOKEN_SECRET, PLAIN_USERS)
 CLIENT_AUTH: Final = "ssl.client.auth"
 MAPPING_RULES: Final = "ssl.principal.mapping.rules"
 KERBEROS_RULES: Final = "sasl.kerberos.principal.to.local.rules"
-FORMER_SPELLING: Final = FORMER_SPELLING_KEY
 TLS_VERSIONS: Final = "ssl.enabled.protocols"
 HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
 AUTHORITIES: Final = "ssl.truststore"
@@ -358,7 +356,6 @@ def _listener(name: str, texts: Texts, *, is_kafka: bool, connects: bool) -> Lis
             values[AUTHORITIES] = None
     if protocol is SecurityProtocol.SSL and values[CLIENT_AUTH] != "none":
         values[MAPPING_RULES] = _first(texts, MAPPING_RULES, prefix, "")
-        values[FORMER_SPELLING] = _first(texts, FORMER_SPELLING, "")
     if protocol in SASL_PROTOCOLS:
         values |= _sasl_values(prefix, texts, is_kafka=is_kafka)
     return ListenerView(protocol=protocol.name, values=values)
@@ -415,7 +412,7 @@ def _canonical(key: str, text: str | None) -> str | None:
         return ",".join(sorted(members(text.replace(" ", ""), ",")))
     if key == TLS_VERSIONS:
         return ",".join([version for version in _TLS_IN_USE if version in members(text, ",")] or _TLS_IN_USE)
-    if key in (ALLOW_EVERYONE, FORMER_SPELLING):
+    if key == ALLOW_EVERYONE:
         return str(text.lower() == "true").lower()
     if key in (CLIENT_AUTH, HOST_CHECK):
         return text.lower()

@@ -126,9 +126,6 @@ _RULES: Final[Mapping[str, Rule]] = {
     keys.KERBEROS_RULES: Rule(
         "a Kerberos principal could be another user at each of them", _always, ADMISSION
     ),
-    keys.FORMER_SPELLING: Rule(
-        "a certificate would have the rights of a second principal", _is_on, remedy="remove it"
-    ),
     keys.HOST_CHECK: Rule("without it, any trusted certificate can pose as a voter's", _is_missing),
     keys.REAUTHENTICATION: Rule("it ends the sessions of users who have lost their credentials", _is_higher),
     keys.FAILURE_DELAY: Rule("it slows down the guessing of passwords", _is_lower),

@@ -32,7 +32,7 @@ from quorate.metadata.acls.permissions import (
     Permission,
     Resource,
 )
-from quorate.metadata.acls.spellings import RespelledPrincipal, all_spellings, spellings
+from quorate.metadata.acls.spellings import RespelledPrincipal
 from quorate.metadata.memo import ENTRY_BYTES, Memo
 
 _Client: TypeAlias = tuple[str, str]
@@ -135,11 +135,9 @@ class AclIndex:
     def caller(self, principal: str, host: str) -> Caller:
         """Returns the caller to pass to `decide`. `host` is the client's IP address."""
         if isinstance(principal, RespelledPrincipal):
-            granting, keys = (
-                tuple(key for spelling in principals for key in self._callers[spelling, host].rule_keys)
-                for principals in (spellings(principal), all_spellings(principal))
-            )
-            return Caller(principal, host, keys, tuple(key for key in keys if key not in granting))
+            own = self._callers[str(principal), host].rule_keys
+            former = tuple(key for key in self._callers[principal.former, host].rule_keys if key not in own)
+            return Caller(principal, host, own + former, former)
         return self._callers[principal, host]
 
     def names(self, resource_type: int, pattern: Pattern) -> Collection[str]:
@@ -208,12 +206,6 @@ class AclIndex:
                 if allowed & allowed_by and client not in caller.deny_only_keys:
                     is_allowed = True
         return ALLOWED if is_allowed or (if_no_acl and not has_acls) else NOT_ALLOWED
-
-    def has_acl_for(self, principal: str, host: str, resource: Resource, name: str) -> bool:
-        """Whether an ACL of the resource names this principal itself, for this host and any operation."""
-        keys = [client for client in self._callers[principal, host].rule_keys if client[0] == principal]
-        matching = _matching_rules(self.types.get(resource, _NO_TYPE_RULES), name)
-        return any(client in rules for rules in matching for client in keys)
 
     def _denial(self, client: _Client, operation: Operation, resource: Resource, name: str) -> Decision:
         """Finds the DENY ACL that matched. This is a second lookup, because few requests need it."""

@@ -26,8 +26,8 @@ class EnvelopeRequest:
     broker_configs: bytes = own_tag(10_002, "bytes", default=b"")
     """That broker's static configs as a JSON object, if the request describes them."""
     new_spelling: bytes = own_tag(10_003, "bytes", default=b"")
-    """Kafka's spelling of a principal that has two, in UTF-8. `request_principal` then has that of release 0.1.0, so
-    that a controller of that release applies its ACLs during an upgrade."""
+    """Kafka's spelling of a principal that has two, in UTF-8. `request_principal` then has the former
+    spelling, which only DENY ACLs match (`acls/spellings.py`)."""
 
 
 @attrs.frozen(kw_only=True)

@@ -51,7 +51,6 @@ class ZooKeeperBrokerServer:
             config.authorizer and attrs.evolve(config.authorizer, allow_if_no_acl=False),
             lambda: MetadataImage.EMPTY,
             at_controller=False,
-            former_grants=config.former_spelling_grants,
             hook=controller.hook,
         )
         local_apis = (EnvelopeRequest.api_key, log_dirs.DescribeLogDirsRequest.api_key)

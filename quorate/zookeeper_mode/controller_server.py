@@ -57,7 +57,6 @@ class ZooKeeperControllerServer:
             config.authorizer,
             image,
             at_controller=False,
-            former_grants=config.former_spelling_grants,
             hook=hook,
         )
         self._config = config

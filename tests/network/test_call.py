@@ -72,7 +72,7 @@ def test_opened_envelope_has_the_request_and_identity_of_the_client() -> None:
     assert inner.received_ms == 1_000
 
 
-def test_envelope_carries_both_spellings_and_the_former_where_release_0_1_0_reads_it() -> None:
+def test_envelope_carries_both_spellings_and_the_former_where_release_0_8_0_reads_it() -> None:
     call, _ = client_call()
     call.principal = RespelledPrincipal("User:CN=ä\\=b", "User:CN=ä=b")
     envelope = envelope_of(call)

@@ -1,8 +1,7 @@
 """Derives a principal from a certificate as release 0.1.0 did (pure).
 
 That release differed from Java in some attribute names, in escaping, and in the regex syntax of mapping rules. DENY
-ACLs with the old spelling still match, and `quorate.former.principal.spelling.enable` makes it grant access too, so
-the results of this module must not change.
+ACLs with the old spelling still match, so the results of this module must not change.
 """
 
 import re

@@ -11,10 +11,8 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 import attrs
-import structlog
 import trio
 
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.protocol import sasl
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
@@ -34,7 +32,6 @@ from quorate.network.call import ANONYMOUS, Call, Service, advertised
 from quorate.network.handshakes import explain_handshake
 from quorate.network.queue_thread import QueueThread
 from quorate.network.security.callers import check_caller
-from quorate.network.security.principals import ClientName
 from quorate.network.security.sasl_mechanisms import Credentials, Identity, server_mechanism
 from quorate.network.security.sasl_server import SASL_KEYS, Mechanisms, SaslServer, SaslSession
 from quorate.network.security.settings import ListenerSettings, SaslServerSettings, TlsUse
@@ -44,11 +41,8 @@ from quorate.network.security.tls_stream import TlsStream
 _READ_BYTES: Final = 16 * 1024
 _MAX_ELEMENTS: Final = 100
 """The element limit for a request before authentication. SASL requests have no lists."""
-_MAX_WARNINGS: Final = 1_000
 
 _Response = TypeVar("_Response")
-
-_log = structlog.get_logger("tls")
 
 
 class NotAuthenticated(RemoteProtocolError):
@@ -80,7 +74,6 @@ class ListenerSecurity:
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name=settings.name, serves=True))
         self._tls = tls
-        self._warned_of: set[ClientName] = set()
 
     async def authenticate(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
@@ -114,30 +107,11 @@ class ListenerSecurity:
             raise RemoteProtocolError(f"the subject of the certificate cannot be read: {error}") from None
         if name is None:
             return ANONYMOUS
-        rules = self._settings.rules
-        principal = rules.principal(name)
-        if principal is None and rules.formerly(name) is not None:
-            raise RemoteProtocolError(
-                f"the certificate of {name.text} matches ssl.principal.mapping.rules only as release 0.1.0 read "
-                f"them, and {FORMER_SPELLING_KEY} is not set; if they mean this client, write them as for Kafka"
-            )
+        principal = self._settings.rules.principal(name)
         if principal is None:
             raise RemoteProtocolError(
                 f"the certificate of {name.text} matches no rule of ssl.principal.mapping.rules; add DEFAULT at the "
                 "end to accept such names unchanged"
-            )
-        if (
-            name not in self._warned_of
-            and len(self._warned_of) < _MAX_WARNINGS
-            and not rules.kafka_principal(name)
-        ):
-            self._warned_of.add(name)
-            _log.warning(
-                "ssl.principal.mapping.rules match this certificate only as release 0.1.0 read them: rewrite them "
-                "for Kafka's spelling and Java's regular expressions",
-                listener=self._settings.name,
-                former=name.former,
-                new=name.text,
             )
         return principal
 

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 import attrs
 
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal
+from quorate.metadata.acls.spellings import RespelledPrincipal
 from quorate.network.security.distinguished_names import distinguished_name
 from quorate.network.security.former_spelling import Subject, former_name, former_rewriting
 from quorate.network.security.java_patterns import JavaPattern, compile_java
@@ -58,21 +58,14 @@ class PrincipalRules:
     """The rules in order; the first matching rule determines the principal."""
 
     rules: tuple[_Rule, ...] = (_Rule(),)
-    former_grants: bool = False
-    """Whether the former spelling counts where Kafka gives no principal, or another one."""
 
     def principal(self, name: ClientName) -> str | None:
         """Returns the client's principal, `User:...`. None means that no rule matches, so authentication fails."""
-        principal, former = self.kafka_principal(name), self.formerly(name)
-        if principal is None:
-            return former if self.former_grants else None
-        if former is None or former == principal:
+        principal = self.kafka_principal(name)
+        former = _first_principal((rule, rule.formerly(name.former)) for rule in self.rules)
+        if principal is None or former is None or former == principal:
             return principal
-        return RespelledPrincipal(principal, former, self.former_grants)
-
-    def formerly(self, name: ClientName) -> str | None:
-        """The principal that release 0.1.0 gave."""
-        return _first_principal((rule, rule.formerly(name.former)) for rule in self.rules)
+        return RespelledPrincipal(principal, former)
 
     def kafka_principal(self, name: ClientName) -> str | None:
         """Returns the principal that Kafka would derive, or None if no rule matches or Java's result is unknown."""
@@ -94,7 +87,7 @@ _RULE = re.compile(r"\s*(DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?
 _CASES: Final[Mapping[str, Callable[[str], str]]] = {"": str, "L": str.lower, "U": str.upper}
 
 
-def parse_rules(text: str, *, former_grants: bool = False) -> PrincipalRules:
+def parse_rules(text: str) -> PrincipalRules:
     """Parses `RULE:pattern/replacement/[LU],...,DEFAULT`, where `$1` is the first group. Empty rules are skipped.
 
     Without any rule no name has a principal, as in Kafka.
@@ -112,27 +105,17 @@ def parse_rules(text: str, *, former_grants: bool = False) -> PrincipalRules:
                 "RULE:pattern/replacement/ followed by an optional L or U for lower or upper case"
             )
         if match[1] is not None:
-            rules.append(_Rule() if match[1] == "DEFAULT" else _rule(match, former_grants))
+            rules.append(_Rule() if match[1] == "DEFAULT" else _rule(match))
         position = match.end()
-    return PrincipalRules(tuple(rules), former_grants)
+    return PrincipalRules(tuple(rules))
 
 
-def _rule(parts: re.Match[str], former_grants: bool) -> _Rule:
-    """Compiles a rule in both dialects. One that is valid in only one dialect is used for both spellings."""
+def _rule(parts: re.Match[str]) -> _Rule:
+    """Compiles a rule in both dialects. One that is valid only in Java is used for both spellings."""
     text, pattern, replacement, case = parts.groups()
-    formerly = former_rewriting(pattern, replacement)
-    try:
-        in_java = _in_java(pattern, replacement)
-    except ValueError as error:
-        if formerly is None:
-            raise
-        if not former_grants:
-            raise ValueError(
-                f"{error}. Release 0.1.0 accepted this rule; write it as for Kafka, "
-                f"or set {FORMER_SPELLING_KEY} until then"
-            ) from None
-        return _Rule(text, formerly, formerly, _CASES[case])
-    return _Rule(text, in_java, formerly or partial(_rewrite_if_known, in_java), _CASES[case])
+    in_java = _in_java(pattern, replacement)
+    formerly = former_rewriting(pattern, replacement) or partial(_rewrite_if_known, in_java)
+    return _Rule(text, in_java, formerly, _CASES[case])
 
 
 def _in_java(pattern: str, replacement: str) -> _Rewriting:

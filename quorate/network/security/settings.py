@@ -17,7 +17,6 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.records.mechanism_names import GSSAPI, MECHANISMS, OAUTHBEARER, PLAIN, SCRAM
 from quorate.network.addresses import SecurityProtocol
 from quorate.network.security.jaas import KERBEROS as KERBEROS_MODULE
@@ -239,7 +238,7 @@ def listener_settings(config: SecurityValues, name: str, protocol: SecurityProto
         name=name,
         protocol=protocol,
         tls=_tls(config, serves=True) if protocol in TLS_PROTOCOLS else None,
-        rules=_rules(config, node),
+        rules=_rules(config),
         sasl=_sasl_server(config, node) if protocol in SASL_PROTOCOLS else None,
         failure_delay_ms=delay if isinstance(delay, int) else 0,
     )
@@ -452,13 +451,10 @@ def _versions(config: SecurityValues, *, serves: bool) -> tuple[str, ...]:
     return versions or _VERSIONS
 
 
-def _rules(config: SecurityValues, node: SecurityValues) -> PrincipalRules:
+def _rules(config: SecurityValues) -> PrincipalRules:
     key = "ssl.principal.mapping.rules"
-    former_grants = (node.text(FORMER_SPELLING_KEY) or "").lower() == "true"
     try:
-        return parse_rules(
-            (config.text(key) or "") if config.has(key) else "DEFAULT", former_grants=former_grants
-        )
+        return parse_rules((config.text(key) or "") if config.has(key) else "DEFAULT")
     except ValueError as error:
         config.problem(key, f"{error}.")
         return PrincipalRules()

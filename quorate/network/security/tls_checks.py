@@ -13,7 +13,6 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, spellings
 from quorate.network.addresses import Address
 from quorate.network.handshakes import closed_without_alert, explain_handshake
 from quorate.network.security.certificates import (
@@ -175,10 +174,8 @@ def _handshake_faults(
         return
     if use.super_users and trial.client_name is not None:
         principal = use.rules.principal(trial.client_name)
-        if principal is None or use.super_users.isdisjoint(spellings(principal)):
+        if principal not in use.super_users:
             why = f"{leaf} gives the principal {principal or '(none)'}, which is not in super.users"
-            if (former := use.rules.formerly(trial.client_name)) in use.super_users:
-                why += f"; its former spelling {former} counts only with {FORMER_SPELLING_KEY}"
             yield Fault(FaultKind.PRINCIPAL, why)
     if (
         use.serves

@@ -12,7 +12,6 @@ import attrs
 
 from quorate.metadata.acls.index import ALLOWED, NOT_ALLOWED, Decision
 from quorate.metadata.acls.permissions import Operation, Resource
-from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 
@@ -41,7 +40,7 @@ class Authorizer:
     """Whether every client may access a resource without ACLs."""
 
     def is_super_user(self, principal: str) -> bool:
-        return not self.super_users.isdisjoint(spellings(principal))
+        return principal in self.super_users
 
     def decide(
         self,

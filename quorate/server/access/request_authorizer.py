@@ -17,7 +17,7 @@ from typing import Final
 import structlog
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal, all_spellings
+from quorate.metadata.acls.spellings import all_spellings
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
@@ -27,7 +27,6 @@ from quorate.network.call import Call
 from quorate.server.access.actions import COLLECTORS_BY_REQUEST
 from quorate.server.access.authorizer import Authorizer
 from quorate.server.access.hook import AuthorizerHook
-from quorate.server.access.spelling_warnings import SpellingWarnings
 
 _OPERATIONS: Final = {
     Access.CLUSTER_ACTION: Operation.CLUSTER_ACTION,
@@ -59,21 +58,17 @@ class RequestAuthorizer:
         image: Callable[[], MetadataImage | None],
         *,
         at_controller: bool,
-        former_grants: bool = False,
         hook: AuthorizerHook | None = None,
         on_denied: Callable[[Call], None] = lambda _: None,
     ) -> None:
         """Creates the authorizer. `image` returns the image with the current ACLs, or None until it is loaded.
 
-        With `former_grants`, a certificate's principal also has the rights of its former spelling, that of release
-        0.1.0. `on_denied` receives each call that lacks its cluster permission.
+        `on_denied` receives each call that lacks its cluster permission.
         """
         self._hook = hook
         self._on_denied = on_denied
-        self._former_grants = former_grants
         self._authorizer = authorizer
         self._image = image
-        self._warnings = SpellingWarnings()
         self._undecided_logged: set[str] = set()
         self._at_brokers = {key: _OPERATIONS.get(api.access) for key, api in APIS.items()}
         self._required = (
@@ -92,10 +87,6 @@ class RequestAuthorizer:
 
         `resume` gets the call after that wait, and must authorize it again.
         """
-        if isinstance(call.principal, RespelledPrincipal):
-            # This node's setting decides, also for a call that a broker has forwarded.
-            call.principal = RespelledPrincipal(call.principal, call.principal.former, self._former_grants)
-            self._warnings.check_request(call.principal, call, self._authorizer, self._image())
         if self._authorizer is None:
             if call.api_key not in _ACL_API_KEYS:
                 return True
@@ -152,7 +143,7 @@ class RequestAuthorizer:
         """The caller's permissions. Each check uses the ACLs that are current at that time."""
         if self._authorizer is None:
             return permit_everything
-        return _Permissions(self._authorizer, self._image, call, self._warnings)
+        return _Permissions(self._authorizer, self._image, call)
 
     def cache_key(self, call: Call) -> Hashable:
         """What a cached response depends on besides the image: the client, and whether the ACLs are loaded."""
@@ -164,25 +155,9 @@ class RequestAuthorizer:
 class _Permissions:
     """The permissions of one caller; implements `Permits`."""
 
-    __slots__ = (
-        "_api_key",
-        "_authorizer",
-        "_denials",
-        "_host",
-        "_image",
-        "_principal",
-        "_verdicts",
-        "_warnings",
-    )
+    __slots__ = ("_api_key", "_authorizer", "_denials", "_host", "_image", "_principal", "_verdicts")
 
-    def __init__(
-        self,
-        authorizer: Authorizer,
-        image: Callable[[], MetadataImage | None],
-        call: Call,
-        warnings: SpellingWarnings,
-    ) -> None:
-        self._warnings = warnings
+    def __init__(self, authorizer: Authorizer, image: Callable[[], MetadataImage | None], call: Call) -> None:
         self._authorizer = authorizer
         self._image = image
         self._principal = call.principal
@@ -206,11 +181,8 @@ class _Permissions:
         if image is None and not decision.allowed:
             # In ZooKeeper mode a controller drops its image when it resigns, possibly in the middle of a read.
             raise RequestRejected(ErrorCode.request_timed_out, _NOT_LOADED)
-        if isinstance(self._principal, RespelledPrincipal) and image is not None:
-            self._warnings.check_acls(self._principal, self._host, image.acls.index, resource, name)
         if not decision.allowed and log_if_denied and self._count_denial():
-            why = self._why_former_spelling_fails(image, operation, resource, name)
-            self._log_denial(operation, resource, name, why or _denial_reason(decision.forbidden_by))
+            self._log_denial(operation, resource, name, _denial_reason(decision.forbidden_by))
         return decision.allowed
 
     def _count_denial(self) -> bool:
@@ -232,17 +204,6 @@ class _Permissions:
             api=APIS[self._api_key].name,
             because=why,
         )
-
-    def _why_former_spelling_fails(
-        self, image: MetadataImage | None, operation: Operation, resource: Resource, name: str
-    ) -> str | None:
-        """Explains a denial if the principal's former spelling would have been allowed; otherwise returns None."""
-        if not isinstance(self._principal, RespelledPrincipal):
-            return None
-        granting = RespelledPrincipal(self._principal, self._principal.former, former_grants=True)
-        if not self._authorizer.decide(image, granting, self._host, operation, resource, name).allowed:
-            return None
-        return f"only its former spelling {granting.former} is allowed, and {FORMER_SPELLING_KEY} is not set"
 
 
 def _denial_reason(acl: object) -> str:

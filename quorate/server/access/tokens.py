@@ -3,7 +3,6 @@
 from typing import Final
 
 from quorate.metadata.acls.permissions import Operation, Permits, Resource
-from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.security import DelegationToken
 
@@ -25,7 +24,7 @@ def check_token_request_allowed(principal: str, *, by_token: bool) -> None:
 
 
 def owns_or_renews(principal: str, token: DelegationToken) -> bool:
-    return any(spelling == token.owner or spelling in token.renewers for spelling in spellings(principal))
+    return principal == token.owner or principal in token.renewers
 
 
 def may_describe_token(token_id: str, token: DelegationToken, principal: str, permits: Permits) -> bool:

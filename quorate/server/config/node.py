@@ -16,7 +16,6 @@ from typing import Any, ClassVar, Final, Self
 
 import attrs
 
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.java_values import trimmed_for_controller
 from quorate.metadata.configs.keys import (
@@ -262,13 +261,6 @@ class NodeConfig:
         ConfigType.STRING,
         None,
         "The key to present, if a JKS or PKCS12 keystore has several. It can have the prefix of a listener.",
-    )
-    former_spelling_grants: bool = own_setting(
-        FORMER_SPELLING_KEY.removeprefix(OWN_PREFIX),
-        ConfigType.BOOLEAN,
-        "false",
-        "Whether a certificate also has the rights of its principal as release 0.1.0 spelled it. Only for an upgrade: "
-        "that spelling can be another client's principal.",
     )
 
     static: Mapping[str, str] = attrs.field(default=_NO_TEXTS, repr=False)

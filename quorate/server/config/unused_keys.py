@@ -118,6 +118,8 @@ def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> N
         _check_listener_of(reader, key)
     elif key in _IGNORED_BECAUSE:
         reader.warn_unused(key, f"this Kafka key is ignored: {_IGNORED_BECAUSE[key]}")
+    elif key == "quorate.former.principal.spelling.enable":
+        reader.warn_unused(key, "this key is ignored: a principal has only the rights of Kafka's spelling")
     elif key in REMOVED_KEYS or key.startswith("zookeeper."):
         reader.warn_unused(key, "this key is ignored; newer Kafka releases do not have it either")
     elif key in BROKER_KEYS.by_name or key.startswith("listener.name."):

@@ -72,24 +72,7 @@ def test_most_specific_quota_applies(first: int) -> None:
     assert quota_of(quotas(rates), "u", "c") == (ORDER[first][1], first + 1)
 
 
-@pytest.mark.parametrize(
-    ("applies", "other"),
-    [
-        ((USER,), (ANY_USER, CLIENT)),
-        ((USER, ANY_CLIENT), (("user", "new"),)),
-        ((USER, CLIENT), (("user", "new"), ANY_CLIENT)),
-        ((("user", "new"),), (USER,)),
-    ],
-)
-def test_quota_in_the_former_spelling_applies_unless_the_new_one_is_as_specific(applies, other) -> None:
-    principal = RespelledPrincipal("User:new", "User:u", former_grants=True)
-
-    budget = MutationQuotas(config()).budget(quotas({applies: 1, other: 2}), principal, "c", 0, strict=True)
-
-    assert budget.rate == 1
-
-
-def test_quota_in_the_former_spelling_does_not_lift_the_default_without_the_key() -> None:
+def test_quota_in_the_former_spelling_does_not_lift_the_default() -> None:
     found = quotas({(USER,): 100, (("user", None),): 1})
 
     budget = MutationQuotas(config()).budget(

@@ -9,7 +9,7 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal
+from quorate.metadata.acls.spellings import RespelledPrincipal
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.security import DelegationToken, token_hmac
 from quorate.metadata.protocol.tokens import (
@@ -316,8 +316,7 @@ def test_sweep_removes_a_limited_number_of_tokens_at_a_time(cluster: ClusterStat
 # --- principals with two spellings
 
 NEW, FORMER = "User:CN=a\\=b", "User:CN=a=b"
-RESPELLED = RespelledPrincipal(NEW, FORMER, former_grants=True)
-WITHOUT_KEY = RespelledPrincipal(NEW, FORMER)
+RESPELLED = RespelledPrincipal(NEW, FORMER)
 
 
 def add_acls(cluster: ClusterState, acls: dict[str, Permission]) -> None:
@@ -326,68 +325,30 @@ def add_acls(cluster: ClusterState, acls: dict[str, Permission]) -> None:
         cluster.replay(list(acl_records(rights, principal=principal, permission=permission)))
 
 
-@pytest.mark.parametrize(
-    ("acls", "super_user", "owner"),
-    [
-        ({}, BOB, NEW),
-        ({}, FORMER, FORMER),
-        ({FORMER: Permission.ALLOW}, BOB, FORMER),
-        ({FORMER: Permission.ALLOW, NEW: Permission.ALLOW}, BOB, NEW),
-        ({FORMER: Permission.DENY, NEW: Permission.ALLOW}, BOB, FORMER),
-        ({FORMER: Permission.ALLOW, NEW: Permission.DENY}, BOB, NEW),
-    ],
-)
-@pytest.mark.parametrize("named", [None, NEW[5:], FORMER[5:]])
-def test_token_is_owned_by_the_spelling_that_acls_name(acls, super_user, owner, named) -> None:
-    cluster = ClusterState(
-        config=config(delegation_token_secret_key=SECRET, super_users=frozenset({super_user}))
-    )
-    add_acls(cluster, acls)
-
-    request = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name=named)
-    ask(cluster, request, RESPELLED, permits=permit_only())
-
-    assert token(cluster).owner == owner
-
-
-def test_create_token_is_rejected_if_both_spellings_have_a_deny(cluster: ClusterState) -> None:
-    add_acls(cluster, {NEW: Permission.DENY, FORMER: Permission.DENY})
-
-    code = rejection(cluster, CreateDelegationTokenRequest(), RESPELLED)
-
-    assert code is ErrorCode.delegation_token_authorization_failed
-
-
-def test_owner_expires_a_token_of_its_former_spelling(cluster: ClusterState) -> None:
-    hmac = ask(cluster, CreateDelegationTokenRequest(), FORMER).hmac
-
-    ask(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1), RESPELLED)
-
-    assert not cluster.image.tokens.by_id
-
-
-def test_former_spelling_owns_no_token_without_the_key() -> None:
+def test_former_spelling_owns_no_token() -> None:
     cluster = ClusterState(config=config(delegation_token_secret_key=SECRET, super_users=frozenset({FORMER})))
     add_acls(cluster, {FORMER: Permission.ALLOW})
     for_former = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name=FORMER[5:])
 
     with pytest.raises(RequestRejected, match="CREATE_TOKENS"):
-        ask(cluster, for_former, WITHOUT_KEY, permits=permit_only())
-    ask(cluster, CreateDelegationTokenRequest(), WITHOUT_KEY)
+        ask(cluster, for_former, RESPELLED, permits=permit_only())
+    ask(cluster, CreateDelegationTokenRequest(), RESPELLED)
 
     assert token(cluster).owner == NEW
 
 
-def test_token_does_not_escape_a_deny_of_the_former_spelling_without_the_key(cluster: ClusterState) -> None:
+@pytest.mark.parametrize("named", [None, NEW[5:]])
+def test_token_does_not_escape_a_deny_of_the_former_spelling(cluster: ClusterState, named) -> None:
     add_acls(cluster, {FORMER: Permission.DENY})
+    request = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name=named)
 
-    with pytest.raises(RequestRejected, match=FORMER_SPELLING_KEY):
-        ask(cluster, CreateDelegationTokenRequest(), WITHOUT_KEY)
+    with pytest.raises(RequestRejected, match="would not apply to a token"):
+        ask(cluster, request, RESPELLED)
 
 
-def test_token_of_the_former_spelling_is_not_expired_without_the_key(cluster: ClusterState) -> None:
+def test_token_of_the_former_spelling_is_not_expired(cluster: ClusterState) -> None:
     hmac = ask(cluster, CreateDelegationTokenRequest(), FORMER).hmac
 
-    code = rejection(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1), WITHOUT_KEY)
+    code = rejection(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1), RESPELLED)
 
     assert code is ErrorCode.delegation_token_owner_mismatch

@@ -6,7 +6,6 @@ import subprocess
 import pytest
 
 from quorate.local.cluster_files import ClusterSpec
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from tests.e2e.conftest import WITHIN_S, needs, started
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS
 from tests.e2e.java.jvm import Jvm
@@ -17,7 +16,6 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 PASSWORD = "sesame"
 SUBJECT = r"CN=team\=red,OID.2.5.4.17=1234,O=Example"
 PRINCIPAL = r"User:CN=team\=red,2.5.4.17=#130431323334,O=Example"
-FORMER_PRINCIPAL = "User:CN=team=red,postalCode=1234,O=Example"
 
 
 def keytool(directory, line):
@@ -71,7 +69,7 @@ def test_quorum_and_java_client_use_the_stores_of_keytool(stores, tmp_path):
         controllers=3,
         brokers=1,
         controller_settings=nodes | {"super.users": PRINCIPAL},
-        broker_settings=nodes | {"super.users": FORMER_PRINCIPAL, FORMER_SPELLING_KEY: "true"},
+        broker_settings=nodes | {"super.users": PRINCIPAL},
         client_settings=client,
     )
     config = ["--command-config", str(properties(tmp_path / "client.properties", client))]

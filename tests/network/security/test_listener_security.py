@@ -14,7 +14,6 @@ import trio.testing
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
@@ -410,7 +409,7 @@ async def test_client_certificate_gives_the_principal(
         assert served.service.calls[0].principal == "User:alice"
 
 
-async def test_rule_for_the_former_spelling_matches_only_with_the_key(
+async def test_rule_for_the_former_spelling_admits_no_client(
     autojump_clock: trio.testing.MockClock, certificates: Certificates, node: StoreSource
 ) -> None:
     team = StoreSource(path=certificates.issue("team.pem", "team@example.org", common_name="team=red"))
@@ -422,17 +421,7 @@ async def test_rule_for_the_former_spelling_matches_only_with_the_key(
                 async with connected(served, tls=TlsSettings(identity=team, trusted=authority)) as connection:
                     await connection.call(unregister(1), 1_000)
     assert not served.service.calls
-    assert FORMER_SPELLING_KEY in str(logs)
-
-    asks = attrs.evolve(asks, rules=attrs.evolve(asks.rules, former_grants=True))
-    with structlog.testing.capture_logs() as logs:
-        async with serving(asks) as served:
-            for _ in range(2):
-                async with connected(served, tls=TlsSettings(identity=team, trusted=authority)) as connection:
-                    await connection.call(unregister(1), 1_000)
-
-    assert [call.principal for call in served.service.calls] == ["User:red"] * 2
-    assert [line["new"].partition(",")[0] for line in logs if "new" in line] == [r"CN=team\=red"]
+    assert "matches no rule of ssl.principal.mapping.rules" in str(logs)
 
 
 async def test_mapping_rules_do_not_apply_to_a_client_that_logs_in_with_sasl(

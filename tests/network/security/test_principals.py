@@ -3,13 +3,13 @@
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, all_spellings, spellings
+from quorate.metadata.acls.spellings import all_spellings
 from quorate.network.security.distinguished_names import distinguished_name
 from quorate.network.security.principals import ClientName, parse_rules
 from quorate.network.security.settings import StoreSource, TlsSettings
 from quorate.network.security.tls import make_context, read_stores
 from quorate.network.security.tls_stream import client_name
-from tests.network.security.java_cases import ALICE, CA, CN, RULES, SUBJECTS, Type, subject
+from tests.network.security.java_cases import CA, CN, RULES, SUBJECTS, Type, subject
 from tests.rigs.pki import handshake, issue
 
 
@@ -25,7 +25,7 @@ def test_certificate_gives_javas_principal_and_keeps_its_former_spelling(name, j
     principal = parse_rules("DEFAULT").principal(name_at_server(name))
 
     assert all_spellings(principal) == tuple(f"User:{one}" for one in (java, former) if one is not None)
-    assert spellings(principal) == (f"User:{java}",)
+    assert principal == f"User:{java}"
 
 
 def test_bmp_string_does_not_give_the_principal_of_its_text():
@@ -66,19 +66,16 @@ UMLAUT = ClientName("CN=jürgen", "CN=jürgen")
     ("rules", "name", "users"),
     [
         ("RULE:^CN=(.*?),.*$/$1/", POSTAL, ["jo"]),
-        (r"RULE:^CN=(.*),postalCode=(\d+)$/$1-$2/U", POSTAL, ["JO-1234"]),
         (r"RULE:^CN=(.*),postalCode=.*$/$1/,DEFAULT", POSTAL, [POSTAL.text, "jo"]),
         (r"RULE:^CN=(.*),2\.5\.4\.17=.*$/$1/", POSTAL, ["jo"]),
         (r"RULE:^OU=(?<unit>.*)$/$1/,DEFAULT", POSTAL, [POSTAL.text, POSTAL.former]),
-        (r"RULE:^CN=(\w+)$/$1/", UMLAUT, ["jürgen"]),
         (r"RULE:^CN=(\w+)$/$1/,DEFAULT", UMLAUT, ["CN=jürgen", "jürgen"]),
-        (r"RULE:^CN=(?P<who>\w+),.*$/$1/", ClientName(ALICE, ALICE), ["alice"]),
     ],
 )
-def test_rules_for_the_former_spelling_or_dialect_match_with_the_key(rules, name, users):
-    principal = parse_rules(rules, former_grants=True).principal(name)
+def test_rules_also_give_the_former_spelling_that_a_deny_matches(rules, name, users):
+    principal = parse_rules(rules).principal(name)
 
-    assert spellings(principal) == tuple(f"User:{user}" for user in users)
+    assert all_spellings(principal) == tuple(f"User:{user}" for user in users)
 
 
 def test_former_spelling_of_a_unit_does_not_give_another_user():
@@ -86,10 +83,10 @@ def test_former_spelling_of_a_unit_does_not_give_another_user():
 
     principal = rules.principal(ClientName(r"CN=guest,OU=cn\=admin", "CN=guest,OU=cn=admin"))
 
-    assert (spellings(principal), principal.former) == (("User:guest",), "User:admin")
+    assert (principal, principal.former) == ("User:guest", "User:admin")
 
 
-def test_rule_for_the_former_spelling_gives_no_principal_by_default():
+def test_rule_for_the_former_spelling_gives_no_principal():
     assert parse_rules(r"RULE:^CN=(.*),postalCode=(\d+)$/$1/").principal(POSTAL) is None
 
 
@@ -109,7 +106,7 @@ def test_name_that_no_rule_matches_in_either_spelling_has_no_principal():
         ("RULE:^CN=[z-a]$/x/", "bad character range"),
         (r"RULE:^CN=\p{IsGreek}$/x/", "IsGreek} is not supported"),
         (r"RULE:^CN=\y$/x/", r"\\y is not supported"),
-        (r"RULE:^CN=(?P<who>.*)$/$1/", FORMER_SPELLING_KEY),
+        (r"RULE:^CN=(?P<who>.*)$/$1/", "not a valid regular expression"),
         ("RULE:^CN=(.*)$/$1$/", "without a meaning"),
         ("RULE:^CN=(?!(a)x).*$/$1/", "depends on failed attempts"),
         ("RULE:^CN=(?=(a))x|.*$/$1/", "depends on failed attempts"),

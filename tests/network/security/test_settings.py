@@ -7,7 +7,6 @@ import pytest
 from quorate.cli.terminal.command import credentials_from
 from quorate.cluster.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.network.addresses import SecurityProtocol
 from quorate.network.security.jaas import PLAIN as MODULE
 from quorate.network.security.jaas import SCRAM as SCRAM_MODULE
@@ -69,11 +68,14 @@ def test_listener_value_overrides_the_node_value() -> None:
     assert sasl(own).max_session_ms == {"PLAIN": 2000}
 
 
-@pytest.mark.parametrize(("given", "grants"), [({}, False), ({FORMER_SPELLING_KEY: " True"}, True)])
-def test_former_spelling_grants_only_with_its_key(given: dict[str, str], grants: bool) -> None:
-    found = ControllerConfig.of(BASE | TLS | TLS_MAP | given)
+@pytest.mark.parametrize("value", ["true", "false"])
+def test_key_for_the_former_spelling_is_ignored_with_a_warning(value: str) -> None:
+    key = "quorate.former.principal.spelling.enable"
 
-    assert found.former_spelling_grants is found.listener_security["CONTROLLER"].rules.former_grants is grants
+    _, (warning,) = ControllerConfig.from_raw(RawSettings.of(BASE | TLS | TLS_MAP | {key: value}))
+
+    assert key in str(warning)
+    assert "this key is ignored" in str(warning)
 
 
 def test_controller_client_uses_the_settings_of_the_controller_listener() -> None:

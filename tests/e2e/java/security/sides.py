@@ -11,7 +11,6 @@ import attrs
 
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata import system
-from quorate.metadata.acls.spellings import spellings
 from quorate.network.addresses import SecurityProtocol
 from quorate.network.security.host_names import caller_mismatch
 from quorate.network.security.principals import PrincipalRules
@@ -208,5 +207,4 @@ def _admits(context, tls, rules, peer):
         return None
     if tls.check_caller and caller_mismatch(own.getpeercert(), peer.host, CALLERS.get(peer.host)):
         return None
-    principal = "User:ANONYMOUS" if name is None else rules.principal(name)
-    return principal and " and ".join(spellings(principal))
+    return "User:ANONYMOUS" if name is None else rules.principal(name)
