@@ -169,7 +169,6 @@ class _Broker:
             rng=rng,
             client_security=security,
         )
-        self._machine.run_on(self._parts.node)
         self._server = BrokerServer(
             config=config,
             cluster_id=directory.meta.cluster_id,

@@ -1,6 +1,4 @@
-"""Serves FetchSnapshot to replicas that cannot read the stored metadata snapshot, by converting and caching it
-(shell). Kafka nodes get Kafka's record format, and earlier Quorate releases get format 1, the original format of
-plain records.
+"""Serves FetchSnapshot to Kafka nodes, by converting the stored metadata snapshot and caching the result (shell).
 
 The first request converts the stored snapshot into an unnamed temporary file in the metadata directory, so a crash
 leaves nothing to clean up. Conversion is deterministic, so the file can be evicted and rebuilt, and a returning
@@ -17,18 +15,16 @@ import os
 import tempfile
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache, partial
+from functools import partial
 from pathlib import Path
-from typing import IO, Any, Final, cast
+from typing import IO, Final
 
 import attrs
 import structlog
 import trio
 
-from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.image.packed import RECORDS_FORMAT, WRAPPED_FORMAT
-from quorate.metadata.protocol import raft
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.slices import in_fair_slices
@@ -37,9 +33,7 @@ from quorate.raft.core.flow_control.holds import MAX_HELD_SNAPSHOTS
 from quorate.raft.core.log_interface import Log, SnapshotNotFound
 from quorate.raft.core.messages import FetchSnapshotRequest, FetchSnapshotResponse, Response
 from quorate.raft.disk.free_space import FreeSpace, InsufficientDiskSpace
-from quorate.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.raft.node import RaftNode
-from quorate.server.snapshot_formats import format_to_fetch, in_small_batches
 
 _MAX_CACHED_SNAPSHOTS: Final = MAX_HELD_SNAPSHOTS + 1
 """How many converted snapshots the LRU cache holds: the newest one, and those that slow readers still need."""
@@ -77,10 +71,8 @@ class _Converted:
 class ConvertedSnapshots:
     """Converts snapshots on demand, caches the results, and serves chunks of them. `read` queues work for `run`."""
 
-    def __init__(self, log: Log, directory: Path, space: FreeSpace, convert: Convert, readers: str) -> None:
-        """`readers` describes the snapshots' recipients in log lines."""
+    def __init__(self, log: Log, directory: Path, space: FreeSpace, convert: Convert) -> None:
         self._conversion = convert
-        self._readers = readers
         self._log = log
         self._space = space
         self._directory = directory
@@ -166,7 +158,7 @@ class ConvertedSnapshots:
             request.on_chunk(0, b"")
         except (OSError, InsufficientDiskSpace, CorruptBatch, MalformedRecord) as error:
             _log.error(
-                f"snapshot {request.snapshot_id} could not be converted for {self._readers}", why=str(error)
+                f"snapshot {request.snapshot_id} could not be converted for Kafka brokers", why=str(error)
             )
             request.on_chunk(0, b"")
             await trio.sleep(_RETRY_S)
@@ -185,7 +177,7 @@ class ConvertedSnapshots:
                 file.close()
             raise
         converted = self._converted[snapshot_id] = _Converted(file, file.tell())
-        _log.info(f"has converted snapshot {snapshot_id} for {self._readers}", bytes=converted.size)
+        _log.info(f"has converted snapshot {snapshot_id} for Kafka brokers", bytes=converted.size)
         while len(self._converted) > _MAX_CACHED_SNAPSHOTS:
             self._converted.pop(next(iter(self._converted))).file.close()
         return converted
@@ -196,51 +188,6 @@ class ConvertedSnapshots:
             for position in range(0, len(part), _WRITE_BYTES):
                 file.write(part[position : position + _WRITE_BYTES])
                 yield
-
-
-class OlderReaderService:
-    """Handles the FetchSnapshot of a node or command that does not read the format of the stored snapshot."""
-
-    def __init__(self, node: RaftNode, directory: Path) -> None:
-        self._node = node
-        self._snapshots = ConvertedSnapshots(
-            node.log, directory, node.space, _as_format_1, "an earlier release"
-        )
-        self._format_of = lru_cache(_MAX_CACHED_SNAPSHOTS)(self._read_format)
-        """Caches each snapshot's format. Every chunk needs it, and finding it may read 8 MiB."""
-
-    def _read_format(self, snapshot_id: OffsetAndEpoch) -> int:
-        return format_to_fetch(self._node.log.snapshot_records(snapshot_id))
-
-    async def run(self) -> None:
-        """Converts snapshots for the queued requests, until cancelled."""
-        await self._snapshots.run()
-
-    def handles(self, request: Any) -> bool:
-        """Whether this class handles the request. `RaftService` handles all others, invalid ones included."""
-        if not isinstance(request, raft.FetchSnapshotRequest) or request.snapshot_format >= WRAPPED_FORMAT:
-            return False
-        try:
-            stored = self._format_of(_to_core_request(request).snapshot_id)
-        except (RequestRejected, SnapshotNotFound):
-            return False
-        return stored > max(request.snapshot_format, RECORDS_FORMAT)
-
-    def handle(self, call: Call) -> None:
-        def respond(response: FetchSnapshotResponse) -> None:
-            call.respond(response_to_wire(response))
-
-        self._snapshots.fetch(
-            self._node, call, _to_core_request(call.request), call.request.cluster_id, respond
-        )
-
-
-def _to_core_request(request: raft.FetchSnapshotRequest) -> FetchSnapshotRequest:
-    return cast(FetchSnapshotRequest, request_from_wire(request))
-
-
-def _as_format_1(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
-    return (batch.data for batch in in_small_batches(batches))
 
 
 def _deliver(request: _ChunkRequest, converted: _Converted) -> None:

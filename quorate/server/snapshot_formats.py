@@ -1,7 +1,7 @@
 """Detects the format of a stored metadata snapshot, and converts it to format 1, batch by batch and without
 building an image (pure).
 
-Format 1 has plain records, and every release reads it. The input may have topics packed into blocks (formats 2 and
+Format 1 has plain records, as backups do. The input may have topics packed into blocks (formats 2 and
 3, see `image.packed`), or wrapped Kafka batches.
 """
 
@@ -12,7 +12,7 @@ from typing import cast
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_from_bytes
 from quorate.metadata.image.layout import FlatPartition
 from quorate.metadata.image.loading import PackedReader, format_of
-from quorate.metadata.image.packed import RECORDS_FORMAT, WRAPPED_FORMAT, Block
+from quorate.metadata.image.packed import RECORDS_FORMAT, Block
 from quorate.metadata.image.runs import Run, encode_run, read_kafka_entries
 from quorate.metadata.image.writer import snapshot_runs
 from quorate.metadata.records import AnyRecord, FeatureLevelRecord, SnapshotHeaderRecord, TopicRecord
@@ -27,20 +27,14 @@ def stored_format(batches: Iterable[RecordBatch]) -> int:
     return next(map(format_of, islice(batches, 1, 2)), RECORDS_FORMAT)
 
 
-def format_to_fetch(batches: Iterable[RecordBatch]) -> int:
-    """The format that a reader must know to get this snapshot as it is. It reads the first two batches."""
-    first = [*islice(batches, 2)]
-    return WRAPPED_FORMAT if any(batch.wraps_kafka_batch for batch in first) else stored_format(first)
-
-
 def in_small_batches(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
-    """Converts a snapshot to format 1 in small batches, which every release reads.
+    """Converts a snapshot to format 1 in small batches.
 
     Unlike `in_format_1`, it also converts wrapped Kafka batches, which have up to 8 MiB.
     """
     rest = iter(batches)
     first = [*islice(rest, 2)]
-    convert = unwrapped if format_to_fetch(first) == WRAPPED_FORMAT else in_format_1
+    convert = unwrapped if any(batch.wraps_kafka_batch for batch in first) else in_format_1
     yield from convert(chain(first, rest))
 
 

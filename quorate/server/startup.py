@@ -50,7 +50,6 @@ from quorate.raft.log.directory import OpenDirectory, discard_copy, open_directo
 from quorate.raft.log.discarded import DiscardedRecords
 from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties
-from quorate.raft.log.layout import IMAGE_CACHE
 from quorate.raft.log.segments import LogConfig
 from quorate.raft.node import RaftNode, Transport
 from quorate.raft.peers import Dialect, PeerLinks
@@ -213,9 +212,6 @@ def open_node_directory(config: NodeConfig, *, is_controller: bool) -> OpenDirec
     )
     for line in opened.report.lines():
         _log.info(line, directory=str(config.metadata_log_dir))
-    with contextlib.suppress(OSError):  # nothing reads it
-        (config.metadata_log_dir / IMAGE_CACHE).unlink()
-        _log.info(f"deleted {IMAGE_CACHE} of an earlier release", directory=str(config.metadata_log_dir))
     return opened
 
 

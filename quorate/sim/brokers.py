@@ -73,7 +73,7 @@ class SimBroker(BrokerMachine):
     # ---- Raft callbacks ----------------------------------------------------------------------------------
 
     def attach(self, replica: Replica) -> None:
-        self.run_on(replica)
+        """Needs nothing of its replica."""
 
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
         super().load_image(end, image)

@@ -101,7 +101,6 @@ class SimController(ControllerMachine):
 
     def attach(self, replica: Replica) -> None:
         self.node = replica
-        self.run_on(replica)
 
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         super().on_active(epoch, next_offset)

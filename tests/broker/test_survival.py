@@ -76,7 +76,6 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
         "controller.main.keep_registered",
         "controller.main.warn_of_other_quorums",
         "server.kafka_brokers.snapshots.KafkaSnapshots.run",
-        "server.converted_snapshots.OlderReaderService.run",
         "controller.main.freeze_as_topics_change",
     ]
     planted = [plant(monkeypatch, name) for name in names]

@@ -9,9 +9,10 @@ from quorate.disks.metadata_logs import kraft_import
 from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.kraft_export import export_dynamic, export_static
 from quorate.disks.metadata_logs.offline_log import LogFiles
-from quorate.metadata.ids import Endpoint, Epoch, NodeId
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES
 from quorate.procedures.backups.backup import write_backup
@@ -21,7 +22,7 @@ from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.raft.snapshot_writer import snapshot_batches
-from quorate.server.image_machine import snapshot_source_of
+from quorate.raft.state_machine import SnapshotSource
 from quorate.server.kafka_brokers.fetch import in_kafka_format
 from quorate.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.server.snapshot_formats import in_format_1
@@ -63,11 +64,12 @@ def restart_from_log(directory, batches):
     return restart(directory)
 
 
-def restart_from_snapshot(directory, image, snapshot_format=1):
+def restart_from_snapshot(directory, image, records_of=snapshot_records):
     opened = open_directory(directory, node_id=NODE, is_controller=True)
     try:
         core = core_over(opened.log)
-        source = snapshot_source_of(image, snapshot_format)
+        end = OffsetAndEpoch(image.provenance.offset + 1, image.provenance.epoch)
+        source = SnapshotSource(end, image.provenance.append_time_ms, records_of(image))
         writer = opened.log.new_snapshot(source.snapshot_id)
         for batch in snapshot_batches(core.log.voters, source):
             writer.append(batch)
@@ -77,7 +79,7 @@ def restart_from_snapshot(directory, image, snapshot_format=1):
     return restart(directory)
 
 
-def older_nodes_snapshot(directory):
+def snapshot_in_format_1(directory):
     files, builder = LogFiles.at(directory), ImageBuilder()
     builder.load_snapshot(files.snapshots[-1], in_format_1(files.snapshot_batches(files.snapshots[-1])))
     return builder.image()

@@ -13,7 +13,7 @@ from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.migration import operations
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.writer import digest
+from quorate.metadata.image.writer import digest, packed_snapshot_records
 from quorate.metadata.records import MigrationOrder
 from quorate.zookeeper.kafka_znodes.reader import read
 from quorate.zookeeper.kafka_znodes.reading import ReadOptions
@@ -57,9 +57,9 @@ def test_acknowledged_extremes_arrive_on_every_route(scenario, shape):
             "snapshot": digest(routes.restart_from_snapshot(node, image)),
             "Kafka's snapshot": digest(routes.kafkas_snapshot(node)),
             "snapshot, exported and imported": digest(routes.export_and_import(scratch, node, static=True)),
-            "format 3": digest(routes.restart_from_snapshot(packed, image, snapshot_format=3)),
+            "format 3": digest(routes.restart_from_snapshot(packed, image, packed_snapshot_records)),
             "format 3, for Kafka": digest(routes.kafkas_snapshot(packed)),
-            "format 3, for an earlier release": digest(routes.older_nodes_snapshot(packed)),
+            "format 3, in format 1": digest(routes.snapshot_in_format_1(packed)),
             "backup, restored": digest(routes.backup_and_restore(scratch, image)),
         }
 

@@ -35,7 +35,7 @@ class KafkaSnapshots(ConvertedSnapshots):
     """The stored snapshots in Kafka's format."""
 
     def __init__(self, log: Log, directory: Path, space: FreeSpace) -> None:
-        super().__init__(log, directory, space, snapshot_in_kafka_format, "Kafka brokers")
+        super().__init__(log, directory, space, snapshot_in_kafka_format)
 
 
 def snapshot_in_kafka_format(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
