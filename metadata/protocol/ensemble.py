@@ -59,9 +59,9 @@ class DescribeMemberResponse:
     """The `server.N` settings in the member's configuration."""
     oldest_format: int = 1
     newest_format: int = 1
-    """The newest record format that the member reads (`ensemble.records`). Release 0.2 sends neither format field."""
+    """The newest record format that the member reads (`ensemble.records`)."""
     successor_id: str = ""
-    """The cluster id of a successor that this member has met itself. Release 0.3 lacks the fields from here on."""
+    """The cluster id of a successor that this member has met itself."""
     stands_down: bool = False
     """Whether the member serves no clients, because it knows of a successor ensemble or still looks for one."""
     awaits_sender: bool = False

@@ -462,14 +462,12 @@ class Findings:
         security: ClientSecurity,
         voters: Callable[[], VoterSet],
         allow_clients: Callable[[bool], None],
-        formats: dict[NodeId, int],
     ) -> None:
         """Polls the peers until cancelled. Each has its own task, so an unresponsive peer delays no other.
 
         Args:
             voters: returns the current voters of the log.
             allow_clients: is told after each answer whether the member may serve.
-            formats: is filled with the newest format that each peer reads.
         """
         config = self._config
 
@@ -481,8 +479,6 @@ class Findings:
                 why_before = self.rivals.why_not_serving
                 self._answers[peer] = answer
                 self.rivals.note(peer, answer)
-                if not isinstance(answer, str) and answer.member_id == peer:
-                    formats[peer] = answer.newest_format
                 self.update(dict(sorted(self._answers.items())), voters())
                 may_serve = self.rivals.why_not_serving is None
                 allow_clients(may_serve)
@@ -513,4 +509,4 @@ class Findings:
             return False  # this member may serve again as soon as the peer withdraws its report
         if _differing_members(self._config, answer):
             return False  # the peer is about to be restarted with other lines
-        return answer.cluster_id == self._cluster_id and answer.newest_format >= NEWEST_FORMAT
+        return answer.cluster_id == self._cluster_id

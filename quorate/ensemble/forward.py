@@ -3,7 +3,7 @@
 It carries session handshakes, writes and *touches*, which are client heartbeats. An *attachment* is the zxid that
 identifies a session's current connection. The module also has the request's results, and estimates a write's cost.
 
-    Forward     format u8 · handshakes · writes · touches · the age of each touch (i32; release 0.2 lacks them)
+    Forward     format u8 · handshakes · writes · touches · the age of each touch (i32)
     handshake   ticket i64 · session i64 · password · timeout i32 · last zxid i64
     writes      session i64 · attachment i64 · identities · first number i64 · frames
     touch       session i64 · attachment i64
@@ -23,7 +23,7 @@ from quorate.raft.core.messages import LeaderAndEpoch
 from quorate.zookeeper.acls import OPEN, Identity
 from quorate.zookeeper.jute import Reader, Writer
 from quorate.zookeeper.messages import Multi, OpCode, Request
-from quorate.zookeeper.znodes import JUTE_MAXBUFFER, Create
+from quorate.zookeeper.znodes import Create
 
 MAX_ITEMS: Final = 10_000
 """The most items in each list of a Forward."""
@@ -91,13 +91,11 @@ class Touch(NamedTuple):
     session: int
     attachment: int
     age_ms: int = 0
-    """The time since the client's heartbeat. Release 0.2 neither sends nor reads it."""
+    """The time since the client's heartbeat."""
 
 
 class Forward(NamedTuple):
-    """A member's request to the leader, with handshakes, writes or touches.
-
-    Release 0.2 sends the first two together.
+    """A member's request to the leader, with either handshakes, writes or touches.
 
     Handshakes are answered at once, writes once they are queued, and touches once the leadership is confirmed.
     """
@@ -131,22 +129,6 @@ Result: TypeAlias = Accepted | NotAccepted
 OnResult: TypeAlias = Callable[[Result], None]
 Send: TypeAlias = Callable[[LeaderAndEpoch, Forward, OnResult], None]
 """Sends a Forward to the leader. It calls `OnResult` exactly once, possibly before it returns."""
-
-
-def in_format_1(forward: Forward) -> Forward:
-    """Makes a Forward readable for a leader of release 0.2, which rejects all of it for one large request.
-
-    A large request keeps only its header. So the leader refuses it in its turn, and later writes keep their numbers.
-    A Forward without a large request is returned as the same object.
-    """
-    if all(len(frame) <= JUTE_MAXBUFFER for writes in forward.writes for frame in writes.frames):
-        return forward
-    return forward._replace(writes=[_without_large_requests(writes) for writes in forward.writes])
-
-
-def _without_large_requests(writes: Writes) -> Writes:
-    frames = [frame if len(frame) <= JUTE_MAXBUFFER else frame[:HEADER_BYTES] for frame in writes.frames]
-    return writes._replace(frames=frames, requests=())
 
 
 def write_forward(forward: Forward) -> bytes:
@@ -184,8 +166,7 @@ def read_forward(epoch: int, data: bytes) -> Forward:
         frames_left -= len(writes.frames)
         all_writes.append(writes)
     touches = [Touch(session=reader.i64(), attachment=reader.i64()) for _ in _items(reader, MAX_ITEMS)]
-    if not reader.at_end():
-        touches = [touch._replace(age_ms=max(0, reader.i32())) for touch in touches]
+    touches = [touch._replace(age_ms=max(0, reader.i32())) for touch in touches]
     return Forward(epoch, handshakes, all_writes, touches)
 
 

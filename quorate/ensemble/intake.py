@@ -94,11 +94,6 @@ class Intake:
         else:
             respond(NotAccepted.REFUSED)
 
-    def add(self, forward: Forward) -> None:
-        """Queues the writes of a Forward in the newest round, however long the queue is."""
-        for writes in forward.writes:
-            self._add_writes(writes)
-
     def _add_writes(self, writes: Writes) -> None:
         """Queues the writes of one connection.
 
@@ -158,7 +153,8 @@ class Intake:
             self._accept(held_forward.forward, held_forward.respond)
 
     def _accept(self, forward: Forward, respond: OnResult) -> None:
-        self.add(forward)
+        for writes in forward.writes:
+            self._add_writes(writes)
         respond(Accepted())
 
     def _refuse(self, held_forward: _HeldForward) -> None:

@@ -14,7 +14,7 @@ A refusal is a record too. So it reaches the client in order, and only if the re
 
 import random
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -32,7 +32,7 @@ from quorate.ensemble.intake import Intake, Queued
 from quorate.ensemble.live_sessions import LiveSessions
 from quorate.ensemble.overlay import Overlay
 from quorate.ensemble.published import lines_to_publish
-from quorate.ensemble.records import FORMAT, FORMAT_1_BYTES, LARGE_FORMAT, Entry, write_entry
+from quorate.ensemble.records import Entry, write_entry
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import Epoch, NodeId, Offset
@@ -40,7 +40,7 @@ from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, RecordBatch
 from quorate.metadata.records.codec import encode_opaque
 from quorate.metadata.steps import Steps, is_step_end
 from quorate.raft.core.voters import VoterHistory, VoterSet
-from quorate.zookeeper.acls import SUPER, Identity, acl_bytes
+from quorate.zookeeper.acls import SUPER, Identity
 from quorate.zookeeper.messages import (
     InvalidRequest,
     Multi,
@@ -65,11 +65,9 @@ from quorate.zookeeper.transactions import (
 from quorate.zookeeper.tree import Node, version_after
 from quorate.zookeeper.znodes import (
     CONTAINER,
-    JUTE_MAXBUFFER,
     ErrorCode,
     MultiFailed,
     ZooKeeperError,
-    path_bytes,
 )
 
 _BATCH_BYTES: Final = 512 * 1024
@@ -127,9 +125,8 @@ class Leader:
         settings: MemberSettings,
         host: LeaderHost,
         rng: random.Random,
-        formats: Mapping[NodeId, int],
     ) -> None:
-        """`state` has all records of earlier epochs. `formats` has the newest format that each peer reads."""
+        """`state` has all records of earlier epochs."""
         self.epoch: Final = epoch
         self.overlay: Final = Overlay()
         self.expired = 0
@@ -139,7 +136,6 @@ class Leader:
         self._limits = settings.limits
         self._host = host
         self._rng = rng
-        self._formats = formats
         self._now_ms = host.now_ms()
         """The time at which the last turn began."""
         self._next_tick_ms = self._now_ms
@@ -181,13 +177,10 @@ class Leader:
             return
         for handshake in forward.handshakes:
             self._sessions.on_handshake_arrived(handshake, now_ms)
-        # Only a member of release 0.2 sends writes together with handshakes. Such a Forward is never held.
-        has_too_many_writes = bool(forward.writes) and self.intake.size_bytes > self._limits.uncommitted_bytes
-        if has_too_many_writes or len(self._handshakes) >= MAX_ITEMS:
+        if len(self._handshakes) >= MAX_ITEMS:
             respond(NotAccepted.REFUSED)
             return
         self._handshakes += forward.handshakes
-        self.intake.add(forward)
         respond(Accepted())
 
     def touch(self, touches: Sequence[Touch]) -> list[int]:
@@ -414,8 +407,6 @@ class Leader:
             elif isinstance(request.body, Multi):
                 work = decoded_write_cost(request, queued.frame)
                 changes = yield from pending.add_all(request.body.ops)
-            if len(queued.frame) > JUTE_MAXBUFFER:
-                yield from self._require_readable_by_all(changes, pending)
         except Exception as error:  # noqa: BLE001  the write would be sent to each next leader, and end it too
             yield from self._refuse_write(queued, error)
             return work
@@ -454,34 +445,6 @@ class Leader:
         yield from self._propose(
             writes.session, origin=writes.attachment, number=queued.number, error=code, failed_op=failed_op
         )
-
-    def _require_readable_by_all(self, changes: Sequence[Change], pending: PendingWrite) -> Steps[None]:
-        """Rejects a write that is too large for a member of an older release.
-
-        That member could never fetch past the write in the log or in a snapshot.
-
-        Raises:
-            ZooKeeperError: the record, or the row of a znode, needs a format that some member may not read.
-        """
-        peers = {*self._settings.servers, *self._host.voters.last.ids} - {self._host.id}
-        older_peers = sorted(peer for peer in peers if self._formats.get(peer, FORMAT) < LARGE_FORMAT)
-        if not older_peers:
-            return
-        record = yield from write_entry(Entry(Transaction(0, 0, 0, tuple(changes))))
-        largest_bytes = len(record)
-        for count, change in enumerate(changes, 1):
-            # In a snapshot, new data shares its row with the znode's ACL, which the record does not have.
-            if isinstance(change, DataSet) and (node := pending.find(change.path)) is not None:
-                row_bytes = path_bytes(change.path) + node.data_bytes + acl_bytes(node.acl)
-                largest_bytes = max(largest_bytes, row_bytes)
-            if is_step_end(count):
-                yield
-        if largest_bytes > FORMAT_1_BYTES:
-            self._host.note(
-                f"refuses a write of {largest_bytes:,} bytes: above {FORMAT_1_BYTES:,}, every member must be known to "
-                f"run release 0.3 or later. Upgrade or start member {', '.join(map(str, older_peers))}"
-            )
-            raise ZooKeeperError(ErrorCode.MARSHALLING_ERROR)
 
     # ---- housekeeping --------------------------------------------------------------------------------
 

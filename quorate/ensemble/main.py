@@ -561,11 +561,7 @@ async def _serve_peers(
     listener = security.listener(PeerService(config, node, running.member, findings), config)
     await nursery.start(listener.serve, sources)
     poll = partial(
-        findings.poll_peers,
-        security.client_security,
-        lambda: node.voters.last,
-        running.member.allow_clients,
-        running.member.formats,
+        findings.poll_peers, security.client_security, lambda: node.voters.last, running.member.allow_clients
     )
     supervise(nursery, "comparing the members' configurations", poll)
     return [listener]

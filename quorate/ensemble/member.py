@@ -25,16 +25,15 @@ from quorate.ensemble.forward import (
     Result,
     Send,
     Touch,
-    in_format_1,
 )
 from quorate.ensemble.leader import Leader, LeaderHost
 from quorate.ensemble.leases import LINGER_MS, may_send
-from quorate.ensemble.records import FORMAT, LARGE_FORMAT, Entry, read_entry
+from quorate.ensemble.records import Entry, read_entry
 from quorate.ensemble.scheduling import ClientTimeShare
 from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.snapshot import SnapshotEncoder, load_state
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
-from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch
+from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, decode_opaque
 from quorate.metadata.steps import Steps, finish
@@ -54,9 +53,6 @@ _REQUESTS_PER_SHARED_STEP: Final = 4
 """The clients' share has `turn_requests` / 4 steps. A replica's turn has `turn_requests` / 32, so a share is eight."""
 _ELECTION_WAIT_MS: Final = 1000
 """A new client waits this long for an election. After that it is turned away at once, and tries another member."""
-_LEADER_TOO_OLD: Final = (
-    "a request above 1 MiB was refused, because the leader is not known to run release 0.3"
-)
 
 
 class Host(LeaderHost, Protocol):
@@ -100,8 +96,6 @@ class Member(StateMachine):
         """The leader's state while this member is the active leader, and otherwise None."""
         self.proposal_sizes = BatchSizes()
         """The sizes of the batches of its last leadership."""
-        self.formats: Final[dict[NodeId, int]] = {}
-        """The newest format that each peer reads, according to that peer's last response."""
         self.end = LOG_START
         """The log is applied up to here."""
         self.known_leader: LeaderAndEpoch | None = None
@@ -278,12 +272,7 @@ class Member(StateMachine):
         if leader.leader_id == self._host.id:
             self._handle_forward(forward, on_result)
             return
-        readable = forward
-        if leader.leader_id is not None and self.formats.get(leader.leader_id, FORMAT) < LARGE_FORMAT:
-            readable = in_format_1(forward)
-        if readable is not forward:
-            self._warn(_LEADER_TOO_OLD, leader=leader.leader_id)
-        self._send_to_peer(leader, readable, partial(self._on_result, on_result))
+        self._send_to_peer(leader, forward, partial(self._on_result, on_result))
         # A lease can bear a voter's short delay of commits, but not the pacing of an observer.
         if not forward.touches or not self._is_voter:
             self._host.await_commit()
@@ -355,7 +344,7 @@ class Member(StateMachine):
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         self._leads_since_ms = self._host.now_ms()
         self.proposal_sizes = BatchSizes()
-        self.leader = Leader(self.state, epoch, self.settings, self._host, self._rng, self.formats)
+        self.leader = Leader(self.state, epoch, self.settings, self._host, self._rng)
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         was_busy = self._is_busy

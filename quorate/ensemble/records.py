@@ -9,10 +9,8 @@ The encoding is Jute, ZooKeeper's own: big-endian numbers, and a length before e
 
 The journal of release 0.1 had transactions in the same form.
 
-Members tell each other which formats they read (DescribeMember), and use a later one only where it is read:
-
-    1  release 0.2
-    2  the same bytes, also above `FORMAT_1_BYTES` in a record or a znode, and above 1 MiB in a forwarded request
+Members tell each other which formats they read (DescribeMember). Formats 1 and 2 have the same bytes; format 2 only
+has higher size limits.
 
 One multi can have so many changes that coding them at once would stall the member. So the functions for records
 return `Steps`: they are generators that pause after every `_STEP_BYTES`.
@@ -44,14 +42,10 @@ from quorate.zookeeper.znodes import ErrorCode
 
 FORMAT: Final = 1
 """The first byte of a record and of a Forward."""
-LARGE_FORMAT: Final = 2
-"""This format only raises the limits of size, so its records also begin with `FORMAT`."""
 OLDEST_FORMAT: Final = FORMAT
-NEWEST_FORMAT: Final = LARGE_FORMAT
-"""This release reads all formats from the oldest to the newest."""
-FORMAT_1_BYTES: Final = 7 * 1024 * 1024
-"""The size limit of a record or a znode in format 1. Release 0.2 reads batches of 8 MiB, and a record or a znode
-shares its batch with up to 512 KiB of others."""
+NEWEST_FORMAT: Final = 2
+"""This release reads all formats from the oldest to the newest. Release 0.8.0 rejects large writes until its peers
+report format 2."""
 _STEP_BYTES: Final = 32 * STEP_ITEMS
 _HEAD: Final = Struct("!Bqqii qqqi")
 """The layout of a record's fields before its changes."""

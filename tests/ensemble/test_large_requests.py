@@ -1,4 +1,4 @@
-"""jute.maxbuffer: the largest requests on their whole way, and members that do not read them."""
+"""jute.maxbuffer: the largest requests on their whole way, and members without a common format."""
 
 import contextlib
 import random
@@ -9,9 +9,8 @@ import structlog
 from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble import agreement
-from quorate.ensemble.forward import Forward, Writes, in_format_1, read_forward, write_forward
+from quorate.ensemble.forward import Forward, read_forward, write_forward
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
-from quorate.ensemble.records import FORMAT, FORMAT_1_BYTES, LARGE_FORMAT
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.ensemble.snapshot import MAX_PATH_AND_ACL_BYTES, SnapshotEncoder, load_state
 from quorate.metadata.errors import RemoteProtocolError
@@ -22,7 +21,6 @@ from quorate.raft.log.snapshot_format import SnapshotComposer
 from quorate.zookeeper.acls import Acl
 from quorate.zookeeper.pending_write import MAX_WRITE_ACL_BYTES
 from quorate.zookeeper.tree import Node
-from quorate.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs.waiting import until
@@ -38,7 +36,7 @@ def of_size(size: int, path: str = "/a"):
 
 
 def with_observer() -> MemoryRig:
-    """Member 2 has not said which formats it reads."""
+    """Member 2 has never responded."""
     rig = MemoryRig(MemberSettings(servers={2: Server(host="b", port=1, election_port=2, is_observer=True)}))
     rig.client.request(create("/a"))
     return rig
@@ -59,32 +57,8 @@ def with_long_acl(rig: MemoryRig) -> None:
     rig.member.state.tree.add("/imported", Node(b"", acl, 0, 0, 0))
 
 
-def test_write_above_7_mib_waits_for_every_member_to_read_it() -> None:
-    rig = with_observer()
-    small, large = of_size(FORMAT_1_BYTES - 100), of_size(FORMAT_1_BYTES + 100)
-
-    for known in ({}, {2: FORMAT}):
-        rig.member.formats.update(known)
-        replies = rig.client.ask(small, large, create(f"/after-{len(known)}"))
-        assert [one.error for one in replies] == [0, ErrorCode.MARSHALLING_ERROR, 0]
-        assert rig.member.state.tree.nodes["/a"].data == small.data
-
-    rig.member.formats[2] = LARGE_FORMAT
-    assert rig.client.request(large) == 0
-
-
-def test_record_or_row_that_is_larger_than_its_request_counts() -> None:
-    rig = with_observer()
-    with_long_acl(rig)
-
-    assert rig.client.request(with_expanded_acls(rig, 4 * MIB)) == ErrorCode.MARSHALLING_ERROR
-    assert rig.client.request(of_size(2 * MIB, "/imported")) == ErrorCode.MARSHALLING_ERROR
-    assert not rig.has("/0")
-
-
 def test_largest_record_and_row_fit_a_batch() -> None:
     rig = with_observer()
-    rig.member.formats[2] = LARGE_FORMAT
     with_long_acl(rig)
     largest = of_size(MAX_REQUEST_BYTES, "/imported")
 
@@ -96,14 +70,6 @@ def test_largest_record_and_row_fit_a_batch() -> None:
     with contextlib.closing(SnapshotEncoder(rig.member.state)) as encoder:
         stored = [RecordBatch.decode(one.data) for one in composer.data(encoder.records())]
     assert finish(load_state(stored)).tree.nodes["/imported"].data == largest.data
-
-
-def test_leader_of_format_1_gets_only_the_header_of_a_large_request() -> None:
-    frames = [encoded(1, of_size(size)) for size in (JUTE_MAXBUFFER, JUTE_MAXBUFFER + 1, 100)]
-
-    (writes,) = in_format_1(Forward(1, writes=[Writes(1, 1, (), 1, frames)])).writes
-
-    assert writes.frames == [frames[0], frames[1][:8], frames[2]]
 
 
 def test_forward_of_an_unknown_format_is_rejected_with_both_formats() -> None:
@@ -138,7 +104,6 @@ async def test_largest_request_is_forwarded_replayed_and_fetched_in_a_snapshot(t
         ensemble.start(2, {**keys, "jute.maxbuffer": MAX_REQUEST_BYTES})  # the others have the default
         await ensemble.start_all(keys, 1, 3)
         await ensemble.until_serving(2)
-        await until(lambda: all(len(one.member.formats) == 2 for one in ensemble.running.values()))
         await (await ensemble.client(2)).do(create("/a"), largest)
         await check_read_at(3)
 
@@ -159,21 +124,14 @@ async def test_largest_request_is_forwarded_replayed_and_fetched_in_a_snapshot(t
 
 @pytest.mark.slow
 async def test_members_name_a_peer_whose_formats_do_not_suffice(tmp_path, monkeypatch) -> None:
-    formats = {"oldest_format": FORMAT, "newest_format": FORMAT}
-
     def describe(config, cluster_id, rivals):
-        return attrs.evolve(agreement.describe_member(config, cluster_id, rivals), **formats)
+        return attrs.evolve(
+            agreement.describe_member(config, cluster_id, rivals), oldest_format=3, newest_format=4
+        )
 
     monkeypatch.setattr("quorate.ensemble.peers.describe_member", describe)
     async with members(tmp_path) as ensemble:
-        await ensemble.start_all({**ensemble.lines([1], [2]), **PATIENT, "jute.maxbuffer": 4 * MIB}, 1, 2)
-        client = await ensemble.client(2)
-        with structlog.testing.capture_logs() as logged:
-            await client.pipeline([encoded(1, of_size(2 * MIB)), encoded(2, create("/a"))])
-            assert [(await client.response())[2] for _ in range(2)] == [ErrorCode.MARSHALLING_ERROR, 0]
-        assert any("the leader is not known to run release 0.3" in one["event"] for one in logged)
-
-        formats.update(oldest_format=3, newest_format=4)
+        await ensemble.start_all({**ensemble.lines([1], [2]), **PATIENT}, 1, 2)
         await until(lambda: ensemble.running[1].findings.problems, every_s=0.02)
         code, status = await ensemble.quorum(1, "status")
         assert code != 0

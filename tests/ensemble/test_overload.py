@@ -118,10 +118,10 @@ def test_touch_counts_from_its_age_also_on_the_wire() -> None:
     assert not rig.state.sessions
 
 
-def test_touch_of_release_0_2_has_no_age_and_a_negative_age_extends_nothing() -> None:
+def test_touch_with_a_negative_age_extends_nothing() -> None:
     data = write_forward(Forward(0, touches=[Touch(1, 2, -5)]))
 
-    assert read_forward(0, data[:-4]).touches == read_forward(0, data).touches == [Touch(1, 2, 0)]
+    assert read_forward(0, data).touches == [Touch(1, 2, 0)]
 
 
 def test_touch_is_answered_with_what_is_committed_before_that_is_applied() -> None:
@@ -264,7 +264,8 @@ def test_light_write_that_missed_its_round_passes_the_heavy_writes_of_that_round
 def test_light_write_passes_no_write_of_its_own_session() -> None:
     intake = Intake(ServerLimits(), lambda *_: True)
     frame = encoded(1, create("/a"))
-    intake.add(Forward(1, writes=[Writes(1, 1, (), 1, [frame] * 20), Writes(1, 1, (), 21, [frame])]))
+    writes = [Writes(1, 1, (), 1, [frame] * 20), Writes(1, 1, (), 21, [frame])]
+    intake.offer(Forward(1, writes=writes), bool, 0)
 
     assert [intake.pop().number for _ in range(21)] == list(range(1, 22))
 

@@ -15,17 +15,15 @@ from typing import Any, Final, NamedTuple
 
 from crc32c import crc32c
 
-from quorate.ensemble.records import FORMAT_1_BYTES
 from quorate.ensemble.storage.apache_format import LogReader, Snapshot, Transaction, Unreadable, read_snapshot
 from quorate.ensemble.storage.apache_replay import Replay
 from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.old_journal import FENCE
 from quorate.ensemble.storage.source import SourceRefused, SourceTree
 from quorate.metadata.files import Files, failing_storage, read_whole
-from quorate.zookeeper.acls import acl_bytes
 from quorate.zookeeper.paths import QUOTA, name_of, parent_of
 from quorate.zookeeper.state import ServerState
-from quorate.zookeeper.znodes import JUTE_MAXBUFFER, path_bytes, shortened
+from quorate.zookeeper.znodes import JUTE_MAXBUFFER, shortened
 
 VERSION_2: Final = "version-2"
 _MAX_SNAPSHOT_BYTES: Final = 2 * 1024**3
@@ -224,16 +222,12 @@ def _notes_on_tree(state: ServerState[Any]) -> Iterator[str]:
     """Yields a line for each kind of znode that is imported, but behaves differently here."""
     with_quota = []
     above_request_limit = []
-    above_format_1 = []
     with_unknown_scheme = []
     for path, node in state.tree.nodes.items():
         if path.startswith(f"{QUOTA}/") and name_of(path) == "zookeeper_limits":
             with_quota.append(parent_of(path).removeprefix(QUOTA))
-        data_bytes = len(node.data or b"")
-        if data_bytes > JUTE_MAXBUFFER:
+        if len(node.data or b"") > JUTE_MAXBUFFER:
             above_request_limit.append(path)
-            if data_bytes + path_bytes(path) + acl_bytes(node.stored_acl) > FORMAT_1_BYTES:
-                above_format_1.append(path)
         if any(entry.scheme not in _SCHEMES for entry in node.stored_acl):
             with_unknown_scheme.append(path)
     for paths, text in (
@@ -242,7 +236,6 @@ def _notes_on_tree(state: ServerState[Any]) -> Iterator[str]:
             above_request_limit,
             f"znodes above {JUTE_MAXBUFFER:,} bytes can be read; to write them, raise jute.maxbuffer",
         ),
-        (above_format_1, f"znodes above {FORMAT_1_BYTES:,} bytes need release 0.3 or later on every member"),
         (with_unknown_scheme, "ACL entries of other authentication providers match no client"),
     ):
         if paths:
