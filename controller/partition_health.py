@@ -32,11 +32,6 @@ NOT_PREFERRED: Final = gauge(
     "Partitions whose leader is not their first replica; this includes partitions without a leader. Brokers that "
     "are marked leads.last count as the last replicas, and the value is then as old as the ISR counts.",
 )
-AGE: Final = gauge(
-    "controller_partition_count_age_seconds",
-    "Always 0: the two partition counts are those of the newest committed record.",
-    unit="seconds",
-)
 REASSIGNING: Final = gauge(
     "controller_reassigning_partitions",
     "Partitions that are being reassigned.",
@@ -72,7 +67,6 @@ def health_samples(table: Table, not_preferred: int | None = None) -> Iterator[S
         not_preferred = table.count(Trait.NOT_PREFERRED)
     yield OFFLINE.of(table.count(Trait.LEADERLESS))
     yield NOT_PREFERRED.of(table.count(Trait.LEADERLESS) + not_preferred)
-    yield AGE.of(0)
     yield REASSIGNING.of(table.count(Trait.REASSIGNING))
 
 

@@ -83,7 +83,7 @@ _MIN_CONNECTION_AGE_S: Final = 0.25
 
 Submit = Callable[[Event], None]
 
-_log = structlog.get_logger("quorate.metadata.raft.peers")
+_log = structlog.get_logger("raft")
 
 
 class Dialect(Protocol):

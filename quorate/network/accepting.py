@@ -27,7 +27,7 @@ NODES_IN_PROCESS: Final = contextvars.ContextVar("nodes_in_process", default=1)
 
 Stream = TypeVar("Stream", bound=trio.abc.AsyncResource)
 
-_log = structlog.get_logger("quorate.metadata.network.listener")
+_log = structlog.get_logger("network")
 
 
 @attrs.frozen(kw_only=True)

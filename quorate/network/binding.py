@@ -24,7 +24,7 @@ _LOOKUP_TIMEOUT_S: Final = 30
 _LOOKUP_PAUSE_S: Final = 2
 _NOT_ON_THIS_MACHINE: Final = (errno.EAFNOSUPPORT, errno.EPROTONOSUPPORT, errno.EADDRNOTAVAIL)
 
-_log = structlog.get_logger("quorate.metadata.network.listener")
+_log = structlog.get_logger("network")
 
 
 @attrs.frozen

@@ -63,7 +63,7 @@ _MAX_BROKER_CONFIGS_BYTES: Final = 1024 * 1024
 Decode = Callable[[bytes], RequestFrame]
 """A function that decodes a request frame, with the same exceptions as `decode_request`."""
 
-_log = structlog.get_logger("quorate.metadata.network.call")
+_log = structlog.get_logger("network")
 _P = ParamSpec("_P")
 
 

@@ -74,7 +74,7 @@ _LINGER_S: Final = 0.25
 _WRITE_BYTES: Final = 1024 * 1024
 """The size of one write. Copying or encrypting a whole response may take long."""
 
-_log = structlog.get_logger("quorate.metadata.network.listener")
+_log = structlog.get_logger("network")
 
 
 class Listener:

@@ -15,18 +15,10 @@ LEVELS: Final[Mapping[str, int]] = MappingProxyType(
 )
 """Kafka's names of the levels, and their severities."""
 LOGGERS: Final = (
-    *("authorizer", "broker", "controller", "kerberos", "migration", "node"),
-    *("process", "quorum", "raft", "tls", "zookeeper"),
-    "quorate.metadata.network.call",
-    "quorate.metadata.network.listener",
-    "quorate.metadata.raft.peers",
-    "quorate.metadata.server.metrics.endpoint",
-    "quorate.metadata.server.metrics.serving",
-    "quorate.metadata.server.queries.read_scheduler",
+    *("authorizer", "broker", "controller", "kerberos", "metrics", "migration", "network", "node"),
+    *("process", "queries", "quorum", "raft", "tls", "zookeeper"),
 )
-"""The known loggers. structlog creates a logger at its first line, but an operator may set its level earlier.
-The long names are public, and do not follow their modules.
-"""
+"""The known loggers. structlog creates a logger at its first line, but an operator may set its level earlier."""
 
 
 class LogLevels:

@@ -31,7 +31,7 @@ _PAGE_CACHE_S: Final = 0.5
 _LINGER_S: Final = 0.25
 _TEXT: Final = "text/plain; charset=utf-8"
 
-_log = structlog.get_logger("quorate.metadata.server.metrics.endpoint")
+_log = structlog.get_logger("metrics")
 
 
 @attrs.frozen(kw_only=True)

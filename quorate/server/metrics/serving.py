@@ -18,7 +18,7 @@ from quorate.server.metrics.page import CONTENT_TYPE, registry_of, render
 from quorate.server.metrics.process_metrics import LoopLag, ProcessMetrics
 from quorate.server.startup import BoundMetrics
 
-_log = structlog.get_logger("quorate.metadata.server.metrics.serving")
+_log = structlog.get_logger("metrics")
 
 
 async def serve_metrics(

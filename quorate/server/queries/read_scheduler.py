@@ -48,7 +48,7 @@ MAX_CACHED_BYTES: Final = 32 * 1024 * 1024
 """The limit for cached responses and their keys."""
 MAX_CACHED_RESPONSES: Final = 64
 
-_log = structlog.get_logger("quorate.metadata.server.queries.read_scheduler")
+_log = structlog.get_logger("queries")
 
 
 @attrs.frozen(kw_only=True)

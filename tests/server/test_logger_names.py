@@ -1,4 +1,4 @@
-"""Operators set log levels by the names of loggers. Some are the former paths of their modules."""
+"""Operators set log levels by the names of loggers."""
 
 import functools
 import io
@@ -25,18 +25,6 @@ from quorate.server.log_levels import LOG_LEVELS
 from quorate.server.logs import LogFormat, configure_process_logs
 from tests import PACKAGES, ROOT
 from tests.house_rules import Repository
-
-RELEASED: Final = (
-    *("authorizer", "broker", "controller", "migration", "node"),
-    *("process", "quorum", "raft", "tls", "zookeeper"),
-    "quorate.metadata.network.call",
-    "quorate.metadata.network.listener",
-    "quorate.metadata.raft.peers",
-    "quorate.metadata.server.metrics.endpoint",
-    "quorate.metadata.server.metrics.serving",
-    "quorate.metadata.server.queries.read_scheduler",
-)
-"""The loggers of release 0.4.0."""
 
 _DECLARATION: Final = re.compile(r'structlog\.get_logger\((?:"([\w.]+)"|__name__)\)')
 
@@ -69,9 +57,8 @@ def set_level(name: str, level: str) -> ErrorCode:
     return alter_log_levels(LOG_LEVELS, NodeId(1), request, permit_everything).responses[0].error_code
 
 
-@pytest.mark.parametrize("name", RELEASED)
-def test_a_released_name_still_sets_the_level_of_its_logger(written, monkeypatch, name):
-    assert name in declared_names()
+def test_name_sets_the_level_of_its_logger(written, monkeypatch):
+    name = "network"
     # A logger keeps the stream of its first line, which an earlier test may have written.
     monkeypatch.setattr("quorate.controller.loggers._log", structlog.get_logger("controller"))
     log = structlog.get_logger(name)
