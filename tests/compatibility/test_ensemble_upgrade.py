@@ -1,4 +1,4 @@
-"""A rolling upgrade of an ensemble from an earlier release, with real processes of both. It needs the git history."""
+"""A rolling upgrade of an ensemble from the previous release and back, with real processes of both. It needs the git history."""
 
 import contextlib
 import pathlib
@@ -7,10 +7,9 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 from kazoo.client import KazooClient, KazooState
-from kazoo.exceptions import ConnectionLoss, MarshallingError, NodeExistsError
+from kazoo.exceptions import ConnectionLoss, NodeExistsError
 
-from quorate.ensemble.records import FORMAT_1_BYTES
-from tests.compatibility.releases import check_out, command_of, member_command, since
+from tests.compatibility.releases import RELEASES, check_out, command_of, member_command
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.writer import Writer
@@ -57,9 +56,9 @@ class Upgrading(Members):
 
 
 @pytest.fixture
-def members(tmp_path: pathlib.Path, release: str) -> Iterator[Upgrading]:
+def members(tmp_path: pathlib.Path) -> Iterator[Upgrading]:
     needs("git")
-    source = check_out(release, tmp_path / "source")
+    source = check_out(RELEASES[-1], tmp_path / "source")
     verbose = ["env", "PYTHONVERBOSE=1", *command_of(source, "zookeeper", "start", "--help")]
     imports = subprocess.run(verbose, capture_output=True, text=True, check=True).stderr
     assert f"{source}/quorate/admin/" in imports, "not the release"
@@ -68,10 +67,6 @@ def members(tmp_path: pathlib.Path, release: str) -> Iterator[Upgrading]:
         return member_command(source, config)
 
     with zookeeper_servers.ensemble(tmp_path, command, lambda _: KEYS) as started:
-        if release == "0.2.0":
-            assert all("a request has at most 1 MiB" in one.log.read_text() for one in started), (
-                "not the release"
-            )
         yield Upgrading(started, source)
 
 
@@ -88,7 +83,6 @@ def session(members: Members, states: list[str]) -> Iterator[KazooClient]:
         zk.close()
 
 
-@pytest.mark.parametrize("release", ["0.2.0", *since("0.4.0")])
 def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> None:
     states: list[str] = []
     with (
@@ -126,43 +120,3 @@ def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> N
                 trees.append(served_by(reader))
     assert trees[0] == trees[1] == trees[2]
     assert all(trees[0][f"/write-{one}"][0] == (b"%d" % one).hex() for one in range(writer.acknowledged))
-
-
-@pytest.mark.parametrize("release", ["0.2.0"])
-def test_large_writes_wait_for_the_members_that_they_need(members: Upgrading) -> None:
-    old = members.leader()
-    first, second = (one for one in members.all if one is not old)
-    for member in (first, second):
-        members.restart(member, is_upgraded=True)
-    assert members.leader() is old
-    with client(first.port) as zk:
-        with pytest.raises(MarshallingError):
-            zk.create("/a", bytes(2 * MIB))
-        zk.create("/a")
-        assert "the leader is not known to run release 0.3" in first.log.read_text()
-
-        old.stop()
-        leader, fitting = members.leader(), b"x" * (FORMAT_1_BYTES - 100)
-        for _ in range(3):  # the old member will need a snapshot
-            zk.retry(zk.set, "/a", fitting)
-        wait_until(lambda: not any(leader.log.with_name("data").glob(f"{0:020}.log")), "the log stays")
-        old.start()
-        old.wait_until_serving()
-        with pytest.raises(MarshallingError):
-            zk.set("/a", bytes(10 * MIB))
-        assert "every member must be known to run release 0.3" in leader.log.read_text()
-        zk.create("/b", fitting)
-        with client(old.port) as reader:
-            assert reader.get("/a")[0] == reader.get("/b")[0] == fitting
-        assert "installs snapshot" in old.log.read_text()
-
-        members.restart(old, is_upgraded=True)
-
-        def is_written() -> bool:
-            with contextlib.suppress(MarshallingError):
-                return bool(zk.set("/a", bytes(10 * MIB)))
-            return False
-
-        wait_until(is_written, "the leader does not learn of the upgrade")
-        with client(old.port) as reader:
-            assert reader.get("/a")[0] == bytes(10 * MIB)

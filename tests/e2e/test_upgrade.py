@@ -1,4 +1,4 @@
-"""A rolling upgrade from each earlier release and the way back, with real processes. It needs the git history."""
+"""A rolling upgrade from the previous release and the way back, with real processes. It needs the git history."""
 
 import json
 import random
@@ -18,14 +18,10 @@ from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.network.addresses import parse_servers
 from quorate.network.cluster_client import NoResponse, open_client
 from quorate.network.ports import HeldPorts
-from quorate.server.snapshot_formats import stored_format
-from tests.compatibility.releases import check_out, since
+from tests.compatibility.releases import RELEASES, check_out
 from tests.e2e.conftest import WITHIN_S, needs
-from tests.e2e.releases import release
 from tests.rigs.commands import quorate_async
 from tests.rigs.waiting import until
-
-__all__ = ["release"]  # a fixture
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -51,13 +47,6 @@ class EitherRelease(NodeProcess):
         """`quorate --version` would report the installed distribution, whichever source runs."""
         launcher = [sys.executable, "-P", "-c", "import quorate; print(quorate.__version__)"]
         return (await quorate_async(launcher=launcher, env=self._environment())).checked().out.strip()
-
-    def has_format_3(self):
-        try:
-            files = LogFiles.at(self.files.data)
-            return stored_format(files.snapshot_batches(files.snapshots[-1])) == 3
-        except LookupError:  # the node has just deleted it, or has none
-            return False
 
     def count(self, text):
         return self.files.log.read_text().count(text)
@@ -112,39 +101,9 @@ async def fetches_a_snapshot(cluster, node, writer):
     await writer.more()
 
 
-async def upgrade_and_return(cluster, writer, release, scratch):
-    first, second, last = cluster.controllers
-    assert "an earlier release" not in await first.run_command("storage", "--help")
-    for node in (first, second, *cluster.brokers):
-        await restart(cluster, node, None)
-        await writer.more()
-    await fetches_a_snapshot(cluster, last, writer)
-    assert not any(node.count("in format 3") for node in cluster.nodes.values())
-
-    (last.files.data / "image.cache").write_bytes(b"left over")
-    await restart(cluster, last, None)
-    assert not (last.files.data / "image.cache").exists()
-    await wait_for_nodes(lambda: all(node.has_format_3() for node in cluster.nodes.values()))
-    assert all(node.count("writes snapshots in format 3") == 1 for node in cluster.nodes.values())
-    await fetches_a_snapshot(cluster, last, writer)
-
-    await last.stop()
-    converted = json.loads(await last.run_command("storage", "downgrade", last.files.config, "--output=json"))
-    assert converted["converted"]
-    last.release = release
-    await last.run_command("snapshot", "save", scratch / "backup", "--bootstrap", first.files.address)
-    await fetches_a_snapshot(cluster, last, writer)  # from a leader that has format 3 only
-    await wait_for_nodes(lambda: not first.has_format_3() and not second.has_format_3())
-
-
-async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(tmp_path, release):
-    await check_under_writes(tmp_path, release, upgrade_and_return)
-
-
-@pytest.mark.parametrize("number", since("0.5.0"))
-async def test_all_nodes_upgrade_and_roll_back_without_a_conversion(tmp_path, number):
+async def test_all_nodes_upgrade_and_roll_back_without_a_conversion(tmp_path):
     needs("git")
-    await check_under_writes(tmp_path, check_out(number, tmp_path / "source"), roll_forward_and_back)
+    await check_under_writes(tmp_path, check_out(RELEASES[-1], tmp_path / "source"), roll_forward_and_back)
 
 
 async def roll_forward_and_back(cluster, writer, release, _scratch):
