@@ -13,9 +13,12 @@ import pathlib
 from collections.abc import Hashable
 from typing import Any, Final, TypeVar, cast
 
-from quorate.disks.kafka_disks.typed_json import Mismatch, decoder, plain
+from quorate.disks.kafka_disks.typed_json import Mismatch, MissingMember, decoder, plain
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, replace_file
+
+FINISH_WITH_OLD_RELEASE: Final = "finish or revert this migration with Quorate 0.8.0"
+"""The remedy for a migration that a release before 0.4.0 began. Its files lack values that later steps need."""
 
 _VERSION: Final = 1
 _MAX_BYTES: Final = 256 * 1024 * 1024
@@ -58,6 +61,13 @@ def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) ->
         if len(data) > _MAX_BYTES:
             raise Mismatch(f"it is larger than {_MAX_BYTES:,} bytes")
         decoded: _T = decoder(cast(Hashable, kind))(_content(json.loads(data), noun))
+    except MissingMember as error:  # the checksum is right, so it was written that way
+        raise Refused(
+            f"An earlier release of Quorate wrote this {noun}.",
+            where=str(path),
+            why=f"content{error.json_path}: {error.why}",
+            remedy=FINISH_WITH_OLD_RELEASE,
+        ) from None
     except Mismatch as error:
         location = f"content{error.json_path}: " if error.json_path else ""
         raise invalid_file(path, noun, command, location + error.why) from None

@@ -109,7 +109,7 @@ class Inventory:
     taken_at_ms: Int64
     settings: Mapping[str, str] = attrs.field(factory=dict)
     """The values of `RELEVANT_SETTINGS`."""
-    config: Configs | None = attrs.field(default=None, metadata=ADDED)
+    config: Configs = attrs.field(factory=dict)
     """All of server.properties, without secrets."""
     token_secret: str | None = None
     """The `secret_hash` of delegation.token.secret.key or delegation.token.master.key."""
@@ -126,7 +126,7 @@ class Inventory:
     @property
     def file(self) -> Configs:
         """What is known of server.properties."""
-        return {**(self.config or {}), **self.settings}
+        return {**self.config, **self.settings}
 
 
 def secret_hash(secret: str) -> str:

@@ -23,10 +23,11 @@ from typing import Final, NoReturn
 import attrs
 
 from quorate.disks.kafka_disks import segments
+from quorate.disks.kafka_disks.checked_files import FINISH_WITH_OLD_RELEASE
 from quorate.disks.kafka_disks.host_blockers import Blocked, host_blocker
-from quorate.disks.kafka_disks.journal import REVERTED, Journal, read_journal
+from quorate.disks.kafka_disks.journal import JOURNAL, REVERTED, Journal, read_journal
 from quorate.disks.kafka_disks.meta_properties import META, Meta, parse_exact_meta
-from quorate.disks.kafka_disks.segments import EPOCHS_FILE, Unreadable, read_small
+from quorate.disks.kafka_disks.segments import Unreadable, read_small
 from quorate.metadata import system
 from quorate.metadata.configs.java_values import (
     BLANKS,
@@ -324,8 +325,6 @@ def is_unchanged(
     directory: LogDir, fingerprint: str, progress: Progress, *, may_have_led: bool = False
 ) -> bool:
     """Returns whether a directory still matches a fingerprint. `may_have_led` ignores new, empty leader epochs."""
-    if is_mtime_fingerprint(fingerprint):
-        return fingerprint == _mtime_fingerprint(directory)
     digest, _, epochs = fingerprint.partition(":")
     current_digest, _, current_epochs = fingerprint_of(directory, progress).partition(":")
     return (
@@ -333,11 +332,6 @@ def is_unchanged(
         and current_digest == digest
         and (may_have_led or (len(current_epochs), current_epochs) <= (len(epochs), epochs))
     )
-
-
-def is_mtime_fingerprint(fingerprint: str) -> bool:
-    """Tells whether a fingerprint has the format of release 0.2.0, which is based on modification times."""
-    return bool(fingerprint) and ":" not in fingerprint
 
 
 def metadata_end(broker: Broker) -> int | None:
@@ -357,19 +351,6 @@ def metadata_end(broker: Broker) -> int | None:
     return max(ends, default=None)
 
 
-def _mtime_fingerprint(directory: LogDir) -> str:
-    """Computes the fingerprint of release 0.2.0, which is based on file sizes and modification times."""
-    digest = hashlib.sha256(repr((directory.clean_shutdown, directory.futures)).encode())
-    for replica in directory.replicas:
-        path = f"{directory.path}/{replica}"
-        names = sorted(name for name in os.listdir(path) if name.endswith((".log", EPOCHS_FILE)))
-        stats = [(name, os.stat(f"{path}/{name}")) for name in names]
-        digest.update(
-            ascii((replica, [(name, status.st_size, status.st_mtime_ns) for name, status in stats])).encode()
-        )
-    return digest.hexdigest()[:32]
-
-
 def _read_directory(path: str, broker: int | None, in_kraft: bool) -> LogDir:
     try:
         data = read_small(f"{path}/{META}")
@@ -385,6 +366,11 @@ def _read_directory(path: str, broker: int | None, in_kraft: bool) -> LogDir:
         )
     except Unreadable as error:
         _block(broker, "unreadable", error.path, error.why, "restore the file from a copy")
+    if journal is not None and journal.fingerprint and ":" not in journal.fingerprint:
+        why = (
+            "Quorate 0.2.0 prepared this directory, and this release cannot tell whether it has changed since"
+        )
+        _block(meta.broker_id, "earlier-release", f"{path}/{JOURNAL}", why, FINISH_WITH_OLD_RELEASE)
     if in_kraft and meta.version == 0:
         why = "it has version 0: the directory is of a broker in ZooKeeper mode"
         _block(

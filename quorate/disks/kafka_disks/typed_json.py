@@ -1,7 +1,7 @@
 """Converts typed values to and from JSON, with strict validation (pure).
 
 An attrs class is an object with exactly its fields. A NamedTuple is an array, which keeps long lists small.
-A field that is marked `ADDED` is left out while it has its default: files of earlier releases keep their digests.
+A field that is marked `ADDED` is left out while it has its default, so that existing files keep their digests.
 """
 
 import enum
@@ -32,6 +32,10 @@ class Mismatch(ValueError):
     def within(self, step: str) -> "Mismatch":
         self.json_path = step + self.json_path
         return self
+
+
+class MissingMember(Mismatch):
+    """An object lacks a required member."""
 
 
 @attrs.frozen
@@ -137,7 +141,9 @@ def _object(kind: Any, fields: Mapping[str, Decoder]) -> Decoder:
 
     def decode(value: Any) -> Any:
         for name in sorted((_exactly(dict, value).keys() ^ fields.keys()) - added):
-            raise Mismatch(f"the member {name!r:.60} is {'missing' if name in fields else 'unknown'}")
+            if name in fields:
+                raise MissingMember(f"the member {name!r} is missing")
+            raise Mismatch(f"the member {name!r:.60} is unknown")
         return kind(
             **{name: _member(name, read, value[name]) for name, read in fields.items() if name in value}
         )

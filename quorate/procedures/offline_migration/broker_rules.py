@@ -51,7 +51,7 @@ def check_brokers(
         _check_identity(inventory, reading, active_ms, issues)
         old = survey.old_config(inventory.broker_id, inventory.file)
         where = broker_location(inventory.broker_id, inventory.server_properties)
-        check_settings(where, old, reading, issues, knows_file=inventory.config is not None)
+        check_settings(where, old, reading, issues)
         _check_directories(inventory, issues)
     _check_directory_ids(inventories, issues)
     if survey.has_tokens and inventories:
@@ -125,12 +125,10 @@ def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issu
         issues.block(Category.BROKERS, where, "inventory-outdated", message, remedy)
 
 
-def check_settings(
-    where: str, old: OldConfig, reading: Reading, issues: FindingCollector, *, knows_file: bool = True
-) -> None:
+def check_settings(where: str, old: OldConfig, reading: Reading, issues: FindingCollector) -> None:
     """Adds the issues in one broker's configuration. Both `plan` and `convert` use it."""
     settings = old.values
-    if knows_file and "password.encoder.secret" not in old.file:
+    if "password.encoder.secret" not in old.file:
         for key in filter(is_password, old.dynamic):
             message = f"It has no password.encoder.secret, so it ignored its dynamic {key}; the new broker would use it"
             remedy = (

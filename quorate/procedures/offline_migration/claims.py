@@ -58,7 +58,7 @@ class Claim:
     """`revert` has begun to write a backup to ZooKeeper."""
     wait: PendingRollback | None = None
     backup_sha256: str = attrs.field(default="", eq=False)
-    """The SHA-256 of the conversion's backup. Release 0.2.0 did not write it."""
+    """The SHA-256 of the conversion's backup."""
     reports: Mapping[int, int] = attrs.field(factory=dict, eq=False)
     """The metadata log end offset that each reverted broker has reported."""
 

@@ -64,15 +64,9 @@ class BrokerCheck:
     def __init__(
         self, manifest: Manifest, plan: BrokerPlan, running: RunningConfigs, accepted: Collection[str]
     ) -> None:
-        self._id, self._running, self._knows_file = plan.id, running, plan.config is not None
+        self._id, self._running = plan.id, running
         self._old = manifest.old_config(plan)
-        migrated_values = server_properties.migrated_values(self._old, manifest.target)
-        # Without the file, only dynamic values are known.
-        self._expected = (
-            migrated_values
-            if self._knows_file
-            else {key: migrated_values[key] for key in self._old.dynamic if key in migrated_values}
-        )
+        self._expected = server_properties.migrated_values(self._old, manifest.target)
         self._node = NodeConfigs(static=known(self._expected))
         chosen = (
             key.removeprefix(OVERRIDE_PREFIX) for key in running.values if key.startswith(OVERRIDE_PREFIX)
@@ -116,7 +110,7 @@ class BrokerCheck:
         prefixes = ("controller.", *(f"listener.name.{name.lower()}." for name in self._controllers))
         keys = [
             key
-            for key in sorted({*self._expected, *(self._running.given if self._knows_file else ())})
+            for key in sorted({*self._expected, *self._running.given})
             if (key in LISTENER_KEYS) == listeners
             and not (key in self._skipped or key.startswith(prefixes))
             and (key in self._old.dynamic or key not in shadowed)
@@ -133,7 +127,7 @@ class BrokerCheck:
                 continue
             synonyms = {synonym.name for synonym in TOPIC_KEYS[name].synonyms}
             is_known = not synonyms.isdisjoint(self._expected) or (
-                self._knows_file and bool(synonyms) and (name in running.given or name in _RETENTION)
+                bool(synonyms) and (name in running.given or name in _RETENTION)
             )
             expected = effective_topic_value(name, {}, self._node) if is_known else None
             if (
@@ -175,7 +169,7 @@ def controller_differences(
     manifest: Manifest, controllers: Mapping[int, RunningConfigs], accepted: Collection[str]
 ) -> tuple[int, list[str]]:
     """Compares the controllers' configs with the old brokers'. Returns the number of values and the differences."""
-    old_configs = [manifest.old_config(broker) for broker in manifest.brokers if broker.config is not None]
+    old_configs = [manifest.old_config(broker) for broker in manifest.brokers]
     new = [server_properties.migrated_values(old, manifest.target) for old in old_configs]
     expected = controller_config.merge_broker_settings(new, FindingCollector(frozenset()))
     before = ComparedSettings.of(-1, expected)

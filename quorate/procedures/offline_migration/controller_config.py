@@ -100,8 +100,6 @@ class OldBroker:
 
     where: str
     config: OldConfig
-    is_complete: bool = True
-    """False if the inventory is from a release that recorded only a few keys, and server.properties is unavailable."""
 
 
 def old_brokers(
@@ -122,7 +120,6 @@ def old_brokers(
             OldBroker(
                 where=f"broker {inventory.broker_id}, {inventory.server_properties}",
                 config=survey.old_config(inventory.broker_id, file),
-                is_complete=matching_file is not None or inventory.config is not None,
             )
         )
     return with_file + without
@@ -140,14 +137,8 @@ def controller_settings(
     has_acls: bool,
 ) -> dict[str, str | None]:
     """Returns the settings that all `count` controllers share. A missing value is None."""
-    if not any(broker.is_complete for broker in brokers) and brokers:
-        message = (
-            "The inventories are of an earlier release, and lack the settings that move to the controllers"
-        )
-        issues.warn(Category.CLUSTER, _WHERE, "controller-settings", message, _GIVE_FILE)
     if has_acls:
         _check_authorizers(brokers, choices.settings.get(AUTHORIZER), issues)
-    brokers = [broker for broker in brokers if broker.is_complete] or brokers
     new = [
         server_properties.migrated_values(broker.config, target, choices.for_brokers) for broker in brokers
     ]
@@ -312,10 +303,6 @@ def _check_complete(settings: Configs, controllers_of: ControllersOf, issues: Fi
 
 def _belongs_to(file: Mapping[str, str], inventory: Inventory) -> bool:
     """Returns whether a properties file belongs to an inventory's broker. It may have extra ZooKeeper credentials."""
-    if inventory.config is None:
-        return (
-            file.get("broker.id") == str(inventory.broker_id) and inventory.settings.items() <= file.items()
-        )
     shown = without_secrets({key: text for key, text in file.items() if not key.startswith("quorate.")})
     return shown == {key: text for key, text in inventory.config.items() if not key.startswith("quorate.")}
 

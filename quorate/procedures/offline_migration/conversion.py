@@ -132,7 +132,7 @@ def convert(tree: Tree, request: ConversionRequest) -> Conversion:
     brokers = tuple(map(converter.broker_plan, request.inventories))
     _check_tree(request, brokers, surveyed.reading.pending_deletions, issues)
     # The manifest does not depend on the controllers' files. It omits ignored keys, so that a repeated conversion
-    # matches the claim of release 0.6.0.
+    # matches the claim of release 0.8.0.
     notices = in_order(dict.fromkeys(issue for issue in issues.findings if issue.code != IGNORED_KEYS))
     of_controllers = controller_settings(
         old_brokers(surveyed, request.inventories, request.files),
@@ -228,7 +228,6 @@ class _Converter:
             for inventory in request.inventories
             if surveyed.old_config(inventory.broker_id, inventory.file).is_on(UNCLEAN_ELECTION)
         ]
-        self._knows_starts = all(inventory.config is not None for inventory in request.inventories)
         self._sole_isr_counts: Counter[int] = Counter()
         self._assigned: dict[tuple[str, int], tuple[int, ...]] = {}
         self._copies: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
@@ -302,8 +301,8 @@ class _Converter:
             id=id,
             partitions=tuple(plans),
             configs=configs,
-            start_offsets=tuple(starts) if self._knows_starts else None,
-            leader_epochs=tuple(epochs) if self._knows_starts else None,
+            start_offsets=tuple(starts),
+            leader_epochs=tuple(epochs),
         )
 
     def _without_lost(self, key: tuple[str, int], state: PartitionRecord) -> PartitionRecord:

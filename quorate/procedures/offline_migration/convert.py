@@ -81,7 +81,8 @@ def converted(
     manifest, backup = _previous_result(tree, output.manifest, output.image, directory) or _with_backup(
         output.manifest, output.image
     )
-    manifest = _legacy_manifest(directory / MANIFEST_FILE, manifest)
+    path = directory / MANIFEST_FILE
+    stored = read_manifest(path) if path.exists() else manifest
     if claim_in(tree) not in (None, Claim(content_digest(manifest))):
         raise Refused(
             "Another conversion has claimed the cluster.",
@@ -91,7 +92,7 @@ def converted(
             "undo it with `quorate migrate offline revert --manifest FILE`; the manifest "
             f"of an interrupted run is {MANIFEST_FILE}{_PENDING}",
         )
-    if (path := directory / MANIFEST_FILE).exists() and read_manifest(path) != manifest:
+    if stored != manifest:
         raise _occupied(path)
     if (path := directory / BACKUP_FILE).exists() and path.read_bytes() != backup:
         raise _occupied(path)
@@ -138,22 +139,7 @@ def _previous_result(
     producer_ids = read_backup(directory / BACKUP_FILE).image.producer_ids
     manifest, backup = _with_backup(manifest, attrs.evolve(image, producer_ids=producer_ids))
     manifest = attrs.evolve(manifest, notices=read_manifest(directory / MANIFEST_FILE).notices)
-    manifest = _legacy_manifest(directory / MANIFEST_FILE, manifest)
     return (manifest, backup) if content_digest(manifest) == claim.conversion else None
-
-
-def _legacy_manifest(path: pathlib.Path, manifest: Manifest) -> Manifest:
-    """Returns an earlier release's manifest of the same conversion, if the path has one, or else `manifest`.
-
-    That manifest has other notices and no leader epochs, and the claim in ZooKeeper refers to it.
-    """
-    if not path.exists():
-        return manifest
-    stored = read_manifest(path)
-    if any(topic.leader_epochs is not None for topic in stored.topics.values()):
-        return manifest
-    topics = {name: attrs.evolve(topic, leader_epochs=None) for name, topic in manifest.topics.items()}
-    return stored if attrs.evolve(manifest, topics=topics, notices=stored.notices) == stored else manifest
 
 
 def _controller_files(

@@ -85,7 +85,7 @@ class BrokerPlan:
     server_properties: str
     settings: Mapping[str, str] = attrs.field(factory=dict)
     """Copied from `Inventory.settings`."""
-    config: Configs | None = attrs.field(default=None, metadata=ADDED)
+    config: Configs = attrs.field(factory=dict)
     """Copied from `Inventory.config`."""
     sole_copies: Int32 = 0
     """The number of partitions that stay offline until this broker returns."""
@@ -108,9 +108,9 @@ class TopicPlan:
     id: Id
     partitions: tuple[PartitionPlan, ...] = ()
     configs: Mapping[str, str] = attrs.field(factory=dict)
-    start_offsets: tuple[Int64, ...] | None = attrs.field(default=None, metadata=ADDED)
+    start_offsets: tuple[Int64, ...] = ()
     """Each partition's highest log start offset among the brokers that may lead it."""
-    leader_epochs: tuple[Int32, ...] | None = attrs.field(default=None, metadata=ADDED)
+    leader_epochs: tuple[Int32, ...] = ()
     """Each partition's first leader epoch in KRaft mode. All messages from ZooKeeper mode have a lower epoch."""
 
 
@@ -199,7 +199,7 @@ class Manifest:
         }
         return effective_config(
             broker.id,
-            {**(broker.config or {}), **broker.settings} if file is None else file,
+            {**broker.config, **broker.settings} if file is None else file,
             stored,
             self.source,
         )

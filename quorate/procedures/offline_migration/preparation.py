@@ -142,8 +142,8 @@ def raised_start_offsets(directory: LogDir, manifest: Manifest) -> dict[str, int
     strays = {name for log_dir in plan.directories for name in log_dir.strays} if plan else set()
     for name in sorted(set(directory.replicas).intersection(checkpoint).difference(strays)):
         topic, _, index = name.rpartition("-")
-        planned = manifest.topics[topic].start_offsets if topic in manifest.topics else None
-        if planned is None or int(index) >= len(planned):
+        planned = manifest.topics[topic].start_offsets if topic in manifest.topics else ()
+        if int(index) >= len(planned):
             continue
         first_segment = segments.file_offsets(os.listdir(f"{directory.path}/{name}"), ".log")[:1]
         start = max([planned[int(index)], *first_segment])
@@ -214,8 +214,7 @@ def _plan_directory(
     # A new id shows a start in KRaft mode: in ZooKeeper mode, a broker generates one only for an online migration.
     # That broker may have led the replicas that have a topic id.
     started_early = reverted is None and directory.meta.directory_id not in (None, plan.directory_id)
-    is_unchanged = log_dirs.is_unchanged(directory, fingerprint, progress, may_have_led=started_early)
-    if not is_unchanged and not _is_complete(directory, fingerprint, manifest):
+    if not log_dirs.is_unchanged(directory, fingerprint, progress, may_have_led=started_early):
         message = f"the logs have changed since {'the inventory' if reverted is None else '`revert`'}"
         has_new_strays = reverted is None and not set(directory.strays) <= set(plan.earlier_strays)
         remedy = REPAIR if has_new_strays else _START_OVER
@@ -252,28 +251,6 @@ def _plan_directory(
     )
 
 
-def _is_complete(directory: LogDir, fingerprint: str, manifest: Manifest) -> bool:
-    """Accepts a stale 0.2.0 fingerprint if all logs end where their leaders' did. Any start changes its file times."""
-    if not log_dirs.is_mtime_fingerprint(fingerprint) or not directory.clean_shutdown:
-        return False
-    for name in directory.replicas:
-        topic, _, index = name.rpartition("-")
-        plans, path = (
-            manifest.topics[topic].partitions if topic in manifest.topics else (),
-            f"{directory.path}/{name}",
-        )
-        try:
-            if (
-                int(index) < len(plans)
-                and segments.read_log_end(path, os.listdir(path), None).end_offset
-                != plans[int(index)].end_offset
-            ):
-                return False
-        except Unreadable:
-            return False
-    return True
-
-
 def _old_config(
     broker: Broker, plan: BrokerPlan, manifest: Manifest, choices: Choices, passwords: Passwords
 ) -> OldConfig:
@@ -307,7 +284,7 @@ def _ignored_keys(old: OldConfig, choices: Choices) -> tuple[str, ...]:
 
 
 def _ambiguous_values(broker: Broker, old: OldConfig, choices: Choices) -> Iterator[Finding]:
-    """Yields blockers that `convert` missed, because the file was edited since or an earlier release converted."""
+    """Yields blockers that `convert` missed, because the file was edited since."""
     for key, old_keys in old.ambiguous.items():
         if key not in choices.settings:
             message, remedy = (
@@ -361,7 +338,7 @@ def _manifest_mismatches(
             f"the inventory had the log directories {', '.join(log_dir.path for log_dir in plan.directories)}"
         )
         yield host_blocker(code="changed", path=config, message=message, remedy=_START_OVER)
-    elif changed := _changed_settings(broker, plan):
+    elif changed := sorted({key for key, _ in relevant(broker.settings).items() ^ plan.settings.items()}):
         message = f"{', '.join(changed)} changed since the inventory"
         yield host_blocker(code="changed", path=config, message=message, remedy=_START_OVER)
     else:
@@ -389,17 +366,6 @@ def _manifest_mismatches(
                     message=message,
                     remedy="check the mounts",
                 )
-
-
-def _changed_settings(broker: Broker, plan: BrokerPlan) -> list[str]:
-    """Returns the keys that changed since the inventory, allowing for release 0.2.0 reading the file as UTF-8."""
-    now = relevant(broker.settings)
-    return sorted(
-        key
-        for key in {key for key, _ in now.items() ^ plan.settings.items()}
-        if key not in plan.settings
-        or now.get(key) != plan.settings[key].encode(errors="replace").decode("latin-1")
-    )
 
 
 def _topic_id_files(

@@ -196,7 +196,7 @@ def check_disks(
             issues.block(Category.BROKERS, where, "inventory-outdated", why, _INSPECT)
         else:
             usable.append((plan, inventory))
-            ignored = manifest.old_config(plan, inventory.file if plan.config is None else None).ignored
+            ignored = manifest.old_config(plan).ignored
             for message, change in (
                 () if release is None else incompatible_settings(inventory.file, release, ignored)
             ):
@@ -353,7 +353,7 @@ def own_secrets(
         remedy = f"give its file, with broker.id and {_SECRET}, to --server-properties"
         if (secret := own.get(plan.id) or _present_secret(tree, path, secrets)) is not None:
             chosen[str(plan.id)] = secret
-        elif secrets and plan.config is not None and _SECRET not in plan.config:
+        elif secrets and _SECRET not in plan.config:
             message = f"Its old file has no {_SECRET}, so it would ignore its dynamic passwords"
             issues.block(
                 Category.BROKER_CONFIGS, path, "password-ignored", message, f"Add one there, and {remedy}"

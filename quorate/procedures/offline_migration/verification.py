@@ -27,7 +27,6 @@ from quorate.procedures.offline_migration.observation import Controllers, Entity
 
 _STRAY: Final = re.compile(r"(\.[0-9a-f]{32})?-stray$")
 _STARTS: Final = "start offsets"
-_EARLIER: Final = "the inventories are of an earlier release of Quorate"
 
 Strays = Mapping[tuple[int, str], Sequence[str]]
 """The names that end in -stray, by broker and log directory."""
@@ -148,7 +147,7 @@ def _start_offsets(
     """Compares log start offsets. A higher one is a loss only if the old broker would have kept those messages."""
     compared, differences, expired, earlier = 0, [], [], []
     for name, topic in manifest.topics.items():
-        for index, planned in enumerate(topic.start_offsets or ()):
+        for index, planned in enumerate(topic.start_offsets):
             start = placement.start_offsets.get((name, index))
             if start is None or isinstance(start, ErrorCode):
                 continue  # the end offsets report it
@@ -170,9 +169,7 @@ def _start_offsets(
             else:
                 differences.append(f"{message}: messages were deleted")
     unchecked = ""
-    if any(topic.start_offsets is None for topic in manifest.topics.values()):
-        unchecked = _EARLIER
-    elif earlier:
+    if earlier:
         unchecked = (
             f"{len(earlier):,} partitions serve deleted messages again: repeat "
             f"kafka-delete-records with the manifest's start_offsets; {earlier[0]}"
@@ -214,11 +211,9 @@ def _broker_configs(
 ) -> CheckSummary:
     stored = _configs(ResourceType.BROKER, manifest.broker_configs, settings.broker_configs)
     running = [check.compare(listeners=False) for check in checks.values()]
-    unchecked = [f"values from the old files: {_EARLIER}"] * any(
-        broker.config is None for broker in manifest.brokers
-    )
+    unchecked = ""
     if hidden := sorted({key for check in checks.values() for key in check.hidden}):
-        unchecked.append(f"brokers hide {', '.join(hidden)}: try current and revoked credentials")
+        unchecked = f"brokers hide {', '.join(hidden)}: try current and revoked credentials"
     return CheckSummary(
         stored.about,
         stored.compared + sum(count for count, _ in running),
@@ -227,7 +222,7 @@ def _broker_configs(
                 [*stored.differences, *(message for _, messages in running for message in messages)]
             )
         ),
-        "; ".join(unchecked),
+        unchecked,
     )
 
 
@@ -236,7 +231,6 @@ def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> CheckSu
         "listeners",
         len(checks),
         tuple(message for check in checks.values() for message in check.compare(listeners=True)[1]),
-        f"those of the old files: {_EARLIER}" * any(broker.config is None for broker in manifest.brokers),
     )
 
 
@@ -277,9 +271,8 @@ def _controller_configs(
     manifest: Manifest, controllers: Controllers, accepted: Collection[str]
 ) -> CheckSummary:
     compared, differences = controller_differences(manifest, controllers.configs, accepted)
-    unchecked = [_EARLIER if any(broker.config is None for broker in manifest.brokers) else ""]
-    unchecked.append(_why_unchecked(manifest, controllers, controllers.configs))
-    has_users = any((broker.config or {}).get("super.users") for broker in manifest.brokers)
+    unchecked = [_why_unchecked(manifest, controllers, controllers.configs)]
+    has_users = any(broker.config.get("super.users") for broker in manifest.brokers)
     if any(
         (has_users and running.values.get("super.users") is None)
         or (manifest.had_authorizer and running.hidden & {"super.users", "allow.everyone.if.no.acl.found"})

@@ -15,7 +15,7 @@ from typing import Final
 
 import attrs
 
-from quorate.disks.kafka_disks.checked_files import content_digest
+from quorate.disks.kafka_disks.checked_files import FINISH_WITH_OLD_RELEASE, content_digest
 from quorate.disks.kafka_disks.coordinator_logs import FIRST_TOLERANT_RELEASE, OFFSETS, Release, release_text
 from quorate.disks.kafka_disks.effective import effective_config
 from quorate.disks.kafka_disks.host_blockers import raise_if_any
@@ -146,9 +146,13 @@ def require_current(tree: Tree, backup: Backup) -> None:
         Refused
     """
     claim = claim_in(tree)
-    if _cluster_id(tree) == backup.cluster_id and (
-        claim is None or claim.backup_sha256 not in ("", backup.sha256)
-    ):
+    if _cluster_id(tree) != backup.cluster_id:
+        return
+    if claim is not None and not claim.backup_sha256:
+        raise Refused(
+            "Quorate 0.2.0 began this migration.", where=paths.CONTROLLER, remedy=FINISH_WITH_OLD_RELEASE
+        )
+    if claim is None or claim.backup_sha256 != backup.sha256:
         raise Refused(
             "The backup is of an earlier attempt to leave ZooKeeper.",
             where=paths.CONTROLLER,
@@ -334,8 +338,6 @@ def _pinned(
     image: MetadataImage, reading: Reading, manifest: Manifest, issues: FindingCollector
 ) -> Iterator[ConfigRecord]:
     """Yields the dynamic configs that were deleted in KRaft mode but stayed in force through the new files."""
-    if manifest.brokers and manifest.brokers[0].config is None:
-        return  # an earlier release did not write them there
     in_files = {
         name: effective_config(None, {}, {"": stored}).dynamic
         for name, stored in manifest.broker_configs.items()

@@ -96,7 +96,9 @@ def test_a_dynamic_password_comes_from_the_backup_into_a_private_file(host, tmp_
     stored = tree_of(
         {"/config/brokers/1": config({key: encode_secret("current", "s", EncoderSettings(), bytes)})}
     )
-    image = converting(stored, broker(1, config=None), broker(2), secrets=("s",)).image
+    image = converting(
+        stored, broker(1, config={"password.encoder.secret": None}), broker(2), secrets=("s",)
+    ).image
     written = write_backup(tmp_path / "backup", CLUSTER, image, None)
     manifest = host.manifest(broker_configs={"1": {key: None}}, backup_sha256=written.sha256)
 

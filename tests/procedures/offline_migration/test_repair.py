@@ -6,14 +6,12 @@ import json
 import os
 import shutil
 
-import attrs
 import pytest
 
 from quorate.cli.entry import main
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.procedures.offline_migration.repairs.early_start import (
     RepairRequest,
-    first_kraft_epochs,
     repair_brokers,
 )
 from tests.cli.commands.documented_json import check_documented
@@ -55,7 +53,6 @@ def repair(site, ids=BROKERS, *, dry_run=False, **options):
     order = RepairRequest(
         configs=[site.hosts[id].config for id in ids],
         manifest=manifest,
-        epochs=first_kraft_epochs(manifest, site.root / "no backup"),
         **options,
     )
     return repair_brokers(order, dry_run=dry_run, progress=silent)
@@ -192,18 +189,6 @@ def test_repair_keeps_replaced_replicas_on_another_file_system(site, monkeypatch
 
     assert set(before.values()) <= set(tree(site.root).values())
     go_on(site)
-
-
-def test_an_earlier_manifest_gets_its_epochs_from_the_backup(site):
-    manifest = site.claimed.manifest
-    orders = manifest.topics["orders"]
-    earlier = attrs.evolve(manifest, topics={"orders": attrs.evolve(orders, leader_epochs=None)})
-
-    assert first_kraft_epochs(earlier, site.root / "move-0" / "metadata.backup") == {
-        "orders": list(orders.leader_epochs)
-    }
-    with pytest.raises(Refused, match="lacks the leader epochs"):
-        first_kraft_epochs(earlier, site.root / "no backup")
 
 
 @pytest.mark.slow

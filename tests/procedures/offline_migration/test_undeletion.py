@@ -22,7 +22,7 @@ def retained(root, deleted, live, *, start=0, configs=None, checkpoint=None):
     topic = attrs.evolve(
         manifest.topics["or-ders"],
         partitions=(PartitionPlan(1, live),),
-        start_offsets=None if start is None else (start,),
+        start_offsets=(start,),
         configs=configs or {},
     )
     manifest = attrs.evolve(manifest, topics={"or-ders": topic})
@@ -44,7 +44,6 @@ def retained(root, deleted, live, *, start=0, configs=None, checkpoint=None):
         ([1, 2], 3, {}, [1, 2], 1, 1),
         ([0, 1], 5, {}, [], 5, 5),  # a follower has skipped ahead
         ([0, 1], 5, {"configs": {"cleanup.policy": "compact,delete"}}, [0, 1], 0, 0),
-        ([1, 2], 3, {"start": None}, [1, 2], 1, 0),
     ],
 )
 def test_segments_return_down_to_the_start_of_the_stop(tmp_path, deleted, live, more, bases, start, missing):

@@ -78,11 +78,7 @@ def read_log(path: str, expected: Expected, recovery_point: int | None) -> Log:
 
 
 def read_partition_logs(
-    broker: Broker,
-    plan: BrokerPlan,
-    manifest: Manifest,
-    epochs: Mapping[str, Sequence[int]],
-    progress: Progress,
+    broker: Broker, plan: BrokerPlan, manifest: Manifest, progress: Progress
 ) -> Iterator[PartitionLogs]:
     """Yields a broker's logs for each assigned partition, except those deleted or reassigned in KRaft mode.
 
@@ -93,7 +89,7 @@ def read_partition_logs(
     strays = _new_strays(broker, plan)
     leaving = {name for log_dir in broker.directories for name in log_dir.unknown}
     with progress(f"Reading broker {broker.id}", broker.replicas) as advance:
-        for position, (directory, name, expected) in enumerate(_assigned(plan, manifest, epochs)):
+        for position, (directory, name, expected) in enumerate(_assigned(plan, manifest)):
             advance(position)
             replica = None
             if (home := homes.get(name)) is not None:
@@ -119,9 +115,7 @@ def leaving_name(name: str) -> str:
     return name + LEAVING
 
 
-def _assigned(
-    plan: BrokerPlan, manifest: Manifest, epochs: Mapping[str, Sequence[int]]
-) -> Iterator[tuple[str, str, Expected]]:
+def _assigned(plan: BrokerPlan, manifest: Manifest) -> Iterator[tuple[str, str, Expected]]:
     """Yields the log directory, name and expected state of each assigned replica."""
     for directory in plan.directories:
         for name, indexes in directory.replicas.items():
@@ -129,9 +123,9 @@ def _assigned(
             for index in indexes:
                 expected = Expected(
                     topic_id=topic.id,
-                    start_offset=0 if topic.start_offsets is None else topic.start_offsets[index],
+                    start_offset=topic.start_offsets[index],
                     end_offset=topic.partitions[index].end_offset,
-                    first_kraft_epoch=epochs[name][index],
+                    first_kraft_epoch=topic.leader_epochs[index],
                 )
                 yield directory.path, f"{name}-{index}", expected
 

@@ -25,11 +25,10 @@ from quorate.disks.kafka_disks.journal import REVERTED, Journal, journal_bytes
 from quorate.disks.kafka_disks.log_dirs import METADATA_LOG, Broker, LogDir, Progress
 from quorate.disks.kafka_disks.meta_properties import META
 from quorate.disks.kafka_disks.segments import Unreadable
-from quorate.metadata.command_errors import Refused, WrongUsage
+from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.findings import Finding
-from quorate.procedures.backups.backup import read_backup
 from quorate.procedures.offline_migration import host_files
-from quorate.procedures.offline_migration.formats import BACKUP_FILE, BrokerPlan, Manifest
+from quorate.procedures.offline_migration.formats import BrokerPlan, Manifest
 from quorate.procedures.offline_migration.preparation import raised_start_offsets
 from quorate.procedures.offline_migration.repairs import replacement
 from quorate.procedures.offline_migration.repairs.damage import Log, PartitionLogs, read_partition_logs
@@ -44,8 +43,6 @@ class RepairRequest:
     configs: Sequence[pathlib.Path]
     """The old server.properties of each broker on this host."""
     manifest: Manifest
-    epochs: Mapping[str, Sequence[int]]
-    """The result of `first_kraft_epochs`."""
     exchange: pathlib.Path | None = None
     aside: pathlib.Path | None = None
     lost: Collection[int] = ()
@@ -83,30 +80,6 @@ class Repair:
     brokers: Sequence[BrokerRepair]
     waits_for: Sequence[int]
     """The brokers, on any host, that lack a replica or have not been looked at."""
-
-
-def first_kraft_epochs(manifest: Manifest, backup: pathlib.Path) -> Mapping[str, Sequence[int]]:
-    """Returns each partition's first leader epoch in KRaft mode, by topic. Before 0.4.0 only the backup had them.
-
-    Raises:
-        Refused
-    """
-    if all(topic.leader_epochs is not None for topic in manifest.topics.values()):
-        return {name: topic.leader_epochs or () for name, topic in manifest.topics.items()}
-    read = read_backup(backup) if backup.exists() else None
-    if read is None or read.sha256 != manifest.backup_sha256:
-        raise Refused(
-            "The manifest is of an earlier release, and lacks the leader epochs.",
-            where=str(backup),
-            remedy=f"copy the {BACKUP_FILE} of the same `convert` there, and delete it afterwards",
-        )
-    epochs = {}
-    for name, plan in manifest.topics.items():
-        topic = read.image.topics.by_name(name)
-        assert topic is not None
-        states = map(topic.partition, range(len(plan.partitions)))
-        epochs[name] = [state.leader_epoch for state in states if state is not None]
-    return epochs
 
 
 def repair_brokers(request: RepairRequest, *, dry_run: bool, progress: Progress) -> Repair:
@@ -197,7 +170,7 @@ def _examine(broker: Broker, request: RepairRequest, progress: Progress) -> Brok
         if problem.code != "not-closed" and not replacement.is_own_directory(os.path.basename(problem.path))
     ]
     raise_if_any(broker.id, unexpected)
-    holdings = list(read_partition_logs(broker, plan, request.manifest, request.epochs, progress))
+    holdings = list(read_partition_logs(broker, plan, request.manifest, progress))
     was_interrupted = any(log_dir.unknown for log_dir in broker.directories)
     has_strays = any(holding.strays for holding in holdings)
     has_run = broker.has_started or broker.reverted_from == digest or has_strays or was_interrupted

@@ -91,16 +91,13 @@ def _decide(
                 continue
             files = os.listdir(path)
             live = segments.file_offsets(files, ".log")
-            planned = 0 if topic.start_offsets is None else topic.start_offsets[int(index)]
+            planned = topic.start_offsets[int(index)]
             if not live or max(live[0], starts.get(name, 0)) <= planned:
                 continue
             is_compacted = "compact" in topic.configs.get("cleanup.policy", policy)
             bases = tuple(_restorable_segments(path, files, live[0], planned, is_compacted))
-            if topic.start_offsets is None and not bases:
-                continue  # an earlier release did not record where it began
             start = max(planned, min(bases, default=live[0]))
-            missing = 0 if topic.start_offsets is None else start - planned
-            yield Undeleted(path=path, bases=bases, start_offset=start, missing=missing)
+            yield Undeleted(path=path, bases=bases, start_offset=start, missing=start - planned)
 
 
 def _restorable_segments(

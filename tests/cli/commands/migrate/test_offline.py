@@ -10,20 +10,17 @@ import attrs
 import pytest
 import trio
 
-from quorate.disks.kafka_disks.checked_files import content_digest
 from quorate.disks.kafka_disks.inventory import read_inventory, write_inventory
 from quorate.ensemble import child
 from quorate.local.cluster import QUORATE
 from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.clock import wall_ms
 from quorate.procedures.backups.backup import backup_bytes, read_backup
-from quorate.procedures.offline_migration.claims import Claim
 from quorate.procedures.offline_migration.formats import (
     Acl,
     BrokerPlan,
     Controller,
     Quota,
-    read_manifest,
     write_manifest,
 )
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
@@ -558,18 +555,3 @@ def test_revert_refuses_a_backup_that_is_older_than_a_running_or_stopped_control
     assert (running.code, stopped.code, run(f"{revert} rate-1").code) == (1, 1, 0)
     assert all(words in running.err for words in ("older than the controllers", address, "quotas"))
     assert "here/controller-100" in stopped.err
-
-
-def test_convert_repeats_a_conversion_whose_manifest_has_no_leader_epochs(run, convert, zookeeper, tmp_path):
-    """As release 0.3.0 wrote it."""
-    run(f"{convert} 1.json 2.json")
-    path = tmp_path / "move" / "manifest.json"
-    manifest = read_manifest(path)
-    earlier = attrs.evolve(
-        manifest, topics={"orders": attrs.evolve(manifest.topics["orders"], leader_epochs=None)}
-    )
-    write_manifest(path, earlier)
-    trio.run(store, zookeeper, SetData("/controller", Claim(content_digest(earlier)).encode(100)))
-
-    assert run(f"{convert} 1.json 2.json").code == 0
-    assert read_manifest(path) == earlier

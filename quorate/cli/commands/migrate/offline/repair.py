@@ -16,12 +16,11 @@ from quorate.cli.terminal.connection import name_cluster
 from quorate.cli.terminal.make_command import offline_command
 from quorate.cli.terminal.output import Document, Printer
 from quorate.metadata.command_errors import Unhealthy
-from quorate.procedures.offline_migration.formats import BACKUP_FILE, read_manifest
+from quorate.procedures.offline_migration.formats import read_manifest
 from quorate.procedures.offline_migration.repairs.early_start import (
     BrokerRepair,
     Repair,
     RepairRequest,
-    first_kraft_epochs,
     repair_brokers,
 )
 
@@ -75,7 +74,6 @@ def repair(
     request = RepairRequest(
         configs=[pathlib.Path(os.path.abspath(config)) for config in configs],
         manifest=loaded_manifest,
-        epochs=first_kraft_epochs(loaded_manifest, manifest.with_name(BACKUP_FILE)),
         exchange=None if exchange is None else exchange.absolute(),
         aside=None if aside is None else aside.absolute(),
         lost=lost or (),
