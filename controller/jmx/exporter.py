@@ -1,7 +1,6 @@
 """Applies a rule file to MBean attributes, and formats the series as JMX exporter 1.x does (shell).
 
-It runs in a worker thread. The rules are matched once for each attribute, and again only if its value has changed and
-a rule reads that value.
+It runs in a worker thread. A pattern can test the value, so an attribute is matched again whenever its value changes.
 """
 
 import math
@@ -41,8 +40,7 @@ class _Series(NamedTuple):
 
 class _Match(NamedTuple):
     series: _Series | None
-    only_for: str | None = None
-    """The value for which the result holds, or None if it holds for all."""
+    value: str
 
 
 class Exporter:
@@ -62,10 +60,10 @@ class Exporter:
         is_late = False
         for key, value in attributes.items():
             match = earlier.get(key)
-            if match is None or match.only_for not in (None, str(value)):
+            if match is None or match.value != str(value):
                 if is_late:
                     continue
-                match = self._match(*key, value)
+                match = _Match(self._match(*key, value), str(value))
                 is_late = time.monotonic() >= deadline
             self._matches[key] = match
             if (series := match.series) is not None:
@@ -76,14 +74,13 @@ class Exporter:
             errors="replace"
         )
 
-    def _match(self, object_name: str, attribute: str, value: Value) -> _Match:
+    def _match(self, object_name: str, attribute: str, value: Value) -> _Series | None:
         """Applies the first rule that matches."""
         mbean = ObjectName.parse(object_name)
         if not self._file.selects(mbean, attribute):
-            return _Match(None)
+            return None
         prefix = f"{mbean.domain}<{object_name.partition(':')[2].replace(',', ', ')}><>"
         shown = "NaN" if isinstance(value, float) and math.isnan(value) else value
-        only_for = value if isinstance(value, str) else None
         for rule in self._rules:
             name = (
                 re.sub("(?<=[^A-Z_])(?=[A-Z])", "_", attribute).lower() if rule.is_snake_case else attribute
@@ -91,14 +88,12 @@ class Exporter:
             text = f"{prefix}{name}: {'<cache>' if rule.hides_value else shown}"
             try:
                 match = _try_pattern(rule.pattern, text)
-                if not rule.hides_value and _reads_value(rule, text, match):
-                    only_for = str(value)
                 if match is not None:
-                    return _Match(self._series(rule, match, mbean, name), only_for)
+                    return self._series(rule, match, mbean, name)
             except ValueError as error:
                 self._rules = [other for other in self._rules if other is not rule]
                 _log.warning(f"{rule.origin}: this rule is skipped, because {error}")
-        return _Match(None, only_for)
+        return None
 
     def _series(
         self, rule: Rule, match: regex.Match[str], mbean: ObjectName, attribute: str
@@ -139,14 +134,6 @@ def _try_pattern(pattern: regex.Pattern[str], text: str) -> regex.Match[str] | N
         with suppress(TimeoutError, MemoryError):
             return pattern.fullmatch(text, concurrent=True, timeout=_MATCH_CPU_S)
     raise ValueError("its pattern takes too long to match")
-
-
-def _reads_value(rule: Rule, text: str, match: regex.Match[str] | None) -> bool:
-    """Tells whether the rule captures or may test the value at the end of the text."""
-    value_start = text.rindex(" ") + 1
-    if match is not None and any(match.end(group + 1) > value_start for group in range(rule.pattern.groups)):
-        return True
-    return rule.value_guard is not None and _try_pattern(rule.value_guard, text) is not None
 
 
 def _safe_name(text: str, is_lowercase: bool) -> str:

@@ -49,18 +49,6 @@ def _translate(token: regex.Match[str]) -> str:
     return _SPELLINGS.get(token[0], token[0])
 
 
-def value_guard(java: str) -> regex.Pattern[str] | None:
-    """Returns a pattern for the attributes whose value this one may test, or None if it ends before the value."""
-    colon = regex.search(r"(?<!\(\?[a-zA-Z-]*)\\?:(?![^\[]*\])(?! ?(\.[*+])?$)", java)
-    if colon is None:
-        return None
-    has_alternative = "|" in regex.sub(r"\([^()]*\)", "", java[colon.end() :])
-    try:
-        return compile_pattern("" if has_alternative else java[: colon.start()])
-    except ValueError:  # the colon is inside a group
-        return compile_pattern("")
-
-
 def compile_template(java: str, pattern: regex.Pattern[str]) -> Template:
     """Parses a replacement string. As in Java, `$12` is group 1 and the digit 2, unless there is a group 12."""
     parts: list[str | int] = []

@@ -11,13 +11,7 @@ import regex
 import yaml
 
 from quorate.controller.config import JMX_RULES_KEY
-from quorate.controller.jmx.patterns import (
-    ObjectName,
-    Template,
-    compile_pattern,
-    compile_template,
-    value_guard,
-)
+from quorate.controller.jmx.patterns import ObjectName, Template, compile_pattern, compile_template
 from quorate.server.config.files import read_text
 from quorate.server.config.settings import InvalidSettings, SettingProblem
 
@@ -35,7 +29,6 @@ class Rule:
 
     origin: str
     pattern: regex.Pattern[str]
-    value_guard: regex.Pattern[str] | None
     name: Template | None
     help: Template
     labels: tuple[tuple[Template, Template], ...]
@@ -77,11 +70,21 @@ class RuleFile:
 
 
 class _Loader(yaml.SafeLoader):
+    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+        """Lets an anchor be defined again, as YAML and the exporter do."""
+        event: Any = self.peek_event()  # type: ignore[no-untyped-call]
+        if not isinstance(event, yaml.AliasEvent):
+            self.anchors.pop(event.anchor, None)
+        return super().compose_node(parent, index)
+
     def flatten_mapping(self, node: yaml.MappingNode) -> None:
         """Limits merge keys, which can double a mapping with each line."""
         super().flatten_mapping(node)
         if len(node.value) > _MAX_ENTRIES:
             raise yaml.MarkedYAMLError(problem="a mapping is too large", problem_mark=node.start_mark)
+
+
+_Loader.add_constructor("tag:yaml.org,2002:value", _Loader.construct_yaml_str)  # a bare `=`
 
 
 def read_rule_file(path: pathlib.Path) -> RuleFile:
@@ -93,7 +96,8 @@ def read_rule_file(path: pathlib.Path) -> RuleFile:
         origin, why = error.problems[0].origin, error.problems[0].why
     except yaml.MarkedYAMLError as error:
         origin += f":{error.problem_mark.line + 1}" if error.problem_mark else ""
-        problem = regex.sub(r"(alias|tag|handle) ['\"].*", r"\1", error.problem or "")
+        message = ", ".join(filter(None, (error.context, error.problem)))
+        problem = regex.sub(r"(alias|tag|handle) ['\"].*", r"\1", message)
         why = f"It is not valid YAML: {problem}."
     except ValueError as error:
         why = f"It is not a JMX exporter's configuration: {error}."
@@ -105,8 +109,9 @@ def _parse(text: str) -> tuple[dict[Any, Any], list[int]]:
     if len(text) > _MAX_CHARACTERS:
         raise ValueError(f"it has more than {_MAX_CHARACTERS:,} characters")
     try:
-        # Unlike the exporter's parser, PyYAML rejects a tab at the end of a line.
-        loader = _Loader("\n".join(line.rstrip(" \t\r") for line in text.split("\n")))
+        # Unlike the exporter's parser, PyYAML rejects tabs in JSON, before a comment, and at the end of a line.
+        tabs = r"\t" if text.lstrip().startswith("{") else r"(?m)(?<![ \t]) *+\t[ \t]*+(?=#|\r?$)"
+        loader = _Loader(regex.sub(tabs, " ", text))
         root = loader.get_single_node()
         document = None if root is None else loader.construct_document(root)
     except yaml.MarkedYAMLError:
@@ -163,8 +168,7 @@ def _rule(entry: object, origin: str) -> Rule:
     for key, needed in (("name", "pattern"), ("labels", "name"), ("help", "name")):
         if entry.get(key) is not None and entry.get(needed) is None:
             raise ValueError(f"it has `{key}` without `{needed}`")
-    java = _text(entry.get("pattern", ""), "its pattern")
-    pattern = compile_pattern(java)
+    pattern = compile_pattern(_text(entry.get("pattern", ""), "its pattern"))
 
     def template(value: object, what: str) -> Template:
         return () if value is None else compile_template(_text(value, what), pattern)
@@ -173,7 +177,6 @@ def _rule(entry: object, origin: str) -> Rule:
     return Rule(
         origin=origin,
         pattern=pattern,
-        value_guard=value_guard(java),
         name=None if entry.get("name") is None else template(entry["name"], "its name"),
         help=template(entry.get("help"), "its help"),
         labels=tuple((template(key, "a label"), template(value, "a label")) for key, value in labels.items()),

@@ -317,8 +317,9 @@ def parse_metadata_version(text: str) -> int:
     if not matching:
         newest = METADATA_VERSIONS[max(METADATA_VERSIONS)]
         raise ValueError(
-            f"{text!r} is not a metadata.version: give a level from {LOWEST_METADATA_VERSION} to {newest.level}, "
-            f"or a name such as {METADATA_VERSIONS[DEFAULT_METADATA_VERSION].name}"
+            f"{text!r} is not a known metadata.version: give a level from {LOWEST_METADATA_VERSION} to {newest.level}, "
+            f"or a name such as {METADATA_VERSIONS[DEFAULT_METADATA_VERSION].name}. "
+            f"A Kafka release after {release_name(newest.level)} needs a newer Quorate"
         )
     return max(matching)
 

@@ -1,7 +1,10 @@
 """Finds the Prometheus JMX exporter in Kafka's environment, and derives the settings that replace it."""
 
+import contextlib
 import pathlib
 import re
+import zipfile
+import zlib
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
@@ -19,7 +22,15 @@ _VARIABLES: Final = (
 _ARGUMENT: Final = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
 _AGENT: Final = re.compile(r"-javaagent:([^=]+)=(?:(?:([\w.-]+|\[.+\]):)?([0-9]{1,5}):)?(.+?)(?=\s+-|\s*$)")
 _EXPORTER_JAR: Final = re.compile(r"jmx.?(prometheus|exporter)[^/]*$")
+_ISOLATED: Final = re.compile(r"(?:-javaagent:[^=]+=|,)(?=[^=,:]+\.jar=)")
+"""What precedes each `JAR=PORT:FILE` in the flag of the exporter's isolator agent."""
+_MANIFEST_BYTES: Final = 65_536
 _GUIDE: Final = "docs/kafka-monitoring.md"
+_RENAMED: Final = (
+    "some metric names will change, because the JMX exporter is older than 1.0, and Quorate gives the names of 1.x: "
+    "every counter ends in _total, and other series lose _total, _info, _created and _bucket. "
+    f"Adapt the queries on those names ({_GUIDE})"
+)
 
 
 class Agent(NamedTuple):
@@ -27,22 +38,36 @@ class Agent(NamedTuple):
 
     address: Address | None
     rule_file: pathlib.Path
+    jar: pathlib.Path
+
+    def is_before_1_0(self) -> bool:
+        """Tells whether the jar's name, or else its manifest, has a version 0.x."""
+        if version := re.search(r"-([0-9]+)\.[0-9]", self.jar.name):
+            return version[1] == "0"
+        with (
+            contextlib.suppress(OSError, KeyError, zipfile.BadZipFile, zlib.error),
+            zipfile.ZipFile(self.jar) as archive,
+            archive.open("META-INF/MANIFEST.MF") as manifest,
+        ):
+            return b"Implementation-Version: 0." in manifest.read(_MANIFEST_BYTES)
+        return False
 
 
 def find_agent(environment: Mapping[str, str]) -> Agent | None:
     """Returns the first exporter among the JVM flags. A renamed jar is recognized by its arguments."""
     arguments = _ARGUMENT.findall(" ".join(environment.get(name, "") for name in _VARIABLES))
-    agents = [agent for argument in arguments for agent in _AGENT.findall(re.sub("[\"']", "", argument))]
-    exporters = [(host, port, file) for jar, host, port, file in agents if _EXPORTER_JAR.search(jar)]
-    exporters += [(host, port, file) for _, host, port, file in agents if port]
+    flags = [_ISOLATED.sub(" -javaagent:", re.sub("[\"']", "", argument)) for argument in arguments]
+    agents = [agent for flag in flags for agent in _AGENT.findall(flag)]
+    exporters = [(jar, host, port, file) for jar, host, port, file in agents if _EXPORTER_JAR.search(jar)]
+    exporters += [(jar, host, port, file) for jar, host, port, file in agents if port]
     if not exporters:
         return None
-    host, port, file = exporters[0]
+    jar, host, port, file = exporters[0]
     try:
         address = parse_named_bind_address(f"{host or '0.0.0.0'}:{port}")
     except ValueError:
         address = None
-    return Agent(address, pathlib.Path(file).absolute())
+    return Agent(address, pathlib.Path(file).absolute(), pathlib.Path(jar))
 
 
 def monitoring_settings(
@@ -75,6 +100,8 @@ def monitoring_settings(
                 obstacle = "the JMX exporter's port has TLS or passwords, which Quorate's listener lacks"
             if rules.http_path != "/metrics":
                 warnings.append(f"Prometheus must scrape /metrics instead of {rules.http_path!a}")
+        if agent.is_before_1_0():
+            warnings.append(_RENAMED)
         if listener and listener != str(agent.address):
             warnings.append(
                 f"{_LISTENER_KEY} stays {listener}. Scrape that instead of the JMX exporter's port"
@@ -111,5 +138,6 @@ def container_advice(environment: Mapping[str, str], configured: Mapping[str, ob
             f"the JMX exporter does not run in this image. To keep Kafka's metric names, set "
             f"{_RULES_VARIABLE}={agent.rule_file}, mount that file, and scrape {listener}, which has neither TLS nor "
             f"passwords ({_GUIDE})"
-        )
+        ),
+        *([_RENAMED] if agent.is_before_1_0() else []),
     ]

@@ -35,6 +35,10 @@ def page(renderer, attributes=None):
     [
         ("", DEFAULT),
         ("\ufeff---\r\nrules:\t\r\n- pattern: .*\t\r\n", DEFAULT),
+        ("\t# a\nrules:\t# b\n- pattern: .* \t\t# c\n", DEFAULT),
+        ('{\n\t"rules": [\n\t\t{"pattern":\t".*"}\n\t]\n}', DEFAULT),
+        ("rules: [{pattern: &a x, name: *a}, {pattern: &a T, name: *a}]", {"T": ("untyped", 3)}),
+        ("rules:\n- pattern: T\n  name: a\n  labels:\n    b: =", {'a{b="="}': ("untyped", 3)}),
         ("rules: []", {}),
         ("rules: [{attrNameSnakeCase: true}]", {'kafka_c_T_mean_rate{name="Topics"}': ("untyped", 3)}),
         ("rules: [{pattern: T, name: a_info_total, type: GAUGE}, {}]", {"a": ("gauge", 3)}),
@@ -109,13 +113,22 @@ def test_a_rule_that_reads_the_value_follows_it(read, pattern):
         assert (page(renderer, {KEY: value}) == {"a7": ("untyped", 7)}) == (value == 7)
 
 
-def test_other_rules_are_matched_once(read, monkeypatch):
+@pytest.mark.parametrize(
+    ("pattern", "hidden"), [("Rate.*[1-9]", 0), ("^(?!.*NaN)kafka.*Rate:", float("nan"))]
+)
+def test_a_rule_that_tests_the_value_without_a_colon_follows_it(read, pattern, hidden):
+    renderer = Exporter(read(json.dumps({"rules": [{"pattern": pattern, "name": "a"}]})))
+    pages = [page(renderer, {KEY: value}) for value in (hidden, 7, hidden)]
+    assert pages == [{}, {"a": ("untyped", 7)}, {}]
+
+
+def test_an_unchanged_value_is_matched_once(read, monkeypatch):
     renderer = Exporter(
         read("rules: [{pattern: 'state: (a|b)', name: s}, {pattern: '<>([^:]+):', name: $1}]")
     )
     page(renderer)
     monkeypatch.delattr(exporter, "_try_pattern")
-    assert page(renderer, {KEY: 4}) == {"MeanRate": ("untyped", 4)}
+    assert page(renderer) == {"MeanRate": ("untyped", 3)}
 
 
 def test_slow_matching_continues_at_the_next_page(read):
@@ -168,6 +181,7 @@ def test_a_rule_that_would_break_the_scrape_is_logged_once(read, rule):
         ("password: *hunter2", "undefined alias"),
         ("password: !!int hunter2", "malformed value"),
         ("a: !!python/name:os.getcwd", "not valid YAML"),
+        ("a: 1\n---\nb: 2", "expected a single document in the stream, but found another"),
         ("node.id=1", "top level"),
         ("apiVersion: v1\nkind: ConfigMap", "top level"),
         ("rules: {pattern: a}", "rules must be a list"),

@@ -134,10 +134,11 @@ def test_parse_metadata_version_accepts_numbers_names_and_releases(text: str, le
     assert parse_metadata_version(text) == level
 
 
-@pytest.mark.parametrize("text", ["", "0", "34", "5.0", "4.0-IV9", "3.9-", "²"])
+@pytest.mark.parametrize("text", ["", "0", "34", "4.5", "4.5-IV0", "5.0", "4.0-IV9", "3.9-", "²"])
 def test_parse_metadata_version_rejects_unknown_levels_with_a_hint(text: str) -> None:
     with pytest.raises(
-        ValueError, match=r"is not a metadata.version: give a level from 1 to 33, or a name such as 3.9-IV0"
+        ValueError,
+        match=r"level from 1 to 33, or a name such as 3.9-IV0. A Kafka release after 4.4 needs a newer Quorate",
     ):
         parse_metadata_version(text)
 

@@ -1,5 +1,7 @@
 """`--write-from` carries a JMX exporter over, or says that monitoring ends."""
 
+import zipfile
+
 import pytest
 
 from quorate.cli.entry import main
@@ -46,6 +48,8 @@ def write(tmp_path, monkeypatch, capsys):
         ("KAFKA_OPTS", f'"{FLAG} "', "0.0.0.0:7071"),
         ("KAFKA_OPTS", f"-javaagent:/profiler.jar=collector:9000:kafka {FLAG}", "0.0.0.0:7071"),
         ("EXTRA_ARGS", "-javaagent:/agent.jar=localhost:1234:'rules.yml'", "localhost:1234"),
+        ("KAFKA_OPTS", "-javaagent:/isolator.jar=/a-1.6.0.jar=7071:rules.yml", "0.0.0.0:7071"),
+        ("KAFKA_OPTS", "-javaagent:/isolator.jar=/a.jar=host:7071:rules.yml,/b.jar=7072:b.yml", "host:7071"),
         ("KAFKA_JMX_OPTS", f"{AGENT}=[::1]:7071:rules.yml", "[::1]:7071"),
     ],
 )
@@ -75,6 +79,24 @@ def test_without_a_listener_it_warns_that_monitoring_ends(write, case, has_rules
     assert ENDS in warnings
     assert reason in warnings
     assert ("listener and quorate.metrics.jmx.exporter.config" in warnings) != has_rules
+
+
+@pytest.mark.parametrize(
+    ("jar", "manifest", "is_old"),
+    [
+        ("jmx_prometheus_javaagent-0.20.0.jar", None, True),
+        ("jmx_prometheus_javaagent-1.0.1.jar", None, False),
+        ("renamed.jar", "0.20.0", True),
+        ("renamed.jar", "1.6.0", False),
+        ("missing.jar", None, False),
+    ],
+)
+def test_it_warns_of_the_metric_names_of_an_exporter_before_1_0(write, tmp_path, jar, manifest, is_old):
+    if manifest:
+        with zipfile.ZipFile(tmp_path / jar, "w") as archive:
+            archive.writestr("META-INF/MANIFEST.MF", f"Implementation-Version: {manifest}\r\n")
+    _, _, warnings = write(f"-javaagent:{jar}=7071:rules.yml")
+    assert ("metric names will change" in warnings) == is_old
 
 
 def test_a_configured_listener_stays(write):

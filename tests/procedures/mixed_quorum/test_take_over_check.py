@@ -56,12 +56,14 @@ async def findings(run, tmp_path, kafka, changes=()):
 async def test_the_remaining_commands_have_the_users_values(run, tmp_path, quorum, options):
     kafka = kafka_voter(tmp_path, **quorum)
     path, directory = str(tmp_path / "my file.toml"), str(tmp_path / KAFKA_DIR)
+    given, source = (str(kafka.saved(tmp_path / name)) for name in ("a copy.properties", "kafka.properties"))
     async with kafka.serving():
-        ran = await run_beside(run, *CHECK, path, "--write-from", kafka.saved(tmp_path / "kafka.properties"))
+        ran = await run_beside(run, *CHECK, path, "--write-from", source, "--kafka-config", given)
 
     assert ran.code == 0, ran.out
+    compared = ["--kafka-config", given, "--kafka-config", source]
     assert [shlex.split(line)[1:] for line in ran.out.splitlines() if line.startswith("  quorate ")] == [
-        ["storage", "take-over", directory, "--config", path, *options],
+        ["storage", "take-over", directory, "--config", path, *options, *compared],
         ["controller", "start", path],
         ["storage", "hand-back", f"{directory}-quorate-70", "--into", directory, "--config", path, *options],
     ]

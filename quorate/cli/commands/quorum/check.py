@@ -144,7 +144,7 @@ def check_controller(
             printer.show({}, *lines)
     verdict = _verdict(printer, common, config, kafka_files, accept or ())
     unsaved = () if written else accept or ()
-    _report(printer, verdict, written, _next_steps(verdict, config, unsaved))
+    _report(printer, verdict, written, _next_steps(verdict, config, kafka_files, unsaved))
 
 
 def _write(
@@ -266,17 +266,24 @@ def _report(printer: Printer, verdict: Verdict, written: WrittenFile | None, ste
         )
 
 
-def _next_steps(verdict: Verdict, config: pathlib.Path, accepted: Sequence[str]) -> list[str]:
+def _next_steps(
+    verdict: Verdict, config: pathlib.Path, kafka_files: Sequence[KafkaFile], accepted: Sequence[str]
+) -> list[str]:
     """Returns the remaining commands of a take-over, if nothing prevents it."""
     plan = verdict.take_over
     if plan is None or not verdict.allows(voting=True):
         return []
     kafka_dir, file = plan.kafka_dir or "KAFKA_DIR", config.absolute()
     options = ["--config", file, *(["--offline"] if plan.is_offline else [])]
+    compared = dict.fromkeys(kafka.path.absolute() for kafka in kafka_files)
+    checks = [
+        *(arg for path in compared for arg in ("--kafka-config", path)),
+        *(f"--accept={key}" for key in accepted),
+    ]
     return [
         "",
         f"Next, stop Kafka controller {verdict.node_id}, disable its service, and run:",
-        _command("storage", "take-over", kafka_dir, *options, *(f"--accept={key}" for key in accepted)),
+        _command("storage", "take-over", kafka_dir, *options, *checks),
         _command("controller", "start", file),
         "To go back, try this with --dry-run, stop the Quorate controller, run it, and start the Kafka controller:",
         _command("storage", "hand-back", plan.directory.absolute(), "--into", kafka_dir, *options),
