@@ -1,4 +1,4 @@
-"""The oldest dependencies that pyproject.toml allows have the features that we use, and only kazoo has a cap."""
+"""The oldest dependencies that pyproject.toml allows have the features that we use, and only two have a cap."""
 
 import itertools
 import pathlib
@@ -24,7 +24,7 @@ FLOORS = {
         ("trio", (0, 27), "move_on_after with a shield"),
         ("structlog", (22, 2), "structlog.typing"),
         ("kio", (0, 6, 3), "the newest of Kafka's schemas"),
-        ("typer", (0, 18), "a missing argument as a usage error under click 8.3"),
+        ("typer", (0, 20), "suggesting the name of a misspelt command"),
         ("cryptography", (43,), "hazmat.decrepit"),
     ],
 )
@@ -43,9 +43,9 @@ def test_an_upper_bound_and_a_pin_count_as_caps() -> None:
     assert capped(["a>=1", "b[extra]>=1.2", "c>=1,<2", "d==1"]) == ["c>=1,<2", "d==1"]
 
 
-def test_only_kazoo_has_a_cap_so_tests_get_the_releases_that_users_get() -> None:
+def test_only_dependencies_whose_undocumented_parts_we_use_have_a_cap() -> None:
     project = PROJECT["project"]
     extras = project["optional-dependencies"].values()
     lines = [*project["dependencies"], *itertools.chain(*extras), f"python{project['requires-python']}"]
 
-    assert [line.partition(">=")[0] for line in capped(lines)] == ["kazoo[sasl]"]
+    assert [line.partition(">=")[0] for line in capped(lines)] == ["typer", "kazoo[sasl]"]

@@ -3,8 +3,7 @@
 A group's module is imported when it is called (`lazy`).
 """
 
-import functools
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
 import typer
@@ -14,6 +13,7 @@ from quorate.cli.terminal.alias_group import wants_json
 from quorate.cli.terminal.lazy import Entry, lazy_group
 from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.cli.terminal.tokens import Unparsable, UsageError
+from quorate.metadata.command_errors import Refused
 
 
 def _group(name: str, summary: str) -> Entry:
@@ -83,21 +83,7 @@ def root() -> Any:
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     app.callback()(_quorate)
-    command: Any = typer.main.get_command(app)
-    for option in command.params:
-        if option.opts[0] in ("--install-completion", "--show-completion"):
-            option.callback = functools.partial(_set_up_completion, option.callback)
-            if option.is_flag:
-                option.default = False  # to convert its own default of None, typer would import pydantic
-    return command
-
-
-def _set_up_completion(by_typer: Callable[..., Any], ctx: Any, option: Any, value: Any) -> Any:
-    if not value or ctx.resilient_parsing:
-        return value
-    from quorate.cli.terminal import completion_setup  # only these two options need it
-
-    return completion_setup.run(option.opts[0], lambda: by_typer(ctx, option, value))
+    return typer.main.get_command(app)
 
 
 def _quorate(
@@ -125,4 +111,12 @@ def run(args: Sequence[str]) -> int:
 
             Printer(OutputFormat.JSON).show({"error": translate(error).document()})
         raise
+    except (OSError, UnicodeError) as error:
+        if "--install-completion" not in args[:1]:
+            raise
+        raise Refused(
+            "Cannot install the completion.",
+            why=f"the shell's startup file or the script cannot be read or written: {error}",
+            remedy="add the output of `quorate --show-completion` to the startup file",
+        ) from error
     return code if isinstance(code, int) else 0

@@ -7,6 +7,7 @@ Imports very little, so that `quorate --version` is fast and works in a broken i
 import atexit
 import contextlib
 import gc
+import io
 import os
 import sys
 from collections.abc import Sequence
@@ -39,11 +40,9 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
         sys.stderr.write(f"{sentence}\n")
         return REFUSED
     debug = _take_debug(args)
-    _block_hypothesis_import()
     if arguments is None:  # this is the real command, not a call from a test
-        from quorate.cli.encoding import escape_what_cannot_be_encoded
-
-        escape_what_cannot_be_encoded(sys.stdout)
+        if isinstance(sys.stdout, io.TextIOWrapper):
+            sys.stdout.reconfigure(errors="backslashreplace")
         _collect_garbage_less_often()
     scope = contextlib.ExitStack()
     try:
@@ -99,12 +98,6 @@ def _take_debug(args: list[str]) -> bool:
     return True
 
 
-def _block_hypothesis_import() -> None:
-    """Keeps kio from importing Hypothesis, which costs 0.3 s of every start where it is installed."""
-    if "hypothesis" not in sys.modules:
-        sys.modules["hypothesis"] = None  # type: ignore[assignment]  # None: "not installed" to an import
-
-
 def _collect_garbage_less_often() -> None:
     """Raises the garbage collector's threshold.
 
@@ -135,20 +128,9 @@ def _prepare_if_long_running(args: list[str]) -> None:
         gc.set_threshold(gc.get_threshold()[0], _YOUNG_COLLECTIONS_OF_START)
     serves = is_node or any(args[: len(command)] == command for command in _OTHER_SERVERS)
     if serves and {"--help", "-h"}.isdisjoint(args) and args[:2] != ["lab", "export"]:
-        _import_structlog_without_rich()
         from quorate.server.process import prepare
 
         prepare(is_node=is_node)
-
-
-def _import_structlog_without_rich() -> None:
-    """Imports structlog without rich, which would cost 0.1 s of every start. Nodes log plain tracebacks anyway."""
-    if "rich" not in sys.modules:
-        sys.modules["rich"] = None  # type: ignore[assignment]
-        try:
-            __import__("structlog")
-        finally:
-            del sys.modules["rich"]
 
 
 def _report_error(error: BaseException, *, debug: bool, is_node: bool = False) -> int:
@@ -165,12 +147,11 @@ def _report_error(error: BaseException, *, debug: bool, is_node: bool = False) -
         traceback.print_exception(error)
     from quorate.admin.text.manual import with_reading_hints
     from quorate.cli.terminal.explain import translate
-    from quorate.cli.terminal.output import fitted
 
     failure = translate(error)
     if failure.what:
         is_help = failure.what.startswith("Usage: ")
-        text = failure.text() if is_help else fitted(with_reading_hints(failure.text()), sys.stderr)
+        text = failure.text() if is_help else with_reading_hints(failure.text())
         sys.stderr.write(f"{text}\n")
     if is_node:
         from quorate.server.service_manager import configuration_exit_code

@@ -13,6 +13,7 @@ from tests.rigs.commands import environment, quorate
 
 _CHILD: Final = """
 import json, sys
+sys.modules["hypothesis"] = None  # as in a user's installation; kio imports it where it exists
 from quorate.cli.entry import main
 try:
     code = main(sys.argv[1:])
@@ -22,8 +23,9 @@ print(json.dumps([code, [name for name, module in sys.modules.items() if module]
 """
 _NOT_OURS: Final = {"quorate", "sitecustomize", "usercustomize"}
 """Besides packages: Debian's Python has a sitecustomize."""
-_PARSER: Final = {"annotated_doc", "attr", "attrs", "shellingham", "typer", "typing_extensions"}
-"""typer and its dependencies, except pydantic."""
+_PYDANTIC: Final = {"annotated_types", "pydantic", "pydantic_core", "typing_inspection"}
+_PARSER: Final = _PYDANTIC | {"annotated_doc", "attr", "attrs", "shellingham", "typer", "typing_extensions"}
+"""typer and its dependencies."""
 _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontainers", "trio"}
 """trio and Kafka's definitions; no rich without a terminal, no structlog, and SCRAM only for a login."""
 
@@ -69,7 +71,7 @@ def test_a_command_imports_only_the_modules_that_it_needs(
 @pytest.mark.parametrize(
     ("line", "packages"), [("quorate topics l", _PARSER), ("quorate topics list --n", _CLIENT - {"kio"})]
 )
-def test_completion_imports_neither_pydantic_nor_kio(line: str, packages: set[str]) -> None:
+def test_completion_does_not_import_kio(line: str, packages: set[str]) -> None:
     variables = {"_QUORATE_COMPLETE": "complete_bash", "COMP_WORDS": line, "COMP_CWORD": str(line.count(" "))}
 
     assert _packages(_imported([], variables, 0)) <= packages

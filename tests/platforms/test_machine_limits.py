@@ -8,7 +8,7 @@ import sys
 
 import trio
 
-from quorate.cli.encoding import escape_what_cannot_be_encoded
+from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.ensemble.main import running_server
 from quorate.metadata.files import UNKNOWN_FREE_BYTES, RealFiles
 
@@ -36,15 +36,17 @@ async def test_a_member_stops_in_order_when_no_thread_can_be_started(tmp_path, m
     assert refused
 
 
-def test_json_keeps_its_meaning_in_latin_1():
-    name = "é\u6771\U0001f600"
-    stream = io.TextIOWrapper(io.BytesIO(), encoding="latin-1")
-    escape_what_cannot_be_encoded(stream)
+def test_json_keeps_its_meaning_in_latin_1(monkeypatch):
+    document = {"name": "é\u6771\U0001f600"}
+    stream = io.TextIOWrapper(io.BytesIO(), encoding="latin-1", errors="backslashreplace")
+    monkeypatch.setattr(sys, "stdout", stream)
 
-    json.dump(name, stream, ensure_ascii=False)
+    Printer(OutputFormat.JSON).show(document)
+    Printer(OutputFormat.JSON).line(document, "")
 
     stream.seek(0)
-    assert json.load(stream) == name
+    *indented, compact = stream.readlines()
+    assert json.loads("".join(indented)) == json.loads(compact) == document
 
 
 def test_the_command_prints_its_help_in_latin_1():

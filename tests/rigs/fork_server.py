@@ -137,7 +137,7 @@ def _adopt(connection: socket.socket, request: Mapping[str, Any], files: list[in
 
 
 def _preload() -> None:
-    sys.modules["hypothesis"] = None  # as the command does
+    sys.modules["hypothesis"] = None  # kio would import it, which costs time and memory
     gc.disable()
     for name in _PRELOADED:
         importlib.import_module(f"quorate.{name}")

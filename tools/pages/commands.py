@@ -14,8 +14,7 @@ from quorate.admin.text import manual
 from quorate.cli import app
 from quorate.cli.terminal.examples import examples_of
 from quorate.cli.terminal.help_text import parameter_rows, usage
-from quorate.cli.terminal.lazy import Entry
-from quorate.cli.terminal.suggestions import walk
+from quorate.cli.terminal.lazy import Entry, walk
 from tools.pages import ROOT
 
 FOLDER: Final = ROOT / "docs" / "commands"
@@ -32,7 +31,6 @@ _CLUSTER_NOTE: Final = (
 )
 _COMMON_FROM: Final = 10
 """An option that this many commands share is described only in the index."""
-_EXAMPLE_WIDTH: Final = 84
 _MARKUP: Final = re.compile(
     r"(?P<code>`[^`]+`)|docs/(?P<page>[\w-]+\.md(?:#[\w-]+)?)"
     r"|(?P<option>(?<![\w-])--[a-z][\w-]*(?: json\b)?)|[*<\[\\]|\b_"
@@ -104,7 +102,7 @@ def _command_blocks(name: str, command: Any) -> Iterator[str]:
     # Each example has its own block, so that the copy button never copies a dry run with the real command.
     for example in examples_of(f"quorate {name}", getattr(command, "commands", ())):
         yield _markdown(example.purpose).removesuffix(".") + ":"
-        yield "\n".join(["```sh", *example.wrapped(_EXAMPLE_WIDTH), "```"])
+        yield f"```sh\n{example.line}\n```"
     if arguments := _rows(command, "argument"):
         yield _table("Argument", arguments)
     options = _rows(command, "option")

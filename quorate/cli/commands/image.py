@@ -42,7 +42,7 @@ async def ls(
             lines.append(f"{where}:")
         lines += tree.ls(node) if isinstance(node, tree.Directory) else [where.rpartition("/")[2]]
     entries = [{"path": where, "names": tree.ls(node)} for where, node in matches]
-    printer.show({"offset": image.offset, "entries": entries}, *lines, verbatim=True)
+    printer.show({"offset": image.offset, "entries": entries}, *lines)
 
 
 @app.command("cat")
@@ -54,7 +54,7 @@ async def cat(
     image, matches = await _find(printer, source, path, offset)
     entries = [{"path": where, "value": tree.cat(node)} for where, node in matches]
     lines = [_value_text(entry["value"]) for entry in entries]
-    printer.show({"offset": image.offset, "entries": entries}, *lines, verbatim=True)
+    printer.show({"offset": image.offset, "entries": entries}, *lines)
 
 
 @app.command("tree")
@@ -82,7 +82,7 @@ async def show_tree(
         )
     shown = sum(len(entry["nodes"]) for entry in entries)
     lines.append(f"{plural(shown, 'name')}, image at offset {image.offset}")
-    printer.show({"offset": image.offset, "entries": entries}, *lines, verbatim=True)
+    printer.show({"offset": image.offset, "entries": entries}, *lines)
 
 
 async def _find(

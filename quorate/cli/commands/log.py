@@ -180,7 +180,6 @@ def _dump_batch(
                 "topic": topic,
             },
             record_line(offset, record, reveal=reveal, topic=topic),
-            verbatim=True,
         )
 
 
@@ -239,7 +238,6 @@ def _tail_record(
     printer.line(
         {**log_record_document(batch, offset, record, reveal=reveal), "topic": topic},
         f"{time_text(batch.append_time_ms)}  epoch {batch.epoch}{line}",
-        verbatim=True,
     )
 
 
@@ -358,7 +356,7 @@ def diff(
     with printer.progress("Reading"):
         divergence = compare(left, right)
     document = {"left": str(left), "right": str(right), "parting": divergence.document(reveal=show_data)}
-    printer.show(document, *_divergence_lines(left, right, divergence, show_data), verbatim=True)
+    printer.show(document, *_divergence_lines(left, right, divergence, show_data))
     if divergence.diverge:
         raise Unhealthy(
             "The logs diverge.",
@@ -409,4 +407,4 @@ def export(printer: Printer, path: WholeDirectory, show_data: ShowDataOption = F
 def _print_heading(printer: Printer, text: str) -> None:
     """Prints a line that JSON output does not have."""
     if printer.is_text:
-        printer.line({}, text, verbatim=True)
+        printer.line({}, text)

@@ -1,13 +1,11 @@
 """Signal handling, timeouts, errors and headings that all demos share."""
 
-import sys
 from collections.abc import Awaitable, Callable
 
 import trio
 import typer
 
 from quorate.cli.terminal.explain import translate
-from quorate.cli.terminal.output import fitted
 from quorate.local.cluster import stop_on_signals
 from quorate.metadata.command_errors import Interrupted, Refused
 from quorate.metadata.explained import ExplainedError
@@ -53,4 +51,4 @@ def demo_failure(failure: Exception, timeout_s: float) -> ExplainedError:
 
 def chapter(title: str) -> None:
     typer.echo()
-    typer.echo(typer.style(fitted(title, sys.stdout), bold=True))
+    typer.echo(typer.style(title, bold=True))

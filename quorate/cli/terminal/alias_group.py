@@ -170,11 +170,11 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if not ctx.resilient_parsing and args[0] not in self.commands and not args[0].startswith("-"):
-            from quorate.cli.terminal.suggestions import unknown_command_remedy
+            from quorate.cli.terminal.suggestions import task_advice
 
             tokens = list(tokenize(args[1:], dict.fromkeys((*COMMON, *ETCDCTL_OPTIONS), True)))
-            remedy = unknown_command_remedy(ctx, _script_name(args[0]), tokens, _VERB_SYNONYMS)
-            raise Unparsable(f"No such command {args[0]!r}.", remedy=remedy)
+            if remedy := task_advice(ctx, _script_name(args[0]), tokens):
+                raise Unparsable(f"No such command {args[0]!r}.", remedy=remedy)
         name, command, rest = super().resolve_command(ctx, args)
         if command is not None:
             command = self.load(name or "", command)

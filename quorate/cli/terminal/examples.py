@@ -17,18 +17,6 @@ class Example(NamedTuple):
     purpose: str
     line: str
 
-    def wrapped(self, width: int) -> list[str]:
-        """Returns lines that can be pasted into a shell. An option stays on one line with its value."""
-        command, *options = re.split(r" (?=--)", self.line)
-        lines = [command]
-        for option in options:
-            if len(f"{lines[-1]} {option} \\") <= width:
-                lines[-1] += f" {option}"
-            else:
-                lines[-1] += " \\"
-                lines.append(f"    {option}")
-        return lines
-
     def comment(self, width: int) -> list[str]:
         return [f"# {line}" for line in textwrap.wrap(self.purpose, width - 2, break_on_hyphens=False)]
 

@@ -10,8 +10,6 @@ from typing import Any, Final, TypeVar
 import typer
 import typer.core
 
-from quorate.cli.terminal.plain_values import PlainCommand
-
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 _RANGES: Final = (
@@ -24,12 +22,6 @@ _CHOICES: Final = r" [<\[]([\w.-]+(?:\|[\w.-]+)+)[>\]]$"
 
 class PlainHelp:
     """A mixin for typer's command and group classes that writes their usage line, parameter lists and examples."""
-
-    def get_help_option(self, ctx: Any) -> Any:
-        option = super().get_help_option(ctx)  # type: ignore[misc]  # a method of the other base class
-        if option is not None:
-            option.default = False  # to convert its own default of None, typer would import pydantic
-        return option
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         return usage(self)
@@ -44,7 +36,7 @@ class PlainHelp:
         _format_examples(ctx, formatter)
 
 
-class _Command(PlainHelp, PlainCommand):
+class _Command(PlainHelp, typer.core.TyperCommand):
     """A command with plain help."""
 
 
@@ -93,5 +85,5 @@ def _format_examples(ctx: Any, formatter: Any) -> None:
     width = formatter.width - 2
     for number, example in enumerate(examples_of(ctx.command_path, getattr(ctx.command, "commands", ()))):
         formatter.write("\n" if number else "\nExamples:\n")
-        for line in (*example.comment(width), *example.wrapped(width)):
+        for line in (*example.comment(width), example.line):
             formatter.write(f"  {line}\n")

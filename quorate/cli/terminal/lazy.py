@@ -6,7 +6,7 @@ group, for typer.
 """
 
 import importlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import attrs
@@ -65,6 +65,15 @@ def lazy_group(
     for entry in entries:
         app.command(entry.name, help=entry.summary)(_placeholder)
     return app
+
+
+def walk(group: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
+    """Yields every command and group below a group, with its path. Imports all their modules."""
+    for name, placeholder in group.commands.items():
+        command = group.load(name, placeholder)
+        yield (*path, name), command
+        if hasattr(command, "commands"):
+            yield from walk(command, (*path, name))
 
 
 def _format_sections(sections: Mapping[str, Sequence[Entry]], formatter: Any) -> None:

@@ -20,7 +20,7 @@ import typer
 
 from quorate.admin.text.table import Table
 from quorate.cli.terminal.options import OutputOption
-from quorate.cli.terminal.output import OutputFormat, Printer, fitted
+from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.metadata.command_errors import Refused, WrongUsage
 
 P = ParamSpec("P")
@@ -130,8 +130,6 @@ def confirm(report: Sequence[str | Table], question: str) -> None:
     """
     check_can_confirm()
     for part in report:
-        sys.stderr.write(
-            "\n".join(part.lines() if isinstance(part, Table) else (fitted(part, sys.stderr),)) + "\n"
-        )
+        sys.stderr.write("\n".join(part.lines() if isinstance(part, Table) else (part,)) + "\n")
     if not typer.confirm(question, err=True):
         raise Refused("Nothing was changed.", why="you did not confirm")

@@ -10,7 +10,7 @@ import enum
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, TextIO
+from typing import Any, Final
 
 import attrs
 
@@ -41,20 +41,19 @@ class Printer:
     def is_text(self) -> bool:
         return self.form is OutputFormat.TABLE
 
-    def show(self, document: Document, *parts: str | Table, verbatim: bool = False) -> None:
-        """Prints the whole result: the JSON document, or the parts in order. `verbatim` data is never wrapped."""
+    def show(self, document: Document, *parts: str | Table) -> None:
+        """Prints the whole result: the JSON document, or the parts in order."""
         self.printed = True
         if self.form is OutputFormat.JSON:
-            sys.stdout.write(json.dumps(_with_targets(document), indent=2, ensure_ascii=False) + "\n")
+            sys.stdout.write(json.dumps(_with_targets(document), indent=2) + "\n")
         else:
-            _print_parts(parts, verbatim=verbatim)
+            _print_parts(parts)
         sys.stdout.flush()
 
-    def line(self, document: Document, text: str, *, verbatim: bool = False) -> None:
+    def line(self, document: Document, text: str) -> None:
         """Prints one of several results: a JSON document in one line, or a line of text."""
         self.printed = True
-        text = text if verbatim else fitted(text, sys.stdout)
-        compact = json.dumps(document, ensure_ascii=False, separators=(", ", ": "))
+        compact = json.dumps(document, separators=(", ", ": "))
         sys.stdout.write((compact if self.form is OutputFormat.JSON else text) + "\n")
         sys.stdout.flush()
 
@@ -89,11 +88,11 @@ def _with_targets(document: Document) -> Document:
     }
 
 
-def _print_parts(parts: Sequence[str | Table], *, verbatim: bool) -> None:
+def _print_parts(parts: Sequence[str | Table]) -> None:
     for part in parts:
         match part:
             case str():
-                sys.stdout.write((part if verbatim else fitted(part, sys.stdout)) + "\n")
+                sys.stdout.write(part + "\n")
             case Table():
                 _print_table(part)
 
@@ -132,20 +131,11 @@ def warn(warnings: Iterable[object]) -> None:
 
 def announce(sentence: str) -> None:
     """Prints a sentence to stderr, since stdout is for the result."""
-    sys.stderr.write(fitted(with_target(sentence), sys.stderr) + "\n")
+    sys.stderr.write(with_target(sentence) + "\n")
 
 
 def say(text: str = "", *, err: bool = False) -> None:
     """Prints a line of narration or progress at once, to stdout or stderr."""
     stream = sys.stderr if err else sys.stdout
-    stream.write(fitted(text, stream) + "\n")
+    stream.write(text + "\n")
     stream.flush()
-
-
-def fitted(text: str, stream: TextIO) -> str:
-    """Wraps a text between words if the stream is a terminal."""
-    if not stream.isatty():
-        return text
-    from quorate.admin.text.wrapping import for_stream
-
-    return for_stream(text, stream)

@@ -1,5 +1,6 @@
 """`cluster health` and `topics list` with pages, missing permissions and large damage. See also tests/e2e."""
 
+import math
 import uuid
 from types import SimpleNamespace
 
@@ -11,7 +12,6 @@ from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth, TopicScan
-from quorate.admin.text.wrapping import wrapped
 from quorate.cli.commands.cluster import report
 from quorate.cli.commands.cluster.causes import Diagnosis
 from quorate.cli.commands.cluster.survey import Survey
@@ -251,10 +251,9 @@ def test_the_report_of_large_damage_is_short():
     )
     survey = Survey("c", quorum, diagnosis=diagnosis, moves=1_000)
 
-    screen = wrapped("\n".join(report.lines(survey, report.problems_of(survey))), 80).splitlines()
+    screen = "\n".join(report.lines(survey, report.problems_of(survey))).splitlines()
 
-    assert len(screen) <= 32
-    assert max(map(len, screen)) <= 80
+    assert sum(max(1, math.ceil(len(line) / 80)) for line in screen) <= 32
     assert all(f"  - 1,000 partitions are {condition}, in 1,000 topics." in screen for condition in Condition)
 
 

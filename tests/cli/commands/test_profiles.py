@@ -166,10 +166,10 @@ def test_options_and_variables_choose_the_address_and_the_settings(given, expect
 @pytest.mark.parametrize(
     ("variable", "line", "hint"),
     [
-        ("QUORATE_PROFILE", "topics lsit", "topics list --profile x"),
-        ("QUORATE_PROFILE", "topics lsit --bootstrap a:1", "topics list --bootstrap a:1 --profile x"),
-        ("QUORATE_BOOTSTRAP", "--profile prod topics lsit", "topics list --profile prod"),
-        ("QUORATE_BOOTSTRAP", "profiles craete new", "profiles create new"),
+        ("QUORATE_PROFILE", "cluster status", "cluster health --profile x"),
+        ("QUORATE_PROFILE", "cluster status --bootstrap a:1", "cluster health --bootstrap a:1 --profile x"),
+        ("QUORATE_BOOTSTRAP", "--profile prod cluster status", "cluster health --profile prod"),
+        ("QUORATE_BOOTSTRAP", "profiles manual", "docs"),
     ],
 )
 def test_a_hint_names_the_same_cluster(variable, line, hint, monkeypatch):

@@ -11,9 +11,8 @@ import pytest
 from quorate.admin.text.shell import quote
 from quorate.cli import app
 from quorate.cli.terminal import command_line
-from quorate.cli.terminal.lazy import Entry
+from quorate.cli.terminal.lazy import Entry, walk
 from quorate.cli.terminal.output import announce, warn
-from quorate.cli.terminal.suggestions import walk
 from quorate.cli.terminal.tokens import options_by_name
 from quorate.local.cluster import QUORATE
 from tests.rigs.commands import call_main, quorate
@@ -132,9 +131,18 @@ def test_a_correction_shows_no_secret(line):
     assert "hunter2" not in call_main(*shlex.split(line)).checked(2).output
 
 
-def test_a_correction_with_a_secret_runs_only_once_its_variable_is_set():
-    command = suggestion(call_main("users", "craete", "a", "--password=x").err)
-    assert shell_args(command, SECRET_1="x y") == ["users", "create", "a", "--password", "x y"]
+def test_a_correction_with_a_secret_runs_only_once_its_variable_is_set(running):
+    running("users create", "--user a --password=x")
+    command = command_line.corrected("--json")
+    assert shell_args(command, SECRET_1="x y") == [
+        "users",
+        "create",
+        "--user",
+        "a",
+        "--password",
+        "x y",
+        "--json",
+    ]
     with pytest.raises(subprocess.CalledProcessError):
         shell_args(command)
 
@@ -185,8 +193,6 @@ def target(cluster, tmp_path_factory):
         "configs alter --topic test.* --add-config cleanup.policy=[compact,delete],",
         "configs alter --entity-type topics --entity-name test.* --add-config retention.ms=1",
         "configs alter test.b --add-config retention.ms=1",
-        "topics delte test.b",
-        "topcis --delete --topic test.b",
         "topics delete --topic test.a test.b",
     ],
 )

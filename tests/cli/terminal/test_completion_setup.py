@@ -1,4 +1,4 @@
-"""--install-completion changes the file that the shell reads, or prints the line to add."""
+"""--install-completion changes the file that the shell reads, or says what to add to it."""
 
 import pathlib
 import subprocess
@@ -20,39 +20,31 @@ def install(tmp_path, monkeypatch):
     return run
 
 
-@pytest.mark.parametrize("content", [b"# Gr\xfc\xdfe\r\n", b"# no newline"])
-def test_install_keeps_the_bytes_of_the_startup_file_and_adds_one_line(content, install, tmp_path):
-    (tmp_path / ".bashrc").write_bytes(content)
-    install("bash").checked()
-    install("bash").checked()
-    line = f"\nsource '{tmp_path}/.bash_completions/quorate.sh'\n"
-    assert (tmp_path / ".bashrc").read_bytes() == content + line.encode()
-
-
 @pytest.mark.parametrize(
-    ("shell", "variable", "file"),
-    [("zsh", "ZDOTDIR", ".zshrc"), ("fish", "XDG_CONFIG_HOME", "fish/completions/quorate.fish")],
+    ("shell", "script"),
+    [
+        ("bash", ".bash_completions/quorate.sh"),
+        ("zsh", ".zfunc/_quorate"),
+        ("fish", ".config/fish/completions/quorate.fish"),
+    ],
 )
-def test_install_uses_the_configured_directory(shell, variable, file, install, tmp_path, monkeypatch):
-    monkeypatch.setenv(variable, str(tmp_path / "other"))
-    install(shell).checked()
-    assert "_quorate" in (tmp_path / "other" / file).read_text()
-    assert [path.name for path in tmp_path.iterdir()] == ["other"]
+def test_install_writes_the_script_of_the_shell(shell, script, install, tmp_path):
+    with pytest.raises(SystemExit, match="0"):
+        install(shell)
+    assert f"_QUORATE_COMPLETE=complete_{shell}" in (tmp_path / script).read_text()
 
 
-@pytest.mark.parametrize(("file", "line"), [(".bashrc", "source '"), (".bash_completions", 'eval "$(')])
-def test_a_failed_install_prints_the_line_to_add(file, line, install, tmp_path):
-    (tmp_path / file).write_text("# text\n", encoding="utf-16")
-    assert f"to {tmp_path}/.bashrc: {line}" in " ".join(install("bash").checked(1).err.split())
-    assert (tmp_path / file).read_text(encoding="utf-16") == "# text\n"
-
-
-@pytest.mark.parametrize(
-    ("typed", "offered"),
-    [(r"~/my\ bin/quorate", "topics"), ('"$HOME/my bin"/quorate', "topics"), (r"$(pwd)/my\ bin/quorate", "")],
-)
-def test_bash_expands_the_path_of_the_command_but_runs_no_substitution(typed, offered, install, tmp_path):
-    install("bash").checked()
-    (tmp_path / "my bin").symlink_to(pathlib.Path(sys.executable).parent)
+def test_bash_completes_after_the_install(install, tmp_path):
+    with pytest.raises(SystemExit, match="0"):
+        install("bash")
+    program = pathlib.Path(sys.executable).with_name("quorate")
     tab = '. ~/.bashrc; COMP_WORDS=("$0" topi) COMP_CWORD=1; _quorate_completion "$0"; echo $COMPREPLY'
-    assert subprocess.check_output(["bash", "-c", tab, typed], cwd=tmp_path, text=True).strip() == offered
+    assert subprocess.check_output(["bash", "-c", tab, program], text=True).strip() == "topics"
+
+
+def test_an_unreadable_startup_file_is_kept_and_the_error_says_what_to_do(install, tmp_path):
+    (tmp_path / ".bashrc").write_bytes(b"# Gr\xfc\xdfe\n")
+    error = install("bash").checked(1).err
+    assert "can't decode byte 0xfc" in error
+    assert "`quorate --show-completion`" in error
+    assert (tmp_path / ".bashrc").read_bytes() == b"# Gr\xfc\xdfe\n"

@@ -11,8 +11,7 @@ import socket
 import pytest
 
 from quorate.cli import app
-from quorate.cli.terminal.lazy import Entry
-from quorate.cli.terminal.suggestions import walk
+from quorate.cli.terminal.lazy import Entry, walk
 from quorate.cli.terminal.tokens import OPTION_SYNONYMS, Unparsable, UsageError, options_by_name
 from tests.rigs.commands import call_main
 

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.cli import app
 from quorate.cli.entry import main
-from quorate.cli.terminal import suggestions
+from quorate.cli.terminal import lazy, suggestions
 
 
 @pytest.mark.parametrize(
@@ -15,28 +15,22 @@ from quorate.cli.terminal import suggestions
         ("backup", "`quorate snapshot save FILE`"),
         ("storage backup", "`quorate snapshot save FILE`"),
         ("snapshot status f", "`quorate snapshot verify FILE`"),
-        ("snapshot restore f", "mean `quorate storage restore f`?"),
-        ("restore f", "mean `quorate storage restore f`?"),
-        ("brokers start f", "mean `quorate broker start f`?"),
-        ("start broker", "mean `quorate broker start`?"),
-        ("broker drain 1", "mean `quorate brokers drain 1`?"),
-        ("broker ls", "mean `quorate brokers list`?"),
-        ("broker rm 1", "mean `quorate brokers unregister 1`?"),
+        ("snapshot restore f", "`quorate storage restore FILE CONFIG`"),
+        ("brokers start f", "`quorate broker start CONFIG`"),
+        ("start broker", "`quorate broker start CONFIG`"),
+        ("broker drain 1", "see `quorate brokers --help`"),
         ("brokers decommission 1", "`quorate brokers drain --id ID`"),
         ("controller stop", "SIGTERM"),
-        ("controllers remove 3", "mean `quorate quorum remove-controller 3`?"),
-        ("--endpoints h:1 member add 3", "mean `quorate quorum add-controller --bootstrap HOST:PORT 3`?"),
+        ("controllers remove 3", "use `quorate quorum remove-controller NODE_ID"),
+        ("--endpoints h:1 member add 3", "`quorate quorum add-controller NODE_ID --bootstrap HOST:PORT`"),
         ("cluster status", "use `quorate cluster health`"),
         ("guardrails set --topic a", "is protect.topic.NAME"),
         ("topics protect --topic a", "`quorate guardrails set protect.topic.NAME`"),
-        ("topics reassign", "mean `quorate partitions reassign`?"),
-        ("partitions elect", "mean `quorate partitions elect-leaders`?"),
-        ("migrate convert", "mean `quorate migrate offline convert`?"),
-        ("zk ls /", "mean `quorate zookeeper ls /`?"),
-        ("topics craete", "mean `quorate topics create`?"),
-        ("TOPICS", "mean `quorate topics`?"),
+        ("partitions elect-leadrs", "Did you mean 'elect-leaders'?"),
+        ("topics craete", "Did you mean 'create'"),
+        ("topcis list", "Did you mean 'topics'"),
         ("bin/kafka-consumer-groups.sh --list", "Kafka's own tool"),
-        ("log delete", "choose one of dump, tail"),
+        ("log delete", "see `quorate log --help`"),
     ],
 )
 def test_an_unknown_command_names_the_right_one(line, expected, capsys):
@@ -45,10 +39,13 @@ def test_an_unknown_command_names_the_right_one(line, expected, capsys):
 
 
 def test_the_advice_names_only_existing_commands_and_options():
-    commands = dict(suggestions.walk(app.root()))
+    commands = dict(lazy.walk(app.root()))
     for line in re.findall(r"`quorate (.+?)`", " ".join(suggestions._TASKS.values())):
         command = commands[tuple(word for word in line.split() if word[0].islower() and "." not in word)]
-        assert set(re.findall(r"--[\w-]+", line)) <= {name for param in command.params for name in param.opts}
+        assert set(re.findall(r"--[\w-]+", line)) <= {
+            "--help",
+            *(name for param in command.params for name in param.opts),
+        }
 
 
 @pytest.mark.parametrize(
@@ -60,13 +57,9 @@ def test_the_advice_names_only_existing_commands_and_options():
         ("group list", False),
         ("kafka start", False),
         ("decommission", False),
-        ("broker rm 1", False),
-        ("topics delte a", False),
-        ("topcis rm a", False),
-        ("brokers wiat --elect", False),
+        ("member remove 1", False),
         ("kafka start --dry-run", False),
-        ("topics delte a --dry-run", True),
-        ("topics lsit", True),
+        ("member remove 1 --dry-run", True),
         ("cluster status", True),
     ],
 )

@@ -415,7 +415,7 @@ async def get(session: Reading, path: PathArgument) -> None:
         text if text is not None else "(null)" if znode.data is None else f"(base64) {document['data_b64']}"
     )
     lines = [f"{key:15} {_shown(key, value)}" for key, value in _stat(znode.stat).items()]
-    session.printer.show(document, shown, "", *lines, verbatim=True)
+    session.printer.show(document, shown, "", *lines)
 
 
 def _stat(stat: Stat) -> dict[str, int]:
