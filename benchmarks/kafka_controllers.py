@@ -5,7 +5,7 @@ import random
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from quorate.disks.metadata_logs.kafka_broker_files import (
+from quorate.disks.kafka_disks.kafka_broker_files import (
     write_meta,
 )
 from quorate.disks.metadata_logs.kraft_log import read_identity

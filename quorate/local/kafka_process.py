@@ -4,7 +4,7 @@ import os
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.disks.metadata_logs.kafka_broker_files import KafkaBrokerFiles, ensure_logging
+from quorate.disks.kafka_disks.kafka_broker_files import KafkaBrokerFiles, ensure_logging
 from quorate.local.child_process import ChildProcess
 
 MAIN_CLASS: Final = "kafka.Kafka"

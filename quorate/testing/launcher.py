@@ -11,7 +11,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.disks.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
+from quorate.disks.kafka_disks.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.local.cluster import NodeProcess
 from quorate.local.cluster_files import FIRST_BROKER_ID, ClusterFiles, ClusterSpec, lay_out
 from quorate.local.in_process import LOG, NodeTask

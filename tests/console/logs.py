@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from quorate.console.history import History
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.election_state import ElectionState

@@ -13,13 +13,13 @@ from quorate.console import history_views, state_views
 from quorate.console.history import History
 from quorate.console.query import Query
 from quorate.console.state import Health, State, advance, first_state
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.new_directory import sealed
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.guardrails import ON, PREFIX, GuardrailKind
 from quorate.metadata.image.runs import Run, records_and_runs

@@ -6,10 +6,10 @@ import uuid
 import attrs
 
 from quorate.disks.metadata_logs import kraft_import
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.kraft_export import export_dynamic, export_static
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import snapshot_records

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from quorate.disks.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
+from quorate.disks.kafka_disks.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.local.kafka_process import KafkaProcess
 
 

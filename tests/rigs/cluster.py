@@ -19,7 +19,7 @@ import attrs
 import trio
 
 from quorate.cluster.node_client import RequestOptions, call_node, failure_text
-from quorate.disks.metadata_logs.kafka_broker_files import small_broker_settings, write_meta
+from quorate.disks.kafka_disks.kafka_broker_files import small_broker_settings, write_meta
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.local.cluster import QUORATE
 from quorate.local.readiness import poll_readiness

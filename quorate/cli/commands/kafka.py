@@ -20,7 +20,7 @@ from quorate.cli.terminal.options import command_group
 from quorate.cli.terminal.output import announce
 from quorate.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.controller.config import RELEASE_KEY
-from quorate.disks.metadata_logs.kafka_broker_files import (
+from quorate.disks.kafka_disks.kafka_broker_files import (
     KafkaBrokerFiles,
     KafkaBrokerPlan,
     find_broker,

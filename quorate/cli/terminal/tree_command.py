@@ -15,16 +15,16 @@ import trio
 import typer
 
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
-from quorate.cli.terminal.make_command import make_command
-from quorate.cli.terminal.options import OutputOption, TimeoutOption
-from quorate.cli.terminal.output import OutputFormat, Printer
-from quorate.cli.terminal.zookeeper_option import ZooKeeperOption
-from quorate.disks.metadata_logs.zookeeper_trees import (
+from quorate.admin.client.zookeeper_trees import (
     LoadedTree,
     encoder_secrets,
     load_dumped_tree,
     load_live_tree,
 )
+from quorate.cli.terminal.make_command import make_command
+from quorate.cli.terminal.options import OutputOption, TimeoutOption
+from quorate.cli.terminal.output import OutputFormat, Printer
+from quorate.cli.terminal.zookeeper_option import ZooKeeperOption
 from quorate.metadata.command_errors import WrongUsage
 
 P = ParamSpec("P")

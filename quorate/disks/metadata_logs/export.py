@@ -13,10 +13,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from quorate.admin.text.record_text import log_record_document
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.member_log import TreeBuilder
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.ids import LOG_START
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.writer import digest
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.identity import ENSEMBLE_FORMAT

@@ -14,13 +14,13 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.text.wording import plural
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.kraft_directory import KraftDirectory, read_kraft_directory
 from quorate.disks.metadata_logs.new_directory import creating_directory
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, failing_storage, replace_file
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch, parse_cluster_id, uuid_to_text
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError

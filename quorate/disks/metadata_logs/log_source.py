@@ -12,12 +12,12 @@ import trio
 from quorate.admin.client.session import Session
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.log_format import Piece
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.disks.metadata_logs.topic_names import TopicNames, names_in_files, names_in_snapshot
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import LOG_START, Offset
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
 

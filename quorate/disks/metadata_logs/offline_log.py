@@ -17,12 +17,12 @@ import attrs
 from quorate.admin.error_translation import belongs_to_ensemble
 from quorate.disks.metadata_logs import kraft_log, quorate_log
 from quorate.disks.metadata_logs.backup_file import is_backup, read_backup_file
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.log_format import LogFormat, Piece, UnreadableTail
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records import OpaqueRecord

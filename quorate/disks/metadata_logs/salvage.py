@@ -22,13 +22,13 @@ from typing import Final, Protocol
 import attrs
 
 from quorate.disks.metadata_logs import kraft_log
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.log_format import Piece, UnreadableTail
 from quorate.disks.metadata_logs.offline_log import DirectoryKeptChanging, LogFiles, locate, read_consistently
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, NodeId, Offset, OffsetAndEpoch
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch

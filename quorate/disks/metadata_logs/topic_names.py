@@ -10,11 +10,11 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.runs import records_and_runs
 from quorate.metadata.records import AnyRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch

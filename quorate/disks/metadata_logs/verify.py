@@ -13,7 +13,6 @@ from typing import Final
 
 import attrs
 
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.image_differences import image_differences
 from quorate.disks.metadata_logs.kraft_snapshots import KafkaAllowances
 from quorate.disks.metadata_logs.offline_log import (
@@ -25,6 +24,7 @@ from quorate.disks.metadata_logs.offline_log import (
 from quorate.disks.metadata_logs.stored_index import has_wrong_index
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.chunks import CHUNKS_FORMAT
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest

@@ -10,9 +10,9 @@ from typing import Final
 
 import attrs
 
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.runs import records_and_runs

@@ -19,12 +19,12 @@ from quorate.admin.client.session import Session
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.cluster.log_leader import Leader, find_leader
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.member_log import TreeBuilder, salvaged_tree
 from quorate.disks.metadata_logs.offline_log import read_consistently
 from quorate.disks.metadata_logs.salvage import Salvage, cluster_unknown, salvage
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import ReplicaKey
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.records.batch import RecordBatch
 from quorate.network.cluster_client import NoResponse
 from quorate.procedures.backups.backup import Backup, write_backup

@@ -15,12 +15,12 @@ from typing import Final
 import attrs
 import trio
 
+from quorate.admin.client.live_image import committed_image
 from quorate.admin.client.quorum_voters import Step, VoterReport, registered_controllers
 from quorate.admin.client.session import Session, call_nodes
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.controller.mixed.compared_settings import AUTO_JOIN, settings_request
 from quorate.controller.wording import listed
-from quorate.disks.metadata_logs.live_image import committed_image
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.errors import ErrorCode

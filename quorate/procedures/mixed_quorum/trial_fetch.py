@@ -9,13 +9,13 @@ import functools
 
 import attrs
 
+from quorate.admin.client.live_image import replayed
 from quorate.admin.client.quorum_view import describe_quorum
 from quorate.admin.client.session import Session, call_nodes
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.log_leader import Leader, LeaderMoved
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.cluster.refusals import LeaderAddressUnknown
-from quorate.disks.metadata_logs.live_image import replayed
 from quorate.metadata.ids import LOG_START, Epoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.network.addresses import Address

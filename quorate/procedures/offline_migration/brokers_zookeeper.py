@@ -11,9 +11,9 @@ import attrs
 import trio
 
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
+from quorate.admin.client.zookeeper_trees import encoder_secrets
 from quorate.disks.kafka_disks import log_dirs
 from quorate.disks.kafka_disks.host_blockers import Blocked
-from quorate.disks.metadata_logs.zookeeper_trees import encoder_secrets
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.reporting import Warn
 from quorate.server.config.settings import InvalidSettings

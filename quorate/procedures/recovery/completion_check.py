@@ -9,11 +9,11 @@ from typing import Final
 import attrs
 
 from quorate.admin.client.brokers import LIST_CONTROLLERS
+from quorate.admin.client.live_image import committed_image
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session, call_nodes
 from quorate.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.controller.handlers import former_isr, recovery
-from quorate.disks.metadata_logs.live_image import committed_image
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.image.cluster import BrokerRegistration

@@ -6,13 +6,13 @@ replicas: followers keep fetching while no controller can add them to the ISR, s
 from collections import defaultdict
 
 from quorate.admin.client.elections import Outcomes
+from quorate.admin.client.live_image import committed_image
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.controller.handlers import absence
 from quorate.controller.handlers.former_isr import held_partitions, members_with_logs
 from quorate.controller.handlers.recovery import has_counters_to_raise
-from quorate.disks.metadata_logs.live_image import committed_image
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import RegistrationState

@@ -16,12 +16,12 @@ from typing import Final
 import attrs
 import trio
 
+from quorate.admin.client.live_image import committed_image
 from quorate.admin.client.quorum_view import describe_quorum, voters_known
 from quorate.admin.client.session import open_session
 from quorate.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node
 from quorate.controller.config import ControllerConfig
 from quorate.controller.second_quorum_check import is_own_address
-from quorate.disks.metadata_logs.live_image import committed_image
 from quorate.ensemble.agreement import Answers, responses, servers_of
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.metadata.command_errors import Refused

@@ -82,7 +82,7 @@ async def explain_reassignments(session: Session, ongoing: Ongoing) -> dict[Topi
         brokers = listed_registrations(await read_brokers(session))
         moves = await read_moves(session, ongoing)
     except NeedsBroker:
-        from quorate.disks.metadata_logs.live_image import committed_image  # slow to import
+        from quorate.admin.client.live_image import committed_image  # slow to import
 
         image = await committed_image(session)
         brokers, moves = logged_registrations(image), dict(logged_moves(image))

@@ -7,7 +7,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from quorate.admin.text.config_text import properties_text, toml_text
-from quorate.disks.metadata_logs.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
+from quorate.disks.kafka_disks.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.local import zookeeper_cluster
 from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.command_errors import Refused

@@ -3,8 +3,8 @@
 import attrs
 import pytest
 
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.protocol import brokers, features, topics
 from quorate.metadata.records import NO_LEADER, RECOVERED, PartitionRecord, RecoveryStateRecord
 from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT, METADATA_VERSION

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from quorate.disks.metadata_logs.kafka_storage import format_kafka_broker
+from quorate.disks.kafka_disks.kafka_storage import format_kafka_broker
 from quorate.disks.metadata_logs.kraft_log import PARTITION, is_quorate_directory, read_identity
 from quorate.metadata.ids import uuid_to_text
 from quorate.raft.log.errors import StorageRefused

@@ -15,12 +15,12 @@ from crc32c import crc32c
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.console.stored_log import StoredLog
 from quorate.disks.metadata_logs import kraft_log
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.kraft_directory import KraftDirectoryRefused, read_kraft_directory
 from quorate.disks.metadata_logs.kraft_import import read_source
 from quorate.disks.metadata_logs.kraft_log import PARTITION
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch, read_batches

@@ -11,8 +11,8 @@ from quorate.admin.client.session import Session
 from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.protocol import topics
 from quorate.metadata.protocol.cluster import ApiVersionsRequest

@@ -12,10 +12,10 @@ from typing import Any, Final
 
 import trio
 
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.local.proxy import Party
 from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, OffsetAndEpoch, random_uuid
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError

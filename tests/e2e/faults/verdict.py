@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 
 import attrs
 
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.local.cluster_files import ClusterFiles, NodeFiles
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch

@@ -6,7 +6,7 @@ import pathlib
 import pytest
 import trio
 
-from quorate.disks.metadata_logs.kafka_broker_files import KafkaBrokerFiles
+from quorate.disks.kafka_disks.kafka_broker_files import KafkaBrokerFiles
 from quorate.local.kafka_distribution import from_home, java
 from quorate.local.kafka_process import KafkaProcess
 from tests.e2e.conftest import needs

@@ -4,9 +4,9 @@ import pathlib
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.ids import FIRST_OFFSET, OffsetAndEpoch
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.layout import segment_name, snapshot_name

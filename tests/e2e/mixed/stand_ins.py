@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.disks.metadata_logs.image import ImageBuilder
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, topics
 from quorate.network.ports import LOOPBACK

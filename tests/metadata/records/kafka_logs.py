@@ -2,7 +2,7 @@
 
 import pathlib
 
-from quorate.disks.metadata_logs.image import ImageBuilder
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.kafka_format import decode_batches
 from tests import ROOT

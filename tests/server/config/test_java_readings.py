@@ -2,9 +2,9 @@
 
 import pytest
 
+from quorate.admin.client.zookeeper_trees import encoder_secrets
 from quorate.cli.container.variables import property_text
 from quorate.cluster.client_settings import load_client_settings
-from quorate.disks.metadata_logs.zookeeper_trees import encoder_secrets
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.network.security.jaas import PLAIN
 from quorate.server.config import files, providers

@@ -202,7 +202,7 @@ async def _read_as_client(session: Session, survey: Survey, brokers: BrokerList)
 async def _read_log(session: Session, survey: Survey, listed: Mapping[int, Registration]) -> None:
     """Reads the metadata log. The `listed` brokers are probed at the client's listener, and the others at any."""
     # These imports are slow, and most clusters do not need them.
-    from quorate.disks.metadata_logs.live_image import committed_image
+    from quorate.admin.client.live_image import committed_image
     from quorate.metadata.image.patterns import Trait
 
     image = await committed_image(session)

@@ -13,6 +13,7 @@ from typing import Annotated
 import attrs
 import typer
 
+from quorate.admin.client.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.commands.migrate.claim import ReplaceOption, parse_claim
@@ -36,7 +37,6 @@ from quorate.controller.mixed.compared_settings import ComparedSettings, Texts
 from quorate.disks.kafka_disks import log_dirs
 from quorate.disks.kafka_disks.coordinator_logs import Release
 from quorate.disks.kafka_disks.effective import UNREAD_CONFIG_SOURCES
-from quorate.disks.metadata_logs.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.connect_string import normalized
 from quorate.metadata.findings import Category, Finding, Severity

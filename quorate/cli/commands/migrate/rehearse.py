@@ -8,13 +8,13 @@ from typing import Annotated
 import trio
 import typer
 
+from quorate.admin.client.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.commands.migrate.claim import ReplaceOption, parse_claim
 from quorate.cli.terminal.output import Printer, say
 from quorate.cli.terminal.tree_command import tree_command
 from quorate.controller.migration.readiness import kafka_znodes
-from quorate.disks.metadata_logs.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.local.migrate_rehearsal import Rehearsal, rehearse_migration
 from quorate.metadata.command_errors import Unhealthy
 

@@ -12,6 +12,7 @@ import attrs
 import trio
 import typer
 
+from quorate.admin.client.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.commands.migrate.plan import LenientOption
@@ -26,7 +27,6 @@ from quorate.controller.migration.difference import Difference
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions
 from quorate.controller.migration.verify import verify as compare
 from quorate.disks.metadata_logs.log_source import ClusterSource
-from quorate.disks.metadata_logs.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.metadata.command_errors import Unhealthy
 from quorate.metadata.files import RealFiles
 from quorate.metadata.findings import Category

@@ -21,8 +21,8 @@ from quorate.cli.terminal.output import Printer, warn
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
+from quorate.disks.kafka_disks.kafka_storage import format_kafka_broker
 from quorate.disks.metadata_logs.identity import check_cluster_id, controller_endpoint
-from quorate.disks.metadata_logs.kafka_storage import format_kafka_broker
 from quorate.metadata.command_errors import WrongUsage, option_value
 from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.records import UserScramCredentialRecord

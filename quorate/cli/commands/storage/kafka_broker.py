@@ -2,7 +2,7 @@
 
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.output import Printer
-from quorate.disks.metadata_logs.kafka_storage import FormattedBroker
+from quorate.disks.kafka_disks.kafka_storage import FormattedBroker
 
 
 def show_formatted_broker(printer: Printer, broker: FormattedBroker, cluster_id: str) -> None:

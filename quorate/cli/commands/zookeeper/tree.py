@@ -16,6 +16,7 @@ import trio
 import typer
 
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
+from quorate.admin.client.zookeeper_trees import read_dump_file
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural, printable
 from quorate.cli.commands.zookeeper.losses import (
@@ -32,7 +33,6 @@ from quorate.cli.terminal.output import OutputFormat, Printer, announce, warn
 from quorate.cli.terminal.running_note import note_running
 from quorate.cli.terminal.zookeeper_option import ZooKeeperOption
 from quorate.disks.metadata_logs.member_log import read_state
-from quorate.disks.metadata_logs.zookeeper_trees import read_dump_file
 from quorate.ensemble.storage.log_trace import traced_directory
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.files import RealFiles, replace_file

@@ -7,7 +7,7 @@ import uuid
 import pytest
 
 from quorate.controller.config import ControllerConfig
-from quorate.disks.metadata_logs.kafka_broker_files import write_meta
+from quorate.disks.kafka_disks.kafka_broker_files import write_meta
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.records import UserScramCredentialRecord

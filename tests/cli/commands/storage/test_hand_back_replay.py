@@ -4,8 +4,9 @@ import uuid
 
 import pytest
 
-from quorate.disks.metadata_logs import image, kraft_log
+from quorate.disks.metadata_logs import kraft_log
 from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.metadata.image import builder
 from quorate.metadata.records import (
     FeatureLevelRecord,
     FeatureRange,
@@ -67,7 +68,7 @@ def test_the_whole_log_and_the_vote_are_copied(tmp_path, failure):
 @pytest.mark.parametrize("step", ["load_snapshot", "add_records", "image"])
 def test_a_bug_in_any_step_of_the_replay_needs_at_most_the_option(tmp_path, monkeypatch, step):
     host = taken_over(tmp_path)
-    monkeypatch.setattr(image.ImageBuilder, step, lambda *_: {}["bug"])
+    monkeypatch.setattr(builder.ImageBuilder, step, lambda *_: {}["bug"])
     if step == "add_records":
         assert_handed_back(host)
         return
@@ -94,7 +95,7 @@ def test_a_recovered_quorum_is_refused_without_any_image(tmp_path, monkeypatch):
     host = taken_over(tmp_path)
     with (host.quorate / "meta.properties").open("a") as file:
         file.write("quorate.recovery.id=AbcdefghijklmnopqrstuA\n")
-    monkeypatch.setattr(image.ImageBuilder, "load_snapshot", lambda *_: {}["bug"])
+    monkeypatch.setattr(builder.ImageBuilder, "load_snapshot", lambda *_: {}["bug"])
     assert_refused(host, lambda: host.hand_back(ACCEPT), "export-kraft")
 
 

@@ -16,6 +16,7 @@ import trio
 import typer
 
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
+from quorate.admin.client.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.commands.migrate.offline_options import (
@@ -36,7 +37,6 @@ from quorate.cli.terminal.tree_command import ZooKeeperConfigOption
 from quorate.cli.terminal.zookeeper_option import ZooKeeperOption
 from quorate.disks.kafka_disks import log_dirs
 from quorate.disks.kafka_disks.inventory import Inventory, read_inventory
-from quorate.disks.metadata_logs.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.metadata.command_errors import WrongUsage, option_value
 from quorate.metadata.ids import uuid_to_text
 from quorate.network.addresses import parse_server

@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.live_image import committed_image
 from quorate.admin.client.quorum_view import IDENTITY_REQUEST
 from quorate.admin.client.session import call_nodes
 from quorate.cli.terminal.command import command_session
@@ -18,7 +19,6 @@ from quorate.cli.terminal.explain import translate
 from quorate.cli.terminal.output import Printer
 from quorate.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.disks.kafka_disks import log_dirs
-from quorate.disks.metadata_logs.live_image import committed_image
 from quorate.disks.metadata_logs.salvage import salvage
 from quorate.metadata.command_errors import Fault, Refused
 from quorate.metadata.explained import error_text

@@ -10,6 +10,7 @@ from typing import Annotated
 import attrs
 import typer
 
+from quorate.admin.client.zookeeper_trees import encoder_secrets
 from quorate.admin.text.parsing import one_pair_each
 from quorate.admin.text.table import Table
 from quorate.cli.commands.migrate.offline_options import (
@@ -24,7 +25,6 @@ from quorate.cli.terminal.tree_command import ZooKeeperConfigOption
 from quorate.cli.terminal.zookeeper_option import ZooKeeperOption
 from quorate.disks.kafka_disks.checked_files import content_digest
 from quorate.disks.kafka_disks.effective import Configs
-from quorate.disks.metadata_logs.zookeeper_trees import encoder_secrets
 from quorate.metadata.command_errors import WrongUsage
 from quorate.procedures.offline_migration.brokers_zookeeper import BrokersZooKeeper, secrets_of
 from quorate.procedures.offline_migration.formats import BACKUP_FILE, Manifest, read_manifest

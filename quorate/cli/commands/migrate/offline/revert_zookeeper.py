@@ -11,6 +11,7 @@ import attrs
 import trio
 
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
+from quorate.admin.client.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.commands.migrate.offline.newer_quorum import (
@@ -23,7 +24,6 @@ from quorate.cli.terminal.output import Printer, warn
 from quorate.disks.kafka_disks import log_dirs
 from quorate.disks.kafka_disks.coordinator_logs import Release
 from quorate.disks.kafka_disks.inventory import read_inventory
-from quorate.disks.metadata_logs.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import Refused
 from quorate.procedures.backups.backup import read_backup

@@ -3,7 +3,7 @@
 from quorate.admin.client.session import Session
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.disks.metadata_logs.image import ImageBuilder
+from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.image import MetadataImage
 
 

@@ -5,7 +5,7 @@ import random
 import attrs
 import pytest
 
-from quorate.disks.metadata_logs.kafka_broker_files import (
+from quorate.disks.kafka_disks.kafka_broker_files import (
     KafkaBrokerPlan,
     find_broker,
     lay_out_broker,

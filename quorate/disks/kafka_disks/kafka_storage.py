@@ -9,8 +9,8 @@ from typing import Final
 
 import attrs
 
+from quorate.disks.kafka_disks.kafka_broker_files import write_meta
 from quorate.disks.kafka_disks.meta_properties import META, read_meta_values
-from quorate.disks.metadata_logs.kafka_broker_files import write_meta
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles
 from quorate.network.security.file_names import parse_path
