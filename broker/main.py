@@ -63,7 +63,10 @@ class CannotJoin(ExplainedError):
 
 
 def check_broker_start(config: BrokerConfig) -> NodeCertificates:
-    """Loads the credentials and probes the directory, for the start and for `storage info`. It changes nothing."""
+    """Loads the certificates, and checks that the metadata directory is writable, without changing any file.
+
+    Both the broker's start and `storage info` call it.
+    """
     certificates = NodeCertificates(config)
     check_writable(config.metadata_log_dir, if_exists=True)
     return certificates

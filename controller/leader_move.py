@@ -39,7 +39,8 @@ def move_leader(
     if not node.leads and not follows_kafka:
         why = f"{name} does not know its leader as a Kafka controller; a Quorate leader must hand over itself"
         raise RequestRejected(ErrorCode.request_timed_out, why)
-    # A Kafka successor would not finish a job. A new leader finds those of its predecessor only in its first turn.
+    # Wait for unfinished partition jobs, because a Kafka successor would not finish them. A new leader discovers the
+    # jobs of its predecessor only in its first turn, so wait for that too.
     if node.leads and not node.declines_to_serve and not active.is_settled:
         raise RequestRejected(ErrorCode.request_timed_out, f"{name} is still changing partitions")
     node.move_leader(epoch, target, valid_ms)

@@ -38,7 +38,10 @@ _log = structlog.get_logger("controller")
 
 @attrs.frozen(kw_only=True)
 class StartCheck:
-    """What a controller has loaded, and the problems of its host, which may depend on the user who asks."""
+    """The result of `check_start`: the loaded plugins and credentials, and the problems with local paths.
+
+    The problems are returned and not raised, because a command may run as another user than the controller.
+    """
 
     policies: Policies
     authorizer: AuthorizerHook | None
@@ -51,10 +54,10 @@ class StartCheck:
     """Why this user cannot write or create the metadata directory."""
     free_bytes: int
     needed_bytes: int
-    """The free-space floor, and what a new log allocates at once."""
+    """The free space that the controller needs: its free-space floor, plus what a new log allocates at once."""
 
     def shortage(self, added_bytes: int = 0) -> str | None:
-        """Describes the lack of space that would make the controller reject writes, once these bytes are added."""
+        """Returns a message if writing `added_bytes` would leave too little space for the controller, or else None."""
         needed = self.needed_bytes + added_bytes
         if self.free_bytes >= needed:
             return None
@@ -65,7 +68,11 @@ class StartCheck:
 
 
 def require_start(config: ControllerConfig) -> StartCheck:
-    """Stops a start at a problem. A missing directory gets better advice later, and a full disk still votes."""
+    """Runs `check_start` for a controller that is starting, logs the warnings, and raises what prevents the start.
+
+    Two problems do not stop it here. A missing metadata directory is reported later, with a more helpful message. A
+    shortage of disk space is only logged, because the controller can still vote.
+    """
     start = check_start(config)
     if start.audit_error is not None:
         raise start.audit_error
@@ -75,12 +82,13 @@ def require_start(config: ControllerConfig) -> StartCheck:
         _log.warning(warning, node=config.node_id)
     if start.directory_error is None and (shortage := start.shortage()):
         _log.warning(f"the metadata disk is short of space: {shortage}", node=config.node_id)
-    refuse_retired(config.metadata_log_dir)  # before binding: the real voter may have the ports
+    # Check this before binding the ports, because the voter that replaced this directory may be using them.
+    refuse_retired(config.metadata_log_dir)
     return start
 
 
 def check_start(config: ControllerConfig) -> StartCheck:
-    """Loads the plugins and credentials, and probes the paths. It changes nothing.
+    """Loads the plugins and credentials, and checks the audit log's path and the metadata directory without writing.
 
     Raises:
         InvalidSettings, TlsConfigError: the controller cannot start on any host.
@@ -102,7 +110,8 @@ def check_start(config: ControllerConfig) -> StartCheck:
             free_bytes = RealFiles().free_bytes(existing)
     except StorageFailed as error:
         problem = error
-    has_log = os.path.exists(directory / RESERVE) and not os.path.isdir(directory / LOCK)  # not a retired one
+    # A directory whose lock file is a folder has been retired, and its log does not count.
+    has_log = os.path.exists(directory / RESERVE) and not os.path.isdir(directory / LOCK)
     return StartCheck(
         policies=policies,
         authorizer=authorizer,

@@ -9,8 +9,8 @@ from quorate.metadata.configs.java_values import BLANKS, MAX_INT
 def parse_min_isr(text: str | None, default: int = 1) -> int:
     """Parses a stored min.insync.replicas as a Kafka broker does. Returns `default` for a missing or invalid one.
 
-    A Kafka controller stores all that Java parses, such as a plus sign, the digits of other scripts, and more leading
-    zeros than `int` accepts.
+    A Kafka controller stores any text that Java can parse. So the text may have a plus sign, digits of other scripts,
+    or more leading zeros than Python's `int` accepts.
     """
     digits = (text or "").strip(BLANKS).removeprefix("+")
     is_number = digits.isdecimal() and max(digits) <= "\uffff"

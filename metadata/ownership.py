@@ -35,7 +35,10 @@ _OWNERS: Final[contextvars.ContextVar[Mapping[Path, Owner]]] = contextvars.Conte
 
 @contextlib.contextmanager
 def owned_by(owners: Mapping[Path, Owner]) -> Iterator[None]:
-    """Gives what root creates during the block in one of these directories, or on the way to it, to its owner."""
+    """Names the user to whom each directory belongs, for the duration of the block.
+
+    If this process is root, what it creates in such a directory, or as one of its parents, gets that owner.
+    """
     token = _OWNERS.set(owners)
     try:
         yield
@@ -44,7 +47,7 @@ def owned_by(owners: Mapping[Path, Owner]) -> Iterator[None]:
 
 
 def give(path: Path, owner: Owner) -> None:
-    """Changes the owner of a file or directory if this is root. It follows no link."""
+    """Changes the owner of a file or directory if this process runs as root. It does not follow links."""
     with contextlib.suppress(OSError):
         fd = os.open(path, _OPEN)
         try:

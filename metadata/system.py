@@ -413,7 +413,10 @@ def free_ticket_cache(extension: str | None, name: bytes) -> None:
 
 
 def kerberos_setting(extension: str | None, section: str, name: str) -> str | None:
-    """Returns a value of krb5.conf. It is None if it is not set, or the extension module lacks MIT's libkrb5."""
+    """Returns a value of krb5.conf, or None if it is not set or cannot be read.
+
+    It calls MIT's libkrb5 through `extension`, the path of a Python extension module that links to that library.
+    """
     with contextlib.suppress(ImportError, OSError, AttributeError), contextlib.ExitStack() as stack:
         import ctypes
 

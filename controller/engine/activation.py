@@ -43,7 +43,9 @@ def activate(
     if is_new(context.image):
         may_migrate = context.config.migration_enabled and not context.kafka_voter_ids()
         bootstrap_records = bootstrap or features.format_records()
-        if may_migrate:  # brokers in ZooKeeper mode have one level, and the flag may be newer than the format
+        # A migration needs the one metadata.version that brokers in ZooKeeper mode have. The directory may have been
+        # formatted with another, before the migration was enabled.
+        if may_migrate:
             others = (record for record in bootstrap if not isinstance(record, FeatureLevelRecord))
             bootstrap_records = (*features.format_records(), *others)
         records += bootstrap_records

@@ -5,11 +5,11 @@ from collections.abc import Callable
 from typing import Final
 
 _LATEST: Final = 1028
-"""The size of the sample from which Kafka, too, takes its percentiles."""
+"""How many recent durations are kept for the percentiles. Kafka keeps as many."""
 
 
 class Durations:
-    """The latest durations in milliseconds, and statistics of all since the process started."""
+    """The most recent durations in milliseconds, and running totals of all durations since the process started."""
 
     def __init__(self) -> None:
         self.latest: deque[int] = deque(maxlen=_LATEST)
@@ -27,7 +27,7 @@ class Durations:
 
 
 class EventTimes:
-    """The times of the event queue. It needs a clock, because all operations of a turn get the same `now_ms`."""
+    """The waiting and processing times of operations. It reads a clock, because `now_ms` is fixed during a turn."""
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self.now_ms = now_ms

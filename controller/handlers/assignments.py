@@ -184,8 +184,8 @@ class NewPartitions:
         return copy(_unused_placer(self._context.image.cluster, marked, self._context.waiting_brokers))
 
 
-# These visit every broker, and registrations rarely change. With 100 brokers, the caches make the creation of one
-# small topic more than twice as fast.
+# The cached functions below visit every broker, and registrations rarely change. With 100 brokers, the caches make the
+# creation of one small topic more than twice as fast.
 
 
 @lru_cache(2)

@@ -57,7 +57,10 @@ def enablement_records(image: MetadataImage, config: ControllerConfig) -> Iterat
 
 
 def min_isr_decrease(context: Context) -> MinIsrDecrease:
-    """Compares min.insync.replicas before and after `enablement_records`. The brokers' files are not visible."""
+    """Finds the brokers whose min.insync.replicas `enablement_records` would lower.
+
+    The controller cannot see their configuration files, so a broker without a dynamic value is reported as unknown.
+    """
     image = context.image
     cluster_value = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)
     after = parse_min_isr(cluster_value or context.config.static.get(MIN_ISR))

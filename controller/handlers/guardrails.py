@@ -68,9 +68,10 @@ def check_partition_counts(context: Context, topic: str, *, in_topic: int, in_re
 
 
 def check_min_isr(context: Context, resource: Resource, text: str | None, before: int = MAX_INT) -> None:
-    """Checks the min.insync.replicas that a topic or broker would have. None is a value in the brokers' own files.
+    """Rejects a min.insync.replicas for a topic or broker that is below the guardrail's minimum.
 
-    A value that was below the floor `before` may stay or rise.
+    `text` is None if the value comes from the brokers' configuration files, which cannot be checked. If the previous
+    value, `before`, was already below the minimum, the new one only must not be lower than that.
     """
     type_, name = resource
     floor = context.guardrails.limit(GuardrailKind.MIN_INSYNC_REPLICAS)
@@ -124,7 +125,11 @@ class ConfigGuard:
         (self._heirs if type_ == TOPIC else self._node_values).clear()
 
     def _check_min_isr(self, resource: Resource, value: str | None) -> None:
-        """Checks the floor. The brokers' files may have more than the controller's, so repeating that is no rise."""
+        """Checks a change of min.insync.replicas against the guardrail's minimum.
+
+        If no value was stored before, the brokers' files may have a higher one than this controller's file. So the
+        controller's own value does not pass as "unchanged".
+        """
         static = self._context.config.static.get(MIN_ISR, "1")
         for old, new in self._effective(resource, MIN_ISR, value):
             before = parse_min_isr(static) + 1 if old is None else parse_min_isr(old, default=MAX_INT)

@@ -1,6 +1,7 @@
 """Rejects the dynamic security configs of Quorate nodes, which take these settings only from their files (pure).
 
-Storing one would report success, although the node still admits whoever the change was meant to keep out.
+If such a config were stored, the request would succeed, but the node would still admit the clients that the change was
+meant to keep out.
 """
 
 from collections.abc import Iterable
@@ -21,7 +22,7 @@ _PREFIXES: Final = (
 
 
 def check_applicable(context: Context, name: str, keys: Iterable[str]) -> None:
-    """Checks the keys that a request sets on the BROKER resource `name`.
+    """Rejects the security keys that a request sets on the BROKER resource `name`, if Quorate would ignore them.
 
     Raises:
         RequestRejected: INVALID_CONFIG.

@@ -35,7 +35,7 @@ class _Series(NamedTuple):
     fixed_value: float | None
     factor: float
     source: str
-    """The matched text without the value. It tells apart series with equal labels."""
+    """The text that the rule matched, without the value. It distinguishes series that have equal labels."""
 
 
 class _Match(NamedTuple):
@@ -44,10 +44,10 @@ class _Match(NamedTuple):
 
 
 class Exporter:
-    """Renders pages, one at a time. It remembers the matches of the last page's attributes only."""
+    """Renders the metrics of one scrape at a time. It caches the rule matches for the last scrape's attributes."""
 
     def __init__(self, file: RuleFile, matching_s: float = 5.0) -> None:
-        """Attributes that are not matched within `matching_s` wait for the next page, so that no scrape times out."""
+        """`matching_s` limits the matching in one scrape, which must not time out. The rest waits for the next."""
         self._file = file
         self._matching_s = matching_s
         self._rules = file.rules
@@ -98,7 +98,10 @@ class Exporter:
     def _series(
         self, rule: Rule, match: regex.Match[str], mbean: ObjectName, attribute: str
     ) -> _Series | None:
-        """Returns None if the rule drops the attribute. Raises ValueError if Prometheus would reject the page."""
+        """Builds the series for a matched attribute, or returns None if the rule drops the attribute.
+
+        Raises ValueError if the series is one for which Prometheus would reject the whole scrape.
+        """
         try:
             fixed_value = float(expand(rule.value, match)) if rule.value else None
         except ValueError:

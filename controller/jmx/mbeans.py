@@ -132,7 +132,7 @@ class Reading:
 
 
 class Row(NamedTuple):
-    """An MBean's attribute. If a name has a `*`, `read` returns a mapping whose keys replace it."""
+    """One attribute of an MBean. If its name contains `*`, `read` returns a value for each replacement of the `*`."""
 
     mbean: str
     attribute: str

@@ -28,7 +28,7 @@ _PROPERTY: Final = regex.compile(r'([^,=:]+)=("(?:[^"\\]|\\.)*"|[^,=:]*)(?:,|$)'
 
 def compile_pattern(java: str) -> regex.Pattern[str]:
     """Compiles a rule's pattern with the exporter's greedy prefix, which decides what the groups capture."""
-    # Only the repetitions of groups can be nested, and so multiply.
+    # Estimate the pattern's size with its repetitions unrolled. Only repeated groups can nest, so only they multiply.
     of_groups = [max(1, int(count)) for count in regex.findall(r"(?<![\w.\]])\{\s*([0-9]+)", java)]
     of_characters = [int(count) for count in regex.findall(r"(?<=[\w.\]])(?<!\\x)\{\s*([0-9]+)", java)]
     if len(java) * math.prod(of_groups) * max([1, *of_characters]) > _MAX_UNROLLED_LENGTH:

@@ -41,7 +41,7 @@ class Rule:
 
 @attrs.frozen(kw_only=True)
 class RuleFile:
-    """The parts of an exporter's configuration that decide on its series, and on how they are scraped."""
+    """The parts of a JMX exporter's configuration that determine which series it serves, and how they are scraped."""
 
     rules: list[Rule]
     included: list[ObjectName]
@@ -57,7 +57,7 @@ class RuleFile:
     warnings: list[str]
 
     def selects(self, mbean: ObjectName, attribute: str) -> bool:
-        """Applies the filters. Those for attributes take exact object names, as in the exporter."""
+        """Tells whether the filters let an attribute pass. As in the exporter, attribute filters need exact names."""
 
         def is_in(entries: list[tuple[ObjectName, list[str]]]) -> bool:
             return any(name == mbean and attribute in attributes for name, attributes in entries)
@@ -78,7 +78,7 @@ class _Loader(yaml.SafeLoader):
         return super().compose_node(parent, index)
 
     def flatten_mapping(self, node: yaml.MappingNode) -> None:
-        """Limits merge keys, which can double a mapping with each line."""
+        """Rejects a mapping that YAML's merge keys make too large. Each line of them can double its size."""
         super().flatten_mapping(node)
         if len(node.value) > _MAX_ENTRIES:
             raise yaml.MarkedYAMLError(problem="a mapping is too large", problem_mark=node.start_mark)
@@ -189,7 +189,7 @@ def _rule(entry: object, origin: str) -> Rule:
 
 
 def _get(mapping: dict[Any, Any], key: str, default: T) -> T:
-    """Returns a value of the default's type."""
+    """Returns the value of a key, or the default. Raises ValueError if its type differs from the default's."""
     value = mapping.get(key)
     if value is None:
         return default

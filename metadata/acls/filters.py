@@ -26,7 +26,7 @@ _NUMBERS: Final[Mapping[type, frozenset[int]]] = {
     Operation: frozenset(Operation),
     Permission: frozenset(Permission),
 }
-"""The members of each enum. Iterating them anew would be a seventh of the work of creating or deleting one ACL."""
+"""The members of each enum, cached. Iterating over the enums would be a seventh of the work for one ACL change."""
 
 
 @attrs.frozen(kw_only=True)

@@ -16,7 +16,9 @@ MAX_INT: Final = 2**31 - 1
 MAX_LONG: Final = 2**63 - 1
 CLASS_NAME: Final = re.compile(r"([A-Za-z_$][A-Za-z0-9_$]*\.)*[A-Za-z_$][A-Za-z0-9_$]*")
 READ_BY_CONTROLLER: Final = ("min.insync.replicas", "unclean.leader.election.enable")
-"""The configs that a Kafka controller parses itself. Unlike brokers and its own validation, it does not trim them."""
+"""The configs that a Kafka controller applies itself. It does not trim whitespace from their values, although Kafka
+brokers and its own validation do.
+"""
 
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,20}")
 _DURATION: Final = re.compile(

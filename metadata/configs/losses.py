@@ -20,12 +20,12 @@ class Loss(NamedTuple):
     """How one topic config discards messages. It is a limit, a switch, or the cleanup policy."""
 
     default_key: str | None
-    """The dynamic broker config that supplies its default. Its other synonyms are not dynamic."""
+    """The dynamic broker config that supplies the default. The topic config's other synonyms are not dynamic."""
     effect: str
     policy: str | None = None
-    """For a limit, whose lower values are harmful: the cleanup policy that applies it."""
+    """For a limit, which discards more the lower it is: the cleanup policy under which the limit applies."""
     harmful: str | None = None
-    """For a switch: its harmful value."""
+    """For a switch: the value with which it can discard messages."""
 
 
 LOSSES: Final[Mapping[str, Loss]] = {
@@ -66,7 +66,7 @@ def known_value(key: str, text: str | None) -> str | None:
 
 
 def keeps_messages(key: str, old: str | None, new: str | None) -> bool:
-    """Whether the new value of a config certainly keeps all that the old one did. None is an unknown value."""
+    """Whether the new value is certain to keep every message that the old one kept. None is an unknown value."""
     before, after, harmful = known_value(key, old), known_value(key, new), LOSSES[key].harmful
     if harmful is not None:
         return before == harmful or after not in (harmful, None)

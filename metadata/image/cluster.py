@@ -166,7 +166,7 @@ class ClusterImage:
     controllers: Map[NodeId, ControllerRegistration]
     """The registrations that the log has, including those that are marked `UNREGISTERED`."""
     may_have_had_brokers: bool = attrs.field(default=False, eq=False, repr=False)
-    """Whether a broker has ever registered. A snapshot does not store that, so it is assumed after one is loaded."""
+    """Whether a broker may ever have registered. Snapshots do not store this, so it is true after one is loaded."""
 
     def broker(self, broker_id: int) -> BrokerRegistration | None:
         return self.brokers.get(NodeId(broker_id))

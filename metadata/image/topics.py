@@ -263,7 +263,7 @@ class TopicsImage:
         return (name for name, _ in self._names.starting_at((first, b"")))
 
     def stored_from(self, first: str) -> Iterator[Topic]:
-        """Yields the topics by name, without those below `first`."""
+        """Yields the topics in the order of their names, beginning at the name `first`."""
         return (self.by_key[key] for _, key in self._names.starting_at((first, b"")))
 
     def __iter__(self) -> Iterator[TopicImage]:

@@ -21,11 +21,11 @@ class MoveLeaderRequest:
 
     cluster_id: str | None = None
     leader_epoch: int = -1
-    """The epoch that the move ends."""
+    """The current leader's epoch. The request is rejected in any other epoch."""
     target_id: int = -1
     validate_only: bool = False
     expires_ms: int = 0
-    """When the request expires, by the receiver's wall clock, which the response to a validation has.
+    """When the request expires, by the receiver's wall clock. The client learns that clock from a validation.
 
     The epoch alone would let a controller that was paused begin an election long after the operator has given up.
     """

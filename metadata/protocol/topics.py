@@ -273,18 +273,19 @@ _FIXED_BYTES: Final = 20
 _BYTES_PER_REPLICA: Final = 8
 _MAX_SKIPPED_REPLICAS: Final = 16
 _SKIPPED_AT_ONCE: Final = 1_024
-"""A match needs memory for each repetition."""
+"""The most partitions that one regular expression match skips, because it needs memory for each of them."""
 
 
 @cache
 def _healthy_partitions(replicas: int) -> re.Pattern[bytes]:
     brokers = rb"\x%02x.{%d}" % (replicas + 1, 4 * replicas)
-    # No error, index, a leader, its epoch, replicas, an ISR as long, no ELR of either kind, none offline, no tags.
+    # The fields in order: no error, any index, a leader, any leader epoch, the replicas, an ISR of the same length, no
+    # eligible or last known eligible replicas, no offline replicas, and no tagged fields.
     return re.compile(rb"(?s)(?:\0\0.{4}[\0-\x7f].{7}" + brokers + brokers + rb"[\0\x01]{2}\x01\0)*")
 
 
 def first_replica_count(partitions: Sequence[Any]) -> int:
-    """Returns the number of replicas of partition 0, or 0 if the list lacks it. It rarely decodes a skimmed list."""
+    """Returns the number of replicas of partition 0, or 0 if it is missing. It avoids decoding a `Skimmed` list."""
     if type(partitions) is Skimmed and partitions.data[_INDEX] == bytes(4):
         replicas = partitions.data[_REPLICA_COUNT_AT] - 1
         if replicas <= _MAX_SKIPPED_REPLICAS:  # a larger count may have more bytes

@@ -56,8 +56,8 @@ LIGHTWEIGHT: Final = "quorate.lightweight"
 has the range 1 to 1, and is never finalized.
 """
 OWN_PORT_PREFIX: Final = "quorate.own.port."
-"""Followed by `host:port`, a marker feature of a port that the broker holds itself, and not a proxy. Only the active
-controller adds it to a registration. It has the range 1 to 1, and is never finalized.
+"""The prefix of a marker feature, which `host:port` follows. It says that the broker itself holds that port, and not a
+proxy. Only the active controller adds it to a registration. It has the range 1 to 1, and is never finalized.
 """
 UNREGISTERED: Final = "quorate.unregistered"
 """A marker feature of a controller registration that counts as removed, for a metadata.version without
@@ -92,8 +92,8 @@ DEAD_LETTERS_SINCE: Final = 2
 
 LOWEST_METADATA_VERSION: Final = 1
 DEFAULT_METADATA_VERSION: Final = 21
-"""3.9-IV0, the newest level that 3.9 and 4.x nodes share. Migrations have it, and it is assumed for a Kafka node of
-an unknown release.
+"""3.9-IV0, the newest level that 3.9 and 4.x nodes share. Migrations use it, and it is assumed for a Kafka node whose
+release is unknown.
 """
 NEW_CLUSTER_METADATA_VERSION: Final = 33
 """The level of a new cluster for which no release is named: Kafka's newest production level."""
@@ -298,7 +298,7 @@ def describe_level(metadata_version: int) -> str:
 
 
 def release_name(metadata_version: int) -> str:
-    """The Kafka release that a known level was made for: `3.9`."""
+    """Returns the Kafka release that introduced a known metadata.version, such as `3.9`."""
     return METADATA_VERSIONS[metadata_version].name.partition("-")[0]
 
 

@@ -224,7 +224,7 @@ def _maybe_become_candidate(core: CoreState, role: Prospective, now_ms: int) -> 
 
 
 def stand_on_request(core: CoreState, now_ms: int) -> None:
-    """Ends an operator's move with the candidacy of this follower, without a pre-vote (`handover`)."""
+    """Makes this follower a candidate without a pre-vote, because an operator has asked it to lead (`handover`)."""
     core.handover.move = None
     _become_candidate(core, Why.MOVE_REQUESTED, now_ms)
 

@@ -367,7 +367,8 @@ def _suspicion_delay_ms(core: CoreState, role: Follower, *, has_resigned: bool) 
     """Returns how long to wait before the pre-vote when the leader seems to be down.
 
     All followers lose their leader at once. With `suspects_in_order`, the next voter by id asks first, so that they
-    rarely split the vote. A leader that has resigned names the first itself, but its EndQuorumEpoch may arrive later.
+    rarely split the vote. If the leader has resigned, all wait longer: its EndQuorumEpoch names a successor, and may
+    still be on its way.
     """
     shortest, longest = core.config.suspicion_delay_ms
     if not core.config.suspects_in_order:

@@ -37,7 +37,8 @@ def resign(
 ) -> None:
     """Gives up the leadership of this epoch permanently. It names `successor` first, and then the longest logs.
 
-    With `backs_off`, the other voters count this handover towards their backoff.
+    Its preferred candidates are `successor`, and then the voters with the longest logs. With `backs_off`, the other
+    voters count this handover towards their backoff.
     """
     role = core.role
     if not isinstance(role, Leader):

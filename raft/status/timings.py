@@ -59,7 +59,7 @@ class ReplicaTimings:
 
     def __init__(self) -> None:
         self.commit_ms = Window()
-        """The time from the append of a leader's batch to its commit, divided by its records."""
+        """The time from appending a batch on the leader to committing it, divided by its number of records."""
         self.election_ms = Window()
         """The time from this replica's last round of votes or pre-votes until it leads or follows."""
         self.appended = Window()
@@ -69,7 +69,7 @@ class ReplicaTimings:
         self._uncommitted: deque[tuple[Offset, int, int]] = deque(maxlen=_MAX_TIMED_BATCHES)
 
     def observe(self, role: RoleName, effects: Effects, now_ms: int) -> None:
-        """Takes the effects of a step, and the role after it."""
+        """Updates the measurements from the effects of one step, and from the replica's role after it."""
         if role is not self._role:
             self._change_role(role, now_ms)
         uncommitted = self._uncommitted

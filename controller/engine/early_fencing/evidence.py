@@ -67,7 +67,7 @@ class BrokerEvidence:
     ports: tuple[int, ...] = ()
     """The registered ports that may be probed at `host`."""
     proven_ports: frozenset[int] = frozenset()
-    """Those of `ports` that no proxy holds. Only they are probed."""
+    """The ports that the broker is known to hold itself, not through a proxy. Only these are probed."""
     accepted_ms: dict[int, int] = attrs.Factory(dict)
     """When the last successful probe of each accepting port started."""
     failed_ports: set[int] = attrs.Factory(set)

@@ -1,8 +1,8 @@
-"""Proves that a Kafka broker itself holds a port, by holding its registration for one probe.
+"""Proves that a port belongs to a Kafka broker and not to a proxy, by probing it while the registration is delayed.
 
-A Kafka broker opens its ports after it has registered, and a proxy accepts from the start. So a port that refuses
-while the registration waits is the broker's own once it accepts. Each such port becomes a marker among the
-registration's features, which later leaders read.
+A Kafka broker opens its ports only after it has registered, whereas a proxy accepts connections from the start. So if a
+port refuses connections while the registration waits, and accepts them later, the broker itself has opened it. The
+controller records each such port as a *marker*: an extra feature in the registration, which later leaders read.
 
 Safety rule: only a marked port counts for early fencing. Otherwise the restart of a proxy would look like a crash, and
 the live broker would acknowledge acks=1 writes that it truncates later.
@@ -24,7 +24,7 @@ from quorate.metadata.records.features import LIGHTWEIGHT, OWN_PORT_PREFIX
 MAX_PORTS: Final = 8
 """A broker with more listeners is not probed."""
 MAX_REGISTRATION_PROBES: Final = 32
-"""The limit of these probes in flight. It is separate from the detector's, so that they never delay a failover."""
+"""The most registration probes in flight. The detector has its own limit, so these never delay a failover."""
 
 
 def ports_to_probe(listeners: Sequence[Listener | BrokerEndpoint], host: str) -> tuple[int, ...]:
@@ -39,17 +39,17 @@ def ports_to_probe(listeners: Sequence[Listener | BrokerEndpoint], host: str) ->
 
 
 def source_host(pending: PendingRequest) -> str:
-    """Returns the address to probe. The one in an envelope is whatever its sender has written, so it is left out."""
+    """Returns the address to probe, or "" for a forwarded request, whose sender could have claimed any address."""
     return pending.client_host if pending.direct else ""
 
 
 def is_proven(broker: BrokerRegistration, host: str, port: int) -> bool:
-    """Tells whether a port may count. A lightweight broker holds no messages, so it needs no marker."""
+    """Tells whether early fencing may rely on this port. A lightweight broker has no messages, and needs no marker."""
     return broker.is_lightweight or _marker(host, port) in broker.features
 
 
 def without_markers(pending: PendingRequest) -> PendingRequest:
-    """Removes the markers that a broker has sent itself."""
+    """Removes any port markers from a registration request, because only the controller may add them."""
     features = [sent for sent in pending.request.features if not sent.name.startswith(OWN_PORT_PREFIX)]
     return _with_features(pending, features)
 
@@ -70,8 +70,9 @@ def needs_probe(pending: PendingRequest, cluster_id: str, cluster: ClusterImage)
 
 
 class RegistrationProbes:
-    """The registrations that wait for their probes. Each request gets its own, because the result is valid only for a
-    connection that was open throughout.
+    """The registration requests that are delayed until their brokers' ports have been probed.
+
+    Each request gets a probe of its own, because the result is valid only if the request's connection stayed open.
     """
 
     def __init__(self) -> None:
@@ -99,7 +100,8 @@ class RegistrationProbes:
     def release(self, event: PortsProbed) -> PendingRequest:
         """Removes and returns the probe's registration, with a marker for each port that refused.
 
-        Safety rule: it gets none if its connection has closed. A proxy that is restarting refuses too.
+        Safety rule: a registration whose connection has closed gets no marker. The refusal may then have come from a
+        proxy that was restarting.
         """
         probe = event.probe
         pending = self.in_flight.pop(probe)

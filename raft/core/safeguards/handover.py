@@ -36,7 +36,9 @@ _HEAD_START_ELECTION_TIMEOUTS: Final = {Fitness.YIELDING: 2, Fitness.UNFIT: 4}
 _INACTIVE_FETCH_TIMEOUTS: Final = 5
 """How long a new leader stays inactive while a preferred voter catches up."""
 _FRESH_BATCH_MS: Final = 10
-"""A Kafka leader lingers for 25 ms before its next batch. A candidate needs the rest of that time for its Vote."""
+"""How long after a new batch the target of a move may still stand for election. A Kafka leader waits 25 ms before it
+writes the next batch, and the Vote request needs the rest of that time to arrive while the logs are equal.
+"""
 _BETTER_VOTER: Final = "another voter is better suited to be the active controller"
 _FULL_DISK: Final = "its disk is almost full, another voter has room"
 _REPLAYING: Final = "it still replays its log, and another voter is ready"
@@ -194,7 +196,7 @@ def _resign_for_majority(core: CoreState, role: Leader, now_ms: int) -> None:
 
 
 def move_rejection(core: CoreState, epoch: Epoch, target: NodeId, now_ms: int) -> RequestRejected | None:
-    """Returns why this replica would not begin that move now, or None. REQUEST_TIMED_OUT means "ask again"."""
+    """Returns the rejection of a move, or None if it can begin now. After REQUEST_TIMED_OUT, the client may retry."""
     role, move = core.role, core.handover.move
     if epoch != core.election.epoch:
         why = f"the request is for epoch {epoch}, and controller {core.id} is in epoch {core.election.epoch}"
@@ -223,7 +225,7 @@ def _move_obstacle(core: CoreState, target: NodeId, now_ms: int) -> str | None:
 
 
 def _successor_obstacle(core: CoreState, role: Leader, target: NodeId, now_ms: int) -> str | None:
-    """Returns why this leader must not resign for the target."""
+    """Returns why this leader must not resign in favor of the target, or None if it may."""
     if target == core.id:
         return "already leads"
     fetching = _fetching_since(core, role, now_ms - core.config.fetch_timeout_ms)
@@ -239,7 +241,7 @@ def _successor_obstacle(core: CoreState, role: Leader, target: NodeId, now_ms: i
 
 
 def _own_obstacle(core: CoreState) -> str | None:
-    """Returns why this follower must not be elected."""
+    """Returns why this follower must not become the leader, or None if it may."""
     role = core.role
     declines = core.fitness is not Fitness.FIT or bool(core.handover.preferred_voters)
     rank = Rank(declines, replaying=core.replaying, short_of_space=core.short_of_space)
@@ -261,7 +263,7 @@ def _rank_obstacle(rank: Rank) -> str | None:
 
 
 def on_move_requested(core: CoreState, event: MoveRequested, now_ms: int) -> None:
-    """Begins a move: a leader drains, and a follower waits for its next batch."""
+    """Begins a move. A leader holds back writes so that the target catches up; a follower waits for its next batch."""
     if (rejection := move_rejection(core, event.epoch, event.target, now_ms)) is not None:
         core.note(f"does not move the leadership: {rejection.message}")
         return
