@@ -20,7 +20,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.topics import TopicImage
 
 LEADER_STATES: Final = ("ignores", "unknown")
-"""What the page may know about the active controller, if that is not known to enforce guardrails."""
+"""The states of an active controller that is not known to enforce guardrails."""
 
 
 def guardrails(image: MetadataImage, leader: str) -> Iterator[Fields]:

@@ -60,9 +60,9 @@ _MAX_SAMPLES: Final = 150
 _MAX_NODES: Final = 16
 _BYTES_PER_REPLAY: Final = 256 * 1024
 _PARTIAL_BUDGET_DIVISOR: Final = 16
-"""The partial history has only this fraction of the memory budget, because both are in memory at once."""
+"""The partial history gets the memory budget divided by this, because it is in memory beside the whole history."""
 _SNAPSHOT_QUERY_S: Final = 3.0
-"""A cluster that is down must not delay the error on the page for longer."""
+"""The timeout for finding the newest snapshot. It is short, so that the page soon reports a cluster that is down."""
 
 
 class HistorySource(abc.ABC):
@@ -113,7 +113,10 @@ class HistorySource(abc.ABC):
         self._show_whole()
 
     async def _read_from_oldest(self) -> bool:
-        """Returns False if the history ends before the partial one, so that the page would go back in time."""
+        """Reads the whole history from the oldest state, and tells whether it is usable.
+
+        It is not if it ends before the partial history, because the page would then go back in time.
+        """
         self._bytes_read, failure = 0, None
         try:
             await self._read(from_newest=False)
@@ -285,7 +288,7 @@ class LiveSource(HistorySource):
             await super().run()
 
     async def current_image(self) -> MetadataImage:
-        """Waits for all that is committed by now, so that no change acts on what the page showed earlier."""
+        """Waits until all that is committed by now is replayed, so that an action never uses an outdated image."""
         last_committed = (await find_leader(self._session)).high_watermark - 1
         with trio.move_on_after(self._session.timeout_ms / 1000):
             while self.history.end_offset < last_committed:  # noqa: ASYNC110 - a no-op sets no event
@@ -379,7 +382,7 @@ class LiveSource(HistorySource):
             await trio.sleep(_SAMPLE_INTERVAL_S)
 
     async def _sample_brokers(self) -> None:
-        """Samples apart from the quorum, whose status a hung broker must not delay."""
+        """Probes the brokers periodically, in its own task, so that a hung broker cannot delay the quorum's status."""
         session = attrs.evolve(self._session, timeout_ms=min(self._session.timeout_ms, _SAMPLE_TIMEOUT_MS))
         while True:
             await trio.sleep(_BROKER_INTERVAL_S)
@@ -397,7 +400,8 @@ class LiveSource(HistorySource):
     async def _probe(self, session: Session) -> Document:
         image = self.history.ends().steps[-1].state.image
         registrations = logged_registrations(image)
-        # Each attempt with unsuitable security settings is logged by the broker, so none is repeated.
+        # A broker logs each connection with the wrong security settings, so one that has rejected us is not probed
+        # again.
         known = {
             id: probe
             for id, probe in self._probes.items()

@@ -139,7 +139,10 @@ class MemberProcess(QuorateProcess[MemberFiles]):
         return [*QUORATE, self.files.role, "start", str(self.files.config), STOP_AT_EOF]
 
     def _environment(self) -> dict[str, str]:
-        """Leaves out the variables that a member never applies, but refuses if they secure the user's own server."""
+        """Returns the environment without the variables of other ZooKeeper launchers and images.
+
+        A member never applies them, but would refuse to start if they have security settings for the user's own server.
+        """
         inherited = super()._environment()
         ignored = {warning.key for warning in unused_image_variables(inherited)}
         ignored.update(filter(is_other_launchers_variable, inherited))

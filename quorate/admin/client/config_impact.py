@@ -120,7 +120,7 @@ def topics_text(topics: Collection[str]) -> str:
 
 
 async def describe_topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _Topic], list[str]]:
-    """Returns the topics that could be described, and the names of those that could not but may exist."""
+    """Returns the configs of these topics, and the names of the topics that may exist but could not be described."""
     topics, unread = {}, []
     for part in in_parts(names):
         for result in (

@@ -1,4 +1,4 @@
-"""Finds the protected topics that depend on dynamic broker defaults, and the topic configs that end this dependence.
+"""Finds the protected topics that depend on dynamic broker defaults, and the topic configs that would *pin* them.
 
 A restarting broker can reject all dynamic defaults (`running_brokers`), and then applies those of its configuration
 file. Only a topic's own configs are safe from that.
@@ -53,7 +53,7 @@ class Defaults:
     """The brokers that could not be asked, or None if it is certain that all were."""
 
     def values(self, key: str) -> set[str | None]:
-        """Returns all that a broker stores or applies. None is an unknown value."""
+        """Returns every value of this config that some broker stores or applies. None stands for an unknown one."""
         texts = self.stored.get(key, set()) | self.applied.get(key, set())
         return {known_value(key, text) for text in texts} or {None}
 
@@ -95,7 +95,7 @@ async def _read_defaults(
 
 
 def pin_warnings(topics: Mapping[str, Values], defaults: Defaults) -> Iterator[str]:
-    """Yields a warning for each group of topics that needs the same remedy. `topics` has their own configs."""
+    """Yields a warning for each group of topics that needs the same remedy. `topics` maps names to overrides."""
     groups: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     pins = {}
     for name, own in sorted(topics.items()):
@@ -114,7 +114,10 @@ def pin_warnings(topics: Mapping[str, Values], defaults: Defaults) -> Iterator[s
 
 
 def _dynamic_keys(own: Values, defaults: Defaults) -> list[str]:
-    """Returns the configs for which a topic relies on a dynamic default. Controllers reject none."""
+    """Returns the configs for which a topic relies on a dynamic default that a broker could reject.
+
+    Unclean leader election is left out, because controllers apply it, and they never reject dynamic defaults.
+    """
     policies = {own[POLICY]} if POLICY in own else defaults.values(POLICY)
     return [
         key
@@ -125,14 +128,14 @@ def _dynamic_keys(own: Values, defaults: Defaults) -> list[str]:
 
 
 def _safest(key: str, defaults: Defaults) -> str | None:
-    """Returns the value that keeps as much as all others, or None if that is unknown."""
+    """Returns the default that keeps at least as many messages as all others, or None if there is no such value."""
     values = defaults.values(key)
     candidates = sorted(value for value in values if value is not None)
     return next((new for new in candidates if all(keeps_messages(key, old, new) for old in values)), None)
 
 
 def _obstacle(own: Values, pins: Mapping[str, str | None], defaults: Defaults) -> str:
-    """Says why no command is printed and what to do instead, or returns an empty text."""
+    """Returns the advice for a topic whose configs no single command can pin, or "" if one can."""
     if defaults.unasked is not None:
         return "List the guardrails again when all brokers can be asked, for the values to pin"
     if POLICY not in own and len({frozenset(split_list(text)) for text in defaults.values(POLICY)}) > 1:
@@ -142,7 +145,8 @@ def _obstacle(own: Values, pins: Mapping[str, str | None], defaults: Defaults) -
     if None in pins.values():
         return "A default is unreadable: lift the protection, and give each topic its own values"
     if not all(key in defaults.cluster_wide or keeps_messages(key, None, pin) for key, pin in pins.items()):
-        # The controller compares a topic's new value with the unknown one in the brokers' files.
+        # The guardrail would reject the pin: the controller cannot see the value in the brokers' files that it
+        # replaces.
         return f"There is no cluster-wide default: lift the protection while you set {_pairs(pins)} on each topic"
     return ""
 

@@ -27,14 +27,16 @@ from quorate.network.connection import Failure
 _POLL_INTERVAL_S: Final = 0.05
 _RETRY_INTERVAL_S: Final = 0.25
 _SETTLING_S: Final = 2.0
-"""How long an obstacle must last. After a restart or an election, the leader's view of a voter is a second old."""
+"""How long the command retries after an `_Obstacle`. After a restart or an election, the leader's view of a voter can
+be a second out of date.
+"""
 _ELECTION_MARGIN_S: Final = 0.5
 _PRE_VOTE_VERSION: Final = 2
 _SEE_STATUS: Final = "see `quorate quorum status`"
 
 
 class _Obstacle(Refused):
-    """A refusal whose reason may be gone in a moment."""
+    """A refusal whose cause may be temporary, so the command checks again before it reports it."""
 
 
 class _Busy(TimedOut):
@@ -76,7 +78,8 @@ async def move_leader(session: Session, target_id: int, *, dry_run: bool) -> Out
                 raise
             await trio.sleep(_RETRY_INTERVAL_S)
             view = await quorum_view(session)
-            if dry_run:  # an election meanwhile is not its outcome
+            # A dry run must not report an election that happened meanwhile as its own result.
+            if dry_run:
                 before = view
             continue
         if dry_run:
@@ -167,9 +170,8 @@ async def _validate(
         validate_only=True,
     )
     if actor is not target and MoveLeaderRequest.api_key in apis.get(target_id, ()):
-        await _ask(
-            session, target, addresses[target_id], request
-        )  # it knows more of itself than the leader does
+        # Ask the target too, because it knows of problems of its own that the leader cannot see.
+        await _ask(session, target, addresses[target_id], request)
     time_ms = await _ask(session, actor, addresses[actor.id], request)
     request = attrs.evolve(request, validate_only=False, expires_ms=time_ms + MAX_VALID_MS)
     return addresses[actor.id], request, pre_vote_warnings(view, target, apis)
@@ -202,7 +204,7 @@ def pre_vote_warnings(view: QuorumView, target: Replica, apis: Mapping[Any, Mapp
 
 
 async def _ask(session: Session, node: Replica, address: Address, request: MoveLeaderRequest) -> int:
-    """Validates the request at a controller, and returns the time of its clock."""
+    """Has a controller validate the request, and returns that controller's wall clock time."""
     response = await call_node(address, request, session.request_options)
     if isinstance(response, Failure):
         raise _unreachable(request.target_id, node.id, node.address, response.text)

@@ -129,7 +129,7 @@ async def read_highest(session: Session, brokers: BrokerList, topics: Collection
 
 
 async def read_at_broker(session: Session, address: Address, topics: Collection[str]) -> dict[str, int]:
-    """Returns the values of those topics that this broker describes."""
+    """Returns the min.insync.replicas of these topics at one broker. It omits topics that it does not describe."""
     settings: dict[str, Setting] = {}
     with contextlib.suppress(NoResponse):
         for names in in_parts(sorted(topics)):
@@ -140,7 +140,10 @@ async def read_at_broker(session: Session, address: Address, topics: Collection[
 
 
 async def read_at_controller(session: Session, leader: Mapping[int, Address]) -> tuple[int, str | None]:
-    """Returns the active controller's default, and the cluster-wide one, which is assumed if it does not respond."""
+    """Returns the active controller's default, and the stored cluster-wide value.
+
+    If the controller does not respond, the cluster-wide value is also taken as its default.
+    """
     cluster_wide = await read_cluster_wide(session)
     at_leader = await ask_brokers(session, leader)
     return max(at_leader.values(), default=parse_min_isr(cluster_wide)), cluster_wide

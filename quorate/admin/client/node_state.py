@@ -1,8 +1,9 @@
 """Decides whether a node responds, runs but is unreachable from this host, or is down.
 
-A failed connection alone does not tell, because a firewall or an advertised address may be the cause. Nor does the
-leader's report, which shows a killed node as in sync for seconds. So a node that does not respond is down, unless the
-quorum's leader hears from it after the failure. Voters and brokers both fetch from the leader.
+A failed connection does not prove that a node is down, because a firewall or a wrong advertised address may be the
+cause. The leader's report does not prove that it runs, because it shows a killed node as in sync for some seconds. So a
+node that does not respond counts as down, unless the quorum's leader hears from it after the failure. Voters and
+brokers both fetch from the leader.
 """
 
 import enum
@@ -30,10 +31,12 @@ if TYPE_CHECKING:
 _POLL_S: Final = 0.2
 _WATCH_MS: Final = 3_000
 _FETCHES: Final = 2
-"""One new fetch time proves nothing: a leader may complete a parked fetch after its sender has died."""
+"""How many new fetches prove that a node runs. One does not: a leader may complete a parked fetch of a dead node."""
 _MAX_LISTENERS: Final = 5
 _DROPPED: Final = (FailureKind.RESET, FailureKind.DISCONNECTED)
-"""A node with another security protocol fails like this, but so does a proxy or a published port of a dead node."""
+"""The failures that may or may not come from a running node. One with another security protocol drops the connection
+like this, but so does a proxy or a container's published port in front of a dead node.
+"""
 
 
 class NodeState(enum.StrEnum):
@@ -45,7 +48,10 @@ class NodeState(enum.StrEnum):
 
 
 def node_state(response: object, *, is_seen: bool | None) -> NodeState:
-    """Judges a node by a direct request, and by whether the cluster has heard from it since, if that is known."""
+    """Returns a node's state, given its response to a direct request or the failure of that request.
+
+    `is_seen` says whether the leader has heard from the node since then, and is None if that is unknown.
+    """
     if not isinstance(response, Failure):
         return NodeState.RESPONDS
     if is_seen is False and response.kind in _DROPPED:
@@ -79,7 +85,8 @@ async def heard_by_leader(
             _, report = await ask_leader(session, min(_WATCH_MS, session.timeout_ms))
         except ExplainedError:
             return {}
-        # Neither a short timeout nor a slow first report may end the watch before an idle node has fetched.
+        # The watch lasts from the first report, whatever the command's timeout is, so that an idle node has time to
+        # fetch.
         deadline = min(deadline, trio.current_time() + _WATCH_MS / 1000)
         replicas = [*report.current_voters, *(() if only_voters else report.observers)]
         now_ms = max((replica.last_caught_up_timestamp for replica in replicas), default=0)
@@ -133,7 +140,7 @@ class BrokerProbe:
 
     @property
     def cannot_connect(self) -> bool:
-        """Whether it failed for another reason than the client's security settings."""
+        """Whether the broker is down or refuses connections, as opposed to rejecting the client's settings."""
         if self.state is NodeState.DOWN:
             return True
         return self.failure is not None and self.failure.kind not in ACCEPTED_CONNECTION
@@ -147,7 +154,10 @@ def serving_addresses(probes: Mapping[int, BrokerProbe]) -> dict[int, Address]:
 async def probe_brokers(
     session: Session, brokers: Mapping[int, Registration], ids: Collection[int]
 ) -> dict[int, BrokerProbe]:
-    """Returns the state of each of these brokers that is registered. Fencing decides if the leader cannot tell."""
+    """Probes those of these brokers that are registered, and returns their states.
+
+    If the leader does not know whether a broker still fetches, a fenced broker counts as down.
+    """
     taken = {address for broker in brokers.values() if not broker.is_fenced for address in broker.addresses}
     brokers = {id: brokers[id] for id in sorted(brokers.keys() & ids)}
     cluster_id = await session.cluster_id() if brokers else None

@@ -80,7 +80,7 @@ async def require_topics(session: Session, topics: Iterable[str]) -> None:
 
 @contextlib.asynccontextmanager
 async def same_topics(session: Session, names: Collection[str]) -> AsyncIterator[None]:
-    """Raises `Refused` after the block, which waits for the user, if one of these topics was created again in it."""
+    """Wraps a confirmation prompt. Raises `Refused` if one of these topics was deleted and created again meanwhile."""
     before = await read_topics(session, names)
     yield
     for name, topic in (await read_topics(session, names)).items():

@@ -83,7 +83,7 @@ def read(name: str) -> Profile:
 
 
 def create(name: str, raw: RawSettings, warn: Warn, *, replace: bool) -> Profile:
-    """Validates settings, and stores them in the form of `for_saving`."""
+    """Validates client settings, and stores them as a profile, in the form that `for_saving` gives them."""
     saved = for_saving(raw, _examine, is_node=False)
     for key, text in raw.texts.items():
         if key in saved.dropped:
@@ -106,7 +106,9 @@ def create(name: str, raw: RawSettings, warn: Warn, *, replace: bool) -> Profile
 
 
 def _client_settings(raw: RawSettings, warn: Warn) -> ClientSettings:
-    """Validates a profile. The shell's JVM flags and working directory may be meant for another cluster."""
+    """Validates a profile's settings. It ignores the shell's JVM flags and rejects relative paths to credentials,
+    because the current shell may be set up for another cluster.
+    """
     try:
         settings = client_settings_from(raw, warn, reads_jvm_flags=False)
     except InvalidSettings as error:

@@ -51,7 +51,10 @@ class BrokerFindings:
 
 
 def observer_ids(view: QuorumView) -> set[int]:
-    """Returns the brokers to ask: those that fetch from this quorum. A copied cluster also lists the original's."""
+    """Returns the ids of the brokers that fetch from this quorum.
+
+    Only these are asked, because a cluster that was made from a copy also lists the brokers of the original.
+    """
     observers = {
         replica.id for replica in view.replicas if replica.role == "observer" and replica.id is not None
     }

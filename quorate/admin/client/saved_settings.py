@@ -1,5 +1,7 @@
-"""Prepares settings for a profile or for `--write-from`, so that the saved file means in any shell what its source
-means to Kafka in this one. Placeholders are resolved only to examine the settings, so no secret is copied.
+"""Prepares settings to be saved as a profile, or as the configuration that `--write-from` writes.
+
+The saved file must select the same credentials in any shell as Kafka selects from the source in the current one.
+Placeholders are resolved only to examine the settings, so no secret is copied.
 """
 
 import os
@@ -21,7 +23,7 @@ from quorate.server.config import jaas_file, providers
 from quorate.server.config.settings import InvalidSettings, RawSettings, Reader, SettingProblem, Text
 
 KEY_FORM: Final = re.compile(r"[a-z]+(\.[\w-]+)+")
-"""A line that begins otherwise may be the rest of a secret."""
+"""The form of a real key. A line that begins differently may be the continuation of a secret."""
 _PATH: Final = re.compile(
     r"(.*\.)?ssl\.\w+\.location|quorate\..*\.(file|keytab|exporter\.config)|keyTab|ticketCache"
 )
@@ -33,13 +35,15 @@ _NODE_JAAS_KEY: Final = re.compile(
 
 
 class Examined(NamedTuple):
-    """What a node or a client makes of some settings."""
+    """The result of validating some settings as a node or as a client."""
 
     reader: Reader
     servers: Sequence[Address]
     sasl: SaslClientSettings | None
     tls: Mapping[str, TlsSettings | None]
-    """By the prefix of a listener's keys, which is empty for a client. The first is for connections to `servers`."""
+    """The TLS settings by the prefix of their listener's keys, which is empty for a client. The first entry is the one
+    for connections to `servers`.
+    """
 
 
 class Saved(NamedTuple):
@@ -48,13 +52,16 @@ class Saved(NamedTuple):
     raw: RawSettings
     dropped: Mapping[str, str]
     added: Mapping[str, str]
-    """It has no secrets."""
+    """The settings that were added to those of the source. None of them is a secret."""
     warnings: Sequence[str]
     problems: Sequence[SettingProblem]
 
 
 def for_saving(source: RawSettings, examine: Callable[[RawSettings], Examined], *, is_node: bool) -> Saved:
-    """Makes paths absolute, records the environment's JAAS file and Kafka's choices, and leaves out unused keys.
+    """Returns the settings in a form that does not depend on the current shell.
+
+    It makes paths absolute, and leaves out unused keys. It adds explicit settings for the environment's JAAS file, and
+    for the keystore alias and the Kerberos realm that Kafka would choose.
 
     Raises:
         InvalidSettings: the saved file would have other credentials than its source has in Kafka.
@@ -83,7 +90,8 @@ def for_saving(source: RawSettings, examine: Callable[[RawSettings], Examined], 
         attrs.evolve(raw, texts={key: text for key, text in texts.items() if key not in dropped})
     )
     reader = examined.reader
-    invalid = {problem.key for problem in reader.problems}  # An unsupported protection must not be dropped.
+    # Keep the invalid keys, so that an unsupported security setting is reported and not dropped.
+    invalid = {problem.key for problem in reader.problems}
     dropped |= {key: why for key, why in reader.unused.items() if key not in invalid}
     if (
         is_node
@@ -160,7 +168,10 @@ def _is_ignored_by_kafka(key: str, *, is_node: bool) -> bool:
 def _entries(
     reader: Reader, absolute: Callable[[str, str], str], warnings: list[str]
 ) -> Iterator[tuple[str, str]]:
-    """Writes out the Kerberos entries that depend on this shell. Others have secrets, and get a warning."""
+    """Yields an explicit replacement for each Kerberos JAAS entry that depends on the current shell.
+
+    Entries of other mechanisms contain secrets, so they are not copied, and get a warning instead.
+    """
     for key, entry in reader.login_entries.items():
         used = _implemented(entry)
         options = {name: _relocated(partial(absolute, key), name, value) for name, value in used.items()}
@@ -183,7 +194,10 @@ def _implemented(entry: jaas.LoginEntry) -> dict[str, str]:
 
 
 def _session_principal(entry: jaas.LoginEntry, key: str, origin: str) -> dict[str, str]:
-    """Returns the option that fixes the user whom KRB5CCNAME selects. That cache may end with this session."""
+    """Returns a `principal` option for a Kerberos entry that takes its user from the cache in KRB5CCNAME.
+
+    That cache may not outlive the login session, and another one could belong to another user.
+    """
     is_named = entry.principal or "ticketCache" in entry.options
     if entry.module != jaas.KERBEROS or is_named or "KRB5CCNAME" not in os.environ:
         return {}
@@ -204,7 +218,7 @@ def _variable_warnings(reader: Reader) -> Iterator[str]:
 
 
 def _kafka_keys(examined: Examined, warnings: list[str]) -> Iterator[tuple[str, str]]:
-    """Yields the setting that picks Kafka's key, for each keystore with several."""
+    """For each keystore with several keys, yields the alias setting that selects the key that Kafka would present."""
     from quorate.network.security.tls import TlsConfigError, kafka_key, read_stores  # a profile needs no TLS
 
     for prefix, tls in examined.tls.items():

@@ -54,7 +54,7 @@ class Degraded(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """The brokers that a partition lacks, from which its cause follows. Without a leader, it lacks all its replicas."""
+    """The replicas that a partition is missing, from which the cause is diagnosed. Without a leader, all count."""
 
     leader: int | None
     missing: frozenset[int]

@@ -22,7 +22,9 @@ class FileFormat(enum.StrEnum):
 
 
 def read_credentials(path: pathlib.Path | None, file_format: FileFormat | None) -> list[ScramText]:
-    """Reads the file, if there is one. Without a format, both readings must give the same credentials.
+    """Reads the credentials in a file, if one is given.
+
+    Without a format, the file must give the same credentials whether it is read as Java properties or literally.
 
     Raises:
         InvalidSettings, WrongUsage

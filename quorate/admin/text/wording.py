@@ -18,7 +18,7 @@ def first_names(names: Sequence[str], limit: int = 10) -> str:
 
 
 def node_names(noun: str, ids: Iterable[int], limit: int = 7) -> str:
-    """Names the first nodes, as in `broker 1` or `brokers 1, 2`."""
+    """Names up to `limit` nodes, as in `broker 1` or `brokers 1, 2`."""
     names = [str(id) for id in sorted(ids)]
     return f"{noun}{'' if len(names) == 1 else 's'} {first_names(names, limit)}"
 

@@ -223,9 +223,10 @@ async def _update(
 async def _enable_elr(
     session: CommandSession, request: UpdateFeaturesRequest
 ) -> tuple[UpdateFeaturesResponse, list[str]]:
-    """Stores the brokers' min.insync.replicas for the cluster, and then sends the request. Also returns what to print.
+    """Enables eligible leader replicas, and returns the response and the lines to print.
 
-    UpdateFeatures alone would store the controller's value, which overrides those of the brokers.
+    It first stores the brokers' min.insync.replicas as the cluster-wide value. UpdateFeatures alone would store the
+    controller's value, which overrides those of the brokers.
     """
     trial = await session.write(attrs.evolve(request, validate_only=True))
     # A guardrail may reject the controller's value, and accept the brokers'.

@@ -51,7 +51,7 @@ _READING_COMMANDS: Final = re.compile(
     r"(profiles|image|log|snapshot) .*|console|.* (list|describe|status|health|id|watch|wait|verify|generate|plan"
     r"|inspect|ls|get|dump|check-controller|check-recovery)"
 )
-"""The commands that change no cluster, unless they have one of `_CHANGING_OPTIONS`. Any other is assumed to."""
+"""The commands that only read, unless they have one of `_CHANGING_OPTIONS`. All others count as changing."""
 _CHANGING_OPTIONS: Final = ("--elect", "--remove-throttles")
 _SUGGESTION: Final = re.compile(r"(?<=`)quorate [a-z][^`\n]*(?=`)")
 
@@ -226,7 +226,10 @@ def _is_guessed_change(suggested: Line) -> bool:
 
 
 def _with_placeholder(name: str, args: Sequence[str]) -> Sequence[str]:
-    """Replaces the value of an option that names a cluster. Without the option, another cluster could be changed."""
+    """Replaces the value of an option that names a cluster by a placeholder, which the user must fill in.
+
+    The option is not simply dropped, because the suggested command could then change the default cluster.
+    """
     return (name, _PLACEHOLDERS[name]) if name in _PLACEHOLDERS else args
 
 

@@ -293,7 +293,7 @@ def _verify_export(
 
 
 def _as_kafka_sees(image: MetadataImage) -> MetadataImage:
-    """Returns the image without what Kafka's record format omits: recoveries, and successors of a last leader."""
+    """Returns the image without what Kafka's record format omits: recoveries, and all but one last known replica."""
     delta = MetadataDelta(image)
     if image.topics.table.count(Trait.HAS_ELR):
         shortened = [

@@ -1,8 +1,9 @@
 """Moves the log and vote of a retired directory aside, so that a recovery or a replaced disk can use the directory.
 
-Retired means that the voter may live on in the other directory, and an empty directory can be formatted as a second
-voter with its id. So this is only for a new quorum, or for a voter whose other directory is lost. meta.properties and
-the blocked lock move last: until then, every node and every format command refuses the directory.
+A take-over or a hand-back copies a voter to another directory, and *retires* the original. The voter may still run on
+the copy, and an emptied original could be formatted as a second voter with the same id. So the files are moved only for
+a new quorum, or if the copy is lost. meta.properties and the blocked lock move last: until then, every node and every
+format command refuses the directory.
 """
 
 import os
@@ -49,7 +50,8 @@ def is_retired_quorate_directory(directory: Path) -> bool:
 def intact_peer(directory: Path) -> Path | None:
     """Returns the directory in which a retired directory's voter has continued, if it can start on this machine.
 
-    It may have moved on since, or have got a new directory id, which a static quorum ignores.
+    It follows any later take-overs and hand-backs. The voter may have got a new directory id meanwhile, which a static
+    quorum ignores.
     """
     if (retired := retirement(directory)) is None:
         return None
@@ -70,7 +72,7 @@ def _voter_of(meta: MetaProperties) -> tuple[object, ...]:
 
 
 def peer_warnings(directory: Path) -> list[str]:
-    """Warns of the old controller that a recovery leaves behind on this machine."""
+    """Warns if a recovery leaves a directory on this machine on which an old controller can still start."""
     if (peer := intact_peer(directory)) is None:
         return []
     danger = f"an old controller can still start on {peer}, and form a quorum with others"
@@ -98,7 +100,8 @@ def set_aside_retired(directory: Path) -> Path | None:
     if retirement(directory) is None:
         return None
     with failing_storage("Setting the files aside", directory), locked(directory):
-        if retirement(directory) is None:  # a swap was faster
+        # Check again under the lock, because a take-over or a hand-back may have reused the directory meanwhile.
+        if retirement(directory) is None:
             return None
         names = [name for name in _FILES.names(directory) if set_aside.is_node_file(name)]
         last = [META_PROPERTIES] * (META_PROPERTIES in names) + [LOCK] * (directory / LOCK).is_dir()

@@ -73,7 +73,10 @@ def set_aside(files: Files, directory: Path) -> Path | None:
 
 
 def move_aside(files: Files, directory: Path, *groups: Iterable[str]) -> Path:
-    """Runs the three steps on a locked directory. Each group of files is flushed before the next one moves."""
+    """Moves groups of files of a locked directory into a new folder, and returns that folder.
+
+    Each group is flushed before the next one moves. The module's docstring describes the steps.
+    """
     _check_has_no_partitions(directory)
     folder = _begin(files, directory)
     for names in groups:

@@ -67,9 +67,10 @@ class Swap:
         return (self.source / PARTITION if self.command == TAKE_OVER else self.source) / QUORUM_STATE
 
     def owner(self) -> Owner:
-        """Returns the user who is to run the controller on the target. A node rewrites its vote, so it owns that file.
+        """Returns the user who will run the controller on the target directory.
 
-        A directory says less: many volumes belong to root, and are shared by their mode.
+        The best evidence is the owner of a quorum-state file, because a running node rewrites that file. The owner of a
+        directory is weaker evidence: many volumes belong to root, and are writable for a group or for everybody.
         """
         if self.command == TAKE_OVER:
             return Owner.of(self._vote_file)
@@ -85,15 +86,16 @@ class Swap:
         return Owner.of(existing if is_prepared else self._vote_file)
 
     def keeping_owners(self) -> contextlib.AbstractContextManager[None]:
-        """Makes root create each directory's files for the user of its controller, including the locks."""
+        """Returns a context in which the files and locks that root creates belong to each controller's user."""
         if not os.path.exists(self._vote_file):  # the swap is refused
             return ownership.owned_by({})
         return ownership.owned_by({self.source: Owner.of(self._vote_file), self.target: self.owner()})
 
     def owner_warnings(self, desired: Owner) -> list[str]:
-        """Warns if a user other than root has written the target for another user.
+        """Warns if the target's files belong to another user than its controller's, because root did not run the swap.
 
-        `desired` is the `owner` before the swap. Such a user gets the retired vote too, which the way back looks at.
+        `desired` is the result of `owner` before the swap. After a take-over, the suggested `chown` also covers the
+        retired quorum-state file, from which a later hand-back determines the owner.
         """
         actual = Owner.of(self.target / META_PROPERTIES)
         if desired.uid in (actual.uid, 0):
@@ -215,7 +217,7 @@ class Swap:
         _FILES.sync_directory(self.target)
 
     def _give_existing_files(self, owner: Owner) -> None:
-        """Gives away what another user has left in the target, and the target itself unless it is shared already."""
+        """Gives the target's existing files to `owner`, and the directory too, unless that user can already write it."""
         ownership.give(self.target / META_PROPERTIES, owner)  # its replacement inherits that
         ownership.give(self.target / _COMMAND_LOCK, owner)
         stats = self.target.stat()

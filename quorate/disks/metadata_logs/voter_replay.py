@@ -1,7 +1,7 @@
 """Replays a stopped voter's log for the checks of a take-over or hand-back.
 
-A hand-back must work when the replay is what made Quorate fail. So it gets the image up to the failure, and a summary
-of the later batches, which need only be decoded.
+A hand-back must also work if Quorate has failed because it cannot replay the log. So the hand-back gets the image up to
+the failing batch, and a summary of the later batches, which are decoded but not replayed.
 """
 
 import itertools
@@ -45,9 +45,9 @@ class ReplayFailure:
     """The image so far, with the later records that decide whether a Kafka voter is admitted."""
     is_admission_unknown: bool = False
     has_quorate_writes: bool = False
-    """Whether a Quorate leader has changed the metadata, and so may have begun a job."""
+    """Whether a Quorate leader wrote records in the remaining batches, and so may have begun a partition job."""
     changes_partitions: bool = False
-    """Whether a job may have been finished."""
+    """Whether the remaining batches may change partitions, and so may finish a partition job that `image` shows."""
 
 
 @attrs.frozen
@@ -75,7 +75,7 @@ def replay(files: LogFiles, snapshot_id: OffsetAndEpoch, batches: Iterable[Recor
 def replay_until_failure(
     files: LogFiles, snapshot_id: OffsetAndEpoch, batches: Callable[[], Iterator[RecordBatch]]
 ) -> Replayed:
-    """Replays as many batches as possible. A failed batch may be half applied, so each attempt starts afresh."""
+    """Replays the log up to the first batch that fails. That one may be half applied, so it starts over without it."""
     limit, reason, started = None, None, list[int]()
 
     def leading_batches() -> Iterator[RecordBatch]:

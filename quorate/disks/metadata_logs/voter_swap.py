@@ -270,7 +270,7 @@ def _log_batches(files: LogFiles, state: RaftState) -> Iterator[RecordBatch]:
 
 
 def _replay(files: LogFiles, state: RaftState) -> Replayed:
-    """Replays the log. Only a take-over needs all of it."""
+    """Replays the log. A take-over needs all of it, whereas a hand-back tolerates a batch that fails."""
     if not files.is_kafka:
         return replay_until_failure(files, state.snapshot_id, partial(_log_batches, files, state))
     try:
@@ -302,7 +302,7 @@ def check_source_ids(swap: Swap, config: ControllerConfig) -> None:
 
 
 def _check_space_for_kafka(swap: Swap) -> None:
-    """Refuses a target that is too small for the copy. A real hand-back finds that out by writing it."""
+    """Refuses a target with too little space for the copy. Only a dry run needs this: a real copy would simply fail."""
     needed = read_consistently(swap.source, partial(_size_in_kafka_format, swap.source)) + _SMALL_FILES_BYTES
     free = _FILES.free_bytes(next(path for path in (swap.target, *swap.target.parents) if path.exists()))
     if free < needed and not swap.has_partial_copy():  # its space would count as used

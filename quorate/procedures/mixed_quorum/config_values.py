@@ -15,7 +15,7 @@ from quorate.metadata.isr_conditions import parse_min_isr
 
 
 def misread_values(image: MetadataImage) -> Iterator[Incompatibility]:
-    """Yields a finding for each of the first such values, and one for the number of the others."""
+    """Yields a finding for each stored value that Kafka misreads, up to `MAX_LISTED`, and one that counts the rest."""
     findings = (
         _finding(kind, name, key, values[key])
         for (kind, name), values in image.configs.resources()
@@ -34,7 +34,7 @@ def misread_values(image: MetadataImage) -> Iterator[Incompatibility]:
 
 
 def misread_settings(node_id: int, texts: Texts) -> Iterator[Incompatibility]:
-    """Yields the findings for the same keys in a Kafka controller's file, which Quorate would trim."""
+    """Yields a finding for each value in a Kafka controller's file that Kafka misreads, and Quorate would apply."""
     for key in READ_BY_CONTROLLER:
         value = texts.get(key)
         if value is not None and _is_misread(key, value):

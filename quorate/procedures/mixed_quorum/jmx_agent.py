@@ -75,7 +75,8 @@ def monitoring_settings(
 ) -> tuple[dict[str, str], list[str]]:
     """Returns the settings to add to the `configured` ones, and the warnings about what is not carried over.
 
-    `replaces_node`: the Kafka process stops, and frees its ports. `moves`: the controller gets another address.
+    `replaces_node` means that the Kafka process stops and frees its ports. `moves` means that the controller gets
+    another address.
     """
     settings: dict[str, str] = {}
     warnings: list[str] = []
@@ -128,7 +129,7 @@ def _port_obstacle(address: Address | None, *, replaces_node: bool, moves: bool)
 
 
 def container_advice(environment: Mapping[str, str], configured: Mapping[str, object]) -> list[str]:
-    """Returns the settings to add to a container that has an exporter's flag, as a warning."""
+    """If a container has a JMX exporter's JVM flag, returns a warning that names the settings to use instead."""
     agent = find_agent(environment)
     if agent is None or _RULES_VARIABLE in environment or JMX_RULES_KEY in configured:
         return []

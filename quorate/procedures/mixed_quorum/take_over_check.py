@@ -118,7 +118,10 @@ def directory_findings(
 
 
 def host_findings(config: ControllerConfig, start: StartCheck) -> Iterator[Incompatibility]:
-    """Warns of what would fail here. Without a take-over, the controller may have another host or user."""
+    """Yields the problems that the controller would have on this host.
+
+    They are only warnings, because without a take-over it may run on another host, or as another user.
+    """
     yield from _audit_findings(config, start)
     if problem := _directory_problem(start) or start.shortage():
         yield Incompatibility(

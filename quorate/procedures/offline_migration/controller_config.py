@@ -249,12 +249,15 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
 
 
 def _check_authorizers(brokers: Sequence[OldBroker], chosen: str | None, issues: FindingCollector) -> None:
-    """Adds a blocker for each broker that would not enforce the ACLs. It may have run with `--override`."""
+    """Adds a blocker for each broker whose file has no authorizer, and that would therefore not enforce the ACLs.
+
+    Such a broker may have got its authorizer from `--override`, which the migration cannot see.
+    """
     lacking = [broker for broker in brokers if not broker.config.values.get(AUTHORIZER)]
     kept = STANDARD_AUTHORIZER if len(lacking) < len(brokers) else ""
-    if chosen is not None and bool(chosen) == bool(
-        kept
-    ):  # an authorizer for the controllers alone guards no topic
+    # The operator's choice counts only if it agrees with the brokers: an authorizer on the controllers alone does not
+    # protect the topics.
+    if chosen is not None and bool(chosen) == bool(kept):
         return
     for broker in lacking:
         message = f"ZooKeeper has ACLs, and this file has no {AUTHORIZER}: every client would be allowed"

@@ -54,7 +54,7 @@ def reconcile_with_disks(
 ) -> tuple[MetadataImage, list[RecoveryRisk]]:
     """Returns the corrected image, and what the operator must confirm.
 
-    Only an image that `is_current` tells which partitions an absent broker may lead.
+    Only if the image `is_current` does it show which partitions an absent broker may lead.
 
     Raises:
         Refused: an inventory is missing, or the disks contradict each other.

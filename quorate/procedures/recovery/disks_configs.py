@@ -145,9 +145,9 @@ def _applied_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
 def suspend_removals(
     image: MetadataImage, disks: Disks, at_ms: int
 ) -> tuple[MetadataImage, list[RecoveryRisk]]:
-    """Overrides each config that would remove messages from the disks, by compaction or within a day of `at_ms`.
+    """Overrides the topic configs under which brokers would compact messages, or delete them within a day of `at_ms`.
 
-    The remarks have the former values, from the topic or from each broker's defaults.
+    It returns the new image, and remarks that name the former values and where they came from.
     """
     defaults = {broker.broker_id: _applied_configs(image, broker) for broker in disks.inventories}
     delta, remarks = MetadataDelta(image), list[RecoveryRisk]()
@@ -179,7 +179,7 @@ def suspend_removals(
 
 
 def _removing_keys(stored: StoredReplica, values: Mapping[str, str | None], until_ms: int) -> Iterator[str]:
-    """Yields the keys that would remove messages of this replica. A config provider's value may be any."""
+    """Yields the configs that would remove messages of this replica. An unknown value counts as one that does."""
     extent = stored.extent
     if extent is None:
         return

@@ -125,7 +125,8 @@ def plan_initial_metadata(
 def _keeping_messages(choice: Choice, planned: InitialMetadata, now_ms: int | None) -> InitialMetadata:
     """Suspends retention and compaction, unless the brokers certainly get the configs that they had.
 
-    Voters that are restored separately need the same result, so they count from the inventories instead of `now_ms`.
+    Voters that are restored separately must get the same result. For them `now_ms` is None, and the age of messages is
+    measured at the time of the newest inventory.
     """
     keeps_configs = (
         _is_current(choice, planned)

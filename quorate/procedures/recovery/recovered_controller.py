@@ -48,8 +48,9 @@ class NewVoter:
     endpoints: tuple[Endpoint, ...]
     directory: pathlib.Path
     has_old_directory: bool
-    """The directory is among the given ones, so the new one is made beside it and then takes its name. A retired
-    one is reused in place."""
+    """Whether the directory is one of the recovery's sources. The new directory is then built beside it, and takes its
+    name. A retired directory is reused in place instead.
+    """
     was_voter: bool
     """Whether it was a voter. If not, as for a standby, its id has not been compared with the brokers' ids yet."""
 

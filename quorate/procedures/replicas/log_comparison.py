@@ -55,7 +55,7 @@ class LogComparison:
     former_isr: Sequence[int] | None = None
     """The brokers that must answer, if a recovery holds the partition. The last epoch then outranks the end offset."""
     topic_id: uuid.UUID | None = None
-    """Tells a topic from a later one with the same name and equal logs."""
+    """Distinguishes the topic from one that is created later with the same name, and has logs of the same length."""
 
     @property
     def ranking(self) -> list[ReplicaLog]:
@@ -82,7 +82,10 @@ class LogComparison:
 
     @property
     def ranks_by_epoch(self) -> bool:
-        """Whether the controller may keep the partition offline. The tail of an older epoch was never committed."""
+        """Whether the logs are ranked by their last epoch first, as for a partition that a recovery keeps offline.
+
+        A longer log that ends in an older epoch then loses, because its tail was never committed.
+        """
         return self.former_isr is not None
 
     def _rank(self, log: ReplicaLog) -> tuple[int, int]:

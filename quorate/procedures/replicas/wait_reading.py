@@ -1,4 +1,4 @@
-"""Asks the brokers of running reassignments for the sizes and throttles from which `waits` describes them."""
+"""Asks the brokers for the replica sizes and throttles of running reassignments. `waits` describes the result."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -112,7 +112,10 @@ async def read_waits(
 async def _measure(
     session: Session, moves: Mapping[TopicPartition, Moving], addresses: dict[int, Address]
 ) -> dict[TopicPartition, Wait]:
-    """Reads sizes and throttles. It removes the brokers that fail from `addresses`, so each delays only one batch."""
+    """Reads the replica sizes and throttles for one batch of moves, and returns what each move waits for.
+
+    It removes the brokers that fail from `addresses`, so that they do not delay the next batch too.
+    """
     held: defaultdict[int, list[TopicPartition]] = defaultdict(list)
     for key, move in moves.items():
         for id in addresses.keys() & move.replicas:

@@ -34,7 +34,7 @@ class Moving:
 
 @attrs.frozen(kw_only=True)
 class Wait:
-    """What a move waits for. `text` completes "It waits for". A number is None if it is unknown."""
+    """What a reassignment waits for. `text` completes the sentence "It waits for". Unknown numbers are None."""
 
     text: str
     is_stuck: bool = False
@@ -44,7 +44,7 @@ class Wait:
 
 
 def obstacle(move: Moving, why_stopped: Callable[[int], str | None]) -> Wait | None:
-    """Returns what keeps a move from copying, if anything does. `why_stopped` is None for a broker that serves."""
+    """Returns what blocks a move, or None. `why_stopped` says why a broker does not serve, or returns None."""
     reasons = ["a partition leader"] if move.leader is None else []
     for broker in move.awaited if move.leader is None else (move.leader, *move.awaited):
         if broker >= 0 and (why := why_stopped(broker)):
@@ -55,7 +55,11 @@ def obstacle(move: Moving, why_stopped: Callable[[int], str | None]) -> Wait | N
 
 
 def copying(move: Moving, lags: Collection[int] | None, rates: Collection[int | None]) -> Wait:
-    """Describes a move by the bytes that each awaited broker lacks, and its throttles. Kafka 3.9 hides their rates."""
+    """Describes a move that is copying data.
+
+    `lags` has the bytes that each awaited broker lacks. `rates` has the throttles that apply, with None for a rate that
+    the broker hides, as Kafka 3.9 does.
+    """
     if not move.awaited:
         return Wait(text="the controller to complete it")
     text = f"{node_names('broker', move.awaited)} to "
@@ -91,7 +95,7 @@ def on_offline_disks(image: "MetadataImage", partition: "PartitionRegistration")
 
 
 def logged_wait(image: "MetadataImage", partition: "PartitionRegistration") -> Wait:
-    """Returns what the metadata log alone tells of a move."""
+    """Returns what a move waits for, as far as the metadata log shows it without asking any broker."""
 
     def why_stopped(id: int) -> str | None:
         broker = image.cluster.broker(id)

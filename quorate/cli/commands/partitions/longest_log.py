@@ -90,7 +90,11 @@ async def _plan(
 async def _compare(
     session: CommandSession, partitions: Mapping[TopicPartition, MetadataResponsePartition]
 ) -> dict[TopicPartition, LogComparison]:
-    """Compares the logs of leaderless partitions, and allows for those that the controller keeps offline."""
+    """Compares the replicas' logs for leaderless partitions.
+
+    A partition without in-sync, eligible or last known replicas is ranked as after a recovery of the quorum: by the
+    last epoch first, and only if all its replicas respond.
+    """
     replicas = {key: partition.replica_nodes for key, partition in partitions.items()}
     without_isr = {key for key, partition in partitions.items() if not partition.isr_nodes}
     names = sorted({topic for topic, _ in without_isr})
@@ -158,7 +162,7 @@ async def confirm_and_elect(
 
 
 async def _read_minimums(session: Session, assignments: Assignments) -> _Minimums:
-    """Returns the lowest min.insync.replicas that a replica of each partition applies as its leader, if known."""
+    """Returns the lowest min.insync.replicas that each partition could have under any leader, or None if unknown."""
     if not assignments:
         return {}
     defaults = await read_defaults(session, await read_brokers(session))

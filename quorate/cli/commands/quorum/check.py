@@ -232,7 +232,10 @@ async def _check(
 def _with_connection(
     finding: Incompatibility, common: dict[str, Any], file: ControllerFile
 ) -> Incompatibility:
-    """Completes a suggested upgrade, which cannot take its servers and credentials from CONFIG as the check does."""
+    """Adds the connection options to the `features upgrade` command in a finding's remedy.
+
+    This check takes its servers and credentials from CONFIG, but the suggested command cannot.
+    """
     target, remedy = target_of(common), finding.remedy
     if finding.code != "feature-level" or "`" not in remedy or target.profile is not None:
         return finding

@@ -55,7 +55,7 @@ def storage_info(
 
 
 def _configured_directory(raw: RawSettings) -> pathlib.Path | None:
-    """Finds the metadata directory without validating other keys, so that a refused node still shows its process."""
+    """Finds the metadata directory without validating other keys, so that an invalid configuration still shows it."""
     if is_zoo_cfg(raw):
         values = (raw.texts[key].value.strip() for key in ("dataLogDir", "dataDir") if key in raw.texts)
         directory = pathlib.Path(next(filter(None, values), os.devnull))

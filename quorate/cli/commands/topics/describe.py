@@ -183,7 +183,10 @@ def _id(text: str) -> uuid.UUID:
 async def _describe(
     session: CommandSession, names: Sequence[str], candidates: "_PartitionFilter | None"
 ) -> list[_TopicDescription]:
-    """Topics without one of the `candidates` are dropped before their configs are read, which is most of the work."""
+    """Describes the topics that have a partition that matches `candidates`, and those with an error.
+
+    The others are dropped before their configs are read, because reading configs is most of the work.
+    """
     topics = await read_described_topics(session, names)
     described = {
         name: _TopicDescription(name=name, topic=topic, configs={}, min_isr=None, partitions=topic.partitions)

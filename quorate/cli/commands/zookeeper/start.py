@@ -101,7 +101,10 @@ def start(
 
 
 def _check_environment() -> list[SettingProblem]:
-    """Returns the warnings for a server without a zoo.cfg, which applies no flag. Raises InvalidSettings."""
+    """Checks the environment of a server that starts without a zoo.cfg, and therefore applies no JVM flag.
+
+    It returns warnings about the ignored settings, and raises InvalidSettings if one of them is about security.
+    """
     _, _, flags = read_jvm_flags(None)
     requests = [*flags, *requested_by_images(os.environ)]
     if problems := list(ignored_security(requests, {}, "Start with a zoo.cfg that has it, or remove it")):

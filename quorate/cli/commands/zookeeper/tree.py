@@ -301,9 +301,10 @@ def load(
 async def _protected_target(
     settings: ConnectSettings, acls: Mapping[str, tuple[Acl, ...]]
 ) -> AsyncIterator[KazooZooKeeper]:
-    """Connects to an empty target. The znodes in `acls` are closed to other clients until they get those at the end.
+    """Connects to an empty target for a load, and sets the ACLs in `acls` when the block ends.
 
-    They cannot be created with their ACLs, which may lock this client out. Without credentials, it makes some up.
+    The znodes cannot be created with those ACLs, which may lock this client out. Until the end, only this client has
+    access to them. If it has no credentials, it authenticates with a random digest for that purpose.
     """
     usual_rule = settings.acl or KafkaAcls()
     closed: set[str] = set()
@@ -321,9 +322,10 @@ async def _protected_target(
         await _check_schemes(zookeeper, acls)
         closed.update(acls)
         await zookeeper.set_acls({ROOT: (CREATOR,)} if ROOT in acls else {})
+        # Set the ACLs after a failure too. Otherwise nobody could delete znodes that belong to the random digest.
         try:
             yield zookeeper
-        finally:  # after a failure too, or nobody could delete the znodes of made-up credentials
+        finally:
             await zookeeper.set_acls(acls)
 
 
@@ -354,7 +356,10 @@ def _acls_to_restore(
 
 
 async def _check_schemes(zookeeper: KazooZooKeeper, acls: Mapping[str, tuple[Acl, ...]]) -> None:
-    """Tries an entry of each scheme, in a transaction that always fails because it creates one znode twice."""
+    """Raises `Refused` if the target rejects one of the ACL schemes of the dump.
+
+    It tries each scheme in a transaction that creates one znode twice, and so always fails without changing anything.
+    """
     samples = {entry.scheme: (entry, path) for path, acl in acls.items() for entry in acl}
     for entry, path in samples.values():
         try:
