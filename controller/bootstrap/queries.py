@@ -127,9 +127,7 @@ def report_from_versions(versions: ApiVersionsResponse) -> Report:
         return Report(state=State.KAFKA)
     if versions.quorum_name and versions.quorum_epoch != 0:
         return Report(state=State.IN_QUORUM, node_id=versions.replica_id, quorum_name=versions.quorum_name)
-    return _veto_report(
-        "it is a broker, or a controller of an earlier release that has not reported a quorum"
-    )
+    return _veto_report("it is a broker, or a controller that has not reported a quorum")
 
 
 def to_response(report: Report) -> DescribeBootstrapResponse:

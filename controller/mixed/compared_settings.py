@@ -236,7 +236,7 @@ class NodeReport:
             values=fields["values"],
             topic_defaults=fields["topic_defaults"],
             listeners={
-                name: ListenerView(protocol=listener["protocol"], values=_respelled(listener["values"]))
+                name: ListenerView(protocol=listener["protocol"], values=listener["values"])
                 for name, listener in fields["listeners"].items()
             },
         )
@@ -429,12 +429,6 @@ def _canonical(key: str, text: str | None) -> str | None:
     parsed = _parsed_text(BROKER_KEYS.by_name, key, text)
     is_unlimited = key == REAUTHENTICATION and parsed.startswith(("0", "-"))
     return "" if is_unlimited else parsed
-
-
-def _respelled(values: Texts) -> Texts:
-    """Normalizes the listener values that release 0.4.0 reports verbatim."""
-    keys = (*PLUGINS, CLIENT_AUTH, MAPPING_RULES)
-    return {key: _canonical(key, text) if key in keys else text for key, text in values.items()}
 
 
 def _mapping_rules(text: str) -> str:

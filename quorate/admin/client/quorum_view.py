@@ -9,9 +9,8 @@ since they may belong to several (`reported_quorums`).
 Voter membership belongs to a directory. So a process at a voter's address counts only with the voter's directory id.
 """
 
-import re
 import uuid
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -283,15 +282,11 @@ def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuo
     })  # fmt: skip
 
 
-def remarks(responses: Collection[Any]) -> tuple[str, ...]:
+def remarks(responses: Iterable[Any]) -> tuple[str, ...]:
     """Returns the distinct problems that these responses report. Failures are skipped."""
-    texts = [response.remarks for response in responses if isinstance(response, DescribeQuorumResponse)]
-    if is_from_ensemble(responses):  # members before release 0.5.0 give the advice for controllers
-        texts = [
-            re.sub(r"format (\w+ directory[\w ]*?) again", r"run `quorate storage set-aside` for \1", text)
-            for text in texts
-        ]
-    return _distinct_lines(texts)
+    return _distinct_lines(
+        response.remarks for response in responses if isinstance(response, DescribeQuorumResponse)
+    )
 
 
 def warnings(responses: Iterable[Any]) -> tuple[str, ...]:
@@ -512,7 +507,7 @@ async def _kafka_controllers(
 def voters_known(responses: Sequence[DescribeQuorumResponse]) -> list[tuple[Replica, Address]]:
     """Returns the voters and their addresses according to the replica with the highest epoch.
 
-    The list is empty if only older releases responded.
+    The list is empty if no response lists the voters, as with Kafka nodes.
     """
     reports = [
         response
@@ -545,7 +540,7 @@ def flush_times_request(node_id: int) -> DescribeConfigsRequest:
 
 
 def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) -> Replica:
-    """Returns the replica with its reported flush times. Nodes with few flushes, and older releases, report none."""
+    """Returns the replica with its reported flush times. Nodes with few flushes, and Kafka nodes, report none."""
     if isinstance(response, Failure):
         return replica if replica.error else attrs.evolve(replica, not_asked=response.text)
     values = {config.name: config.value for result in response.results for config in result.configs}

@@ -16,15 +16,6 @@ from quorate.cli.terminal.output import warn
 from quorate.cli.terminal.pager import Pager
 from quorate.metadata.command_errors import WrongUsage
 
-_MERGED_PAGES: Final = {"zookeeper-mode": "migration", "disks-and-networks": "troubleshooting"}
-"""Pages of earlier releases, each with the page that now has its content."""
-_SPLIT_PAGES: Final = {
-    "commands": "commands/",
-    "command-line": "recovery-reference",
-    "operations": "troubleshooting",
-    "upgrading": "upgrading-",
-}
-"""Pages whose sections have moved, each with the start of their new pages' names."""
 _MAX_RESULTS: Final = 8
 _MAX_WIDTH: Final = 100
 
@@ -122,22 +113,15 @@ def _resolve(texts: dict[str, str], reference: str) -> tuple[str, str]:
     # A reference that was copied from a sentence may include its punctuation.
     location, _, anchor = reference.lower().strip("().,;:` ").partition("#")
     path = pathlib.PurePath(location.removesuffix(".md"))
-    candidates = (
-        f"{path.parent.name}/{path.name}",
-        path.name,
-        _MERGED_PAGES.get(path.name, ""),
-        f"commands/{path.name}",
-    )
+    candidates = (f"{path.parent.name}/{path.name}", path.name, f"commands/{path.name}")
     name = next((candidate for candidate in candidates if candidate in texts), None)
     if name is None:
         raise WrongUsage(f"The manual has no page {path.name!r}.", remedy=_remedy(texts, path.name))
-    if anchor:
-        for page in (name, *(page for page in texts if page.startswith(_SPLIT_PAGES.get(name, ())))):
-            if anchor in manual.anchors(texts[page]):
-                return page, anchor
+    if anchor and anchor not in manual.anchors(texts[name]):
         # The reference may come from a node that runs another release.
         warn([f"{name} has no section {anchor!r}; printing the whole page"])
-    return name, ""
+        return name, ""
+    return name, anchor
 
 
 def _remedy(texts: dict[str, str], name: str) -> str:

@@ -40,9 +40,7 @@ async def list_guardrails(session: CommandSession) -> None:
     values = (await read_guardrails(session)).values
     rows, warnings = await check_guardrails(session, values) if values else ([], [])
     if None in values.values():
-        warnings.append(
-            "Kafka and Quorate before 0.7.0 hide the values; name a newer controller with --bootstrap"
-        )
+        warnings.append("Kafka hides the values; name a Quorate controller with --bootstrap")
     cells = [[printable("[hidden]" if cell is None else cell) for cell in row] for row in rows]
     session.printer.show(
         {"guardrails": [row._asdict() for row in rows], "warnings": warnings},

@@ -128,8 +128,7 @@ async def get_admission(session: Session, voter: StoppedVoter, supported: Mappin
         if response.error_code is not ErrorCode.none:
             raise _refused(
                 f"the leader responded with {response.error_code.name.upper()}: {response.error_message}",
-                "resolve that, and repeat the command. It needs the credentials of a controller (--config), and "
-                "a leader that runs Kafka, or Quorate 0.7.0 or newer",
+                "resolve that, and repeat the command. It needs the credentials of a controller (--config)",
             )
 
 

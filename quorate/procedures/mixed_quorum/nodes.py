@@ -39,7 +39,7 @@ class DescribedNode:
     texts: Texts | None = attrs.field(default=None, repr=False)
     """The settings in a Kafka controller's configuration."""
     report: NodeReport | None = None
-    """A Quorate controller's report. Earlier releases send none."""
+    """A Quorate controller's report."""
     error: str | None = None
     """The reason why the node's settings are unavailable."""
     is_denied: bool = False
@@ -118,11 +118,12 @@ def _with_responses(
 def unchecked_node_findings(nodes: Iterable[DescribedNode]) -> Iterator[Incompatibility]:
     """Yields a finding for each node whose settings could not be compared."""
     for node in nodes:
-        if node.error is not None:
+        if node.texts is None and node.report is None:
+            reason = node.error or "its response has no report"
             yield Incompatibility(
                 "not-asked",
                 VoterSeverity.UNKNOWN,
-                f"Controller {node.node_id} did not describe its settings: {node.error.rstrip('.')}.",
+                f"Controller {node.node_id} did not describe its settings: {reason.rstrip('.')}.",
                 why="it may have settings that differ, or that Quorate does not support",
                 remedy="give its config to `quorate quorum check-controller` with --kafka-config, or use a user that "
                 "may describe the cluster's configs",

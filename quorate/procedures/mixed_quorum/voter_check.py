@@ -257,9 +257,6 @@ def _findings(survey: _Survey) -> Iterator[Incompatibility]:
         if node.report is not None:
             yield from node.report.findings or ()
             yield from settings_findings(node.report.settings, settings)
-    for node in (survey.joining, *survey.others):
-        if node.kind is Implementation.QUORATE and node.report is None and node.error is None:
-            yield _earlier_release(node.node_id)
     yield from unchecked_node_findings((survey.joining, *survey.others))
 
 
@@ -270,16 +267,6 @@ def _unknown_kinds() -> Incompatibility:
         "No voter responded to this client, so the new voter was not checked.",
         why="if a voter runs Kafka, their settings may differ",
         remedy="in that case, run `quorate quorum check-controller` on the new controller's host",
-    )
-
-
-def _earlier_release(node_id: int) -> Incompatibility:
-    return Incompatibility(
-        "earlier-release",
-        VoterSeverity.NO_VOTE,
-        f"Controller {node_id} runs Quorate 0.3.0 or earlier.",
-        why="it cannot follow a Kafka leader",
-        remedy="upgrade it first",
     )
 
 

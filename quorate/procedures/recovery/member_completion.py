@@ -17,8 +17,7 @@ from quorate.network.connection import Failure
 from quorate.zookeeper.lineage import is_successor
 
 _NEVER_RECOVERED: Final = (
-    "This ensemble was never recovered or restored, or only by a release before 0.4.0. "
-    "Check that --bootstrap names the new members."
+    "This ensemble was never recovered or restored. Check that --bootstrap names the new members."
 )
 
 

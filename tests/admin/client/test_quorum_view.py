@@ -319,11 +319,8 @@ def test_a_process_that_votes_in_its_own_log_is_no_reason_for_a_recovery():
 
 def test_remedies_for_members_do_not_format():
     view = attrs.evolve(_with_processes("same", "emptied", "emptied"), is_ensemble=True)
-    copy = DescribeQuorumResponse(remarks="Stop it, and format its directory again")
 
     assert ("set-aside" in view.remedy, "format" in view.remedy) == (True, False)
-    assert remarks([copy, _OF_MEMBER]) == ("Stop it, and run `quorate storage set-aside` for its directory",)
-    assert remarks([copy]) == (copy.remarks,)
 
 
 def test_with_a_leader_an_emptied_controller_is_to_be_replaced():

@@ -75,21 +75,13 @@ def test_every_page_and_section_that_the_source_cites_is_installed():
 @pytest.mark.parametrize(
     ("reference", "page", "anchor"),
     [
-        ("zookeeper-mode", "migration", ""),
-        ("commands#topics-create", "commands/topics", "topics-create"),
-        ("docs/operations.md#full-disk", "troubleshooting", "full-disk"),
-        ("docs/disks-and-networks.md#stalled-disk", "troubleshooting", "stalled-disk"),
-        (
-            "command-line#a-single-voter-that-finds-the-real-quorum",
-            "recovery-reference",
-            "a-single-voter-that-finds-the-real-quorum",
-        ),
+        ("topics#topics-create", "commands/topics", "topics-create"),
         ("topics", "commands/topics", ""),
         ("console", "console", ""),
         ("docs/commands/console.md", "commands/console", ""),
     ],
 )
-def test_released_and_short_names_lead_to_their_page(reference, page, anchor, capsys):
+def test_short_names_lead_to_their_page(reference, page, anchor, capsys):
     text = (ROOT / f"docs/{page}.md").read_text()
     assert main(["docs", reference]) == 0
     assert capsys.readouterr() == (manual.section(text, anchor) if anchor else text, "")

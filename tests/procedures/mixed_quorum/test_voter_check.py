@@ -15,7 +15,9 @@ from quorate.controller.mixed.compared_settings import settings_request
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.protocol import raft
 from quorate.metadata.protocol.table import encode_request
+from quorate.network.addresses import Address
 from quorate.network.cluster_client import open_client
+from quorate.procedures.mixed_quorum.nodes import DescribedNode, unchecked_node_findings
 from quorate.raft.core.messages import BeginQuorumEpochRequest
 from quorate.raft.messages_codec import request_to_wire
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
@@ -226,3 +228,13 @@ async def test_a_controller_that_cannot_be_asked_gets_no_vote(run, tmp_path):
 
     assert kafka.changes == []
     assert "it does not describe its settings" in ran.err
+
+
+def test_a_controller_that_responds_without_a_report_counts_as_unchecked():
+    silent = DescribedNode(node_id=1, address=Address("controller-1", 9093))
+    described = DescribedNode(node_id=2, address=Address("controller-2", 9093), texts={})
+
+    (finding,) = unchecked_node_findings([silent, described])
+
+    assert finding.severity == "unknown"
+    assert finding.what == "Controller 1 did not describe its settings: its response has no report."

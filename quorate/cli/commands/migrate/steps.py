@@ -94,10 +94,6 @@ async def run(
 
 
 def _warnings(report: Status) -> list[str]:
-    if "warnings" not in report:
-        return [
-            "The active controller runs an earlier release, and does not compare its settings with the brokers'."
-        ]
     return [f"{warning['words']}. {warning['remedy']}." for warning in report["warnings"]]
 
 
@@ -111,7 +107,7 @@ def _blocker(report: Status, claim: uuid.UUID | None) -> Refused | None:
             why=f"{plural(len(report['blockers']), 'blocker')}{location}, first: {first['words']}",
             remedy=first["remedy"] or "see `quorate migrate plan`, then repeat `quorate migrate run`",
         )
-    existing_claim = report.get("claim")
+    existing_claim = report["claim"]
     if (
         existing_claim is None
         or not existing_claim["what_to_do"]
@@ -248,8 +244,6 @@ async def _status_with_estimate(session: CommandSession, step: str, accepted: st
     it.
     """
     report = await _send_step(session, step, dry_run=True, accepted=accepted)
-    if "standstill" not in report:
-        return report  # the leader is an earlier release
     with trio.move_on_after(_LEADER_TIMEOUT_S):
         while report["standstill"] is None and report["state"] in _STATES_BEFORE[step]:
             await trio.sleep(_POLL_INTERVAL_S)
@@ -326,7 +320,7 @@ def _headline(report: Status) -> str:
 
 def _as_text(report: Status) -> list[str | Table]:
     headline = f"{_headline(report)} (for {report['for_seconds']} s)"
-    if report.get("problem"):  # the time is that of the state, not of the problem
+    if report["problem"]:  # the time is that of the state, not of the problem
         headline = f"{report['state']} (for {report['for_seconds']} s): {report['problem']}"
     parts: list[str | Table] = [headline]
     parts += [f"  waits for: {with_target(line)}" for line in report["waiting_for"]]
@@ -337,7 +331,7 @@ def _as_text(report: Status) -> list[str | Table]:
             for blocker in report["blockers"]
         ]
         parts.append(Table(("BLOCKED BY", "ZNODE", "WHAT", "REMEDY"), rows))
-    if retained := report.get("kept"):
+    if retained := report["kept"]:
         more = f", and {len(retained) - 1:,} more" if len(retained) > 1 else ""
         parts.append(f"Stays in ZooKeeper: {retained[0]['path']}: {retained[0]['words']}{more}")
     if report["progress"]:

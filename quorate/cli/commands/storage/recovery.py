@@ -101,11 +101,6 @@ _AcceptLossOption = Annotated[
 
 _DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Report only; change nothing.")]
 
-FormerName = Annotated[
-    bool, typer.Option("--although-voters-answer", hidden=True, help="The same as --ignore-live-voters.")
-]
-
-
 _DirectoriesArgument = Annotated[
     list[pathlib.Path],
     typer.Argument(
@@ -178,7 +173,6 @@ def recover_storage(
     dry_run: _DryRunOption = False,
     yes: YesOption = False,
     ignore_live_voters: _IgnoreVotersOption = False,
-    although_voters_answer: FormerName = False,
     command_config: _ProbeSettingsOption = None,
     cluster_id: LostClusterIdOption = None,
 ) -> None:
@@ -198,7 +192,7 @@ def recover_storage(
         dry_run=dry_run,
         yes=yes,
         into=into,
-        asks_voters=not (ignore_live_voters or although_voters_answer),
+        asks_voters=not ignore_live_voters,
         command_config=command_config,
     )
     shown = _read_sources(printer, directories, order, cluster_id)

@@ -1,4 +1,4 @@
-"""Guardrails survive a release that does not know them, a backup and an export."""
+"""Guardrails survive a backup and an export."""
 
 import shutil
 
@@ -6,16 +6,13 @@ import pytest
 import trio
 
 from quorate.disks.metadata_logs.offline_log import LogFiles
-from tests.compatibility.releases import check_out, command_of
-from tests.e2e.conftest import needs
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.nodes import Kind
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
-async def test_0_6_0_keeps_guardrails_and_the_status_warns_about_it(tmp_path, run):
-    needs("git")
+async def test_a_restore_and_an_export_keep_guardrails(tmp_path, run):
     layout = Layout(controller_kind=Kind.QUORATE, controllers=1, level=21)
     async with Cluster(tmp_path / "cluster", layout) as cluster:
         await cluster.start()
@@ -26,13 +23,6 @@ async def test_0_6_0_keeps_guardrails_and_the_status_warns_about_it(tmp_path, ru
             return (await trio.to_thread.run_sync(run, line))[0]
 
         assert (await quorate(f"guardrails set max.partitions=7 {at}"))["warnings"] == []
-        await node.crash()
-        await quorate(f"storage downgrade {node.files.data}")
-        node.use_quorate(command_of(check_out("0.6.0", tmp_path / "release")))
-        await node.start()
-        await cluster.ready()
-        assert "1 (Quorate before 0.7.0)" in str((await quorate(f"quorum status {at}"))["warnings"])
-        assert (await quorate(f"guardrails list {at}"))["guardrails"][0]["state"] == "inactive"
         voter = cluster.new_voter_list()
         await quorate(f"snapshot save {tmp_path}/backup {at}")
         await node.crash()
