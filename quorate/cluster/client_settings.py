@@ -97,7 +97,10 @@ def load_client_settings(path: pathlib.Path | None, warn: Warn = ignore) -> Clie
 def examine(
     raw: RawSettings, warnings: list[str], jvm_environment: Mapping[str, str]
 ) -> tuple[Reader, SecuritySettings]:
-    """Checks resolved settings. The reader has their problems, and `warnings` gets those about TLS and SASL."""
+    """Validates client settings whose placeholders are resolved, without raising.
+
+    The returned reader holds the problems. Warnings about TLS and SASL are appended to `warnings`.
+    """
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
         reader.read(_FIELDS[key])

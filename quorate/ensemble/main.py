@@ -320,7 +320,7 @@ def _open(config: MemberConfig, files: Files) -> OpenDirectory:
 
 
 def _check_has_peers(config: MemberConfig, voters: VoterSet) -> None:
-    """A member without peers must be its only voter, or it would wait for an election forever."""
+    """Refuses a member without configured peers unless it is the only voter. It could never win an election."""
     if not config.peers and voters.ids != (config.member_id,):
         raise IdentityMismatch(
             "This directory belongs to a member of an ensemble, but no other member is configured",
@@ -331,7 +331,10 @@ def _check_has_peers(config: MemberConfig, voters: VoterSet) -> None:
 
 
 def check_member_directory(config: MemberConfig, voters: VoterSet | None) -> None:
-    """Runs the start's checks of the directory, without a lock or a change. `voters` are those of its log, if any."""
+    """Checks a member's directory as its start does, but without locking or changing it.
+
+    `voters` are the voters in the directory's log, or None if it has no log.
+    """
     files = RealFiles()
     with with_ensemble_remedies(), failing_storage("Reading the directory", config.directory):
         check_writable(config.directory)

@@ -99,13 +99,13 @@ class Disconnected(AuthenticationFailed):
 
 
 class NoCredentialsYet(Disconnected):
-    """The issuer of this side's credentials has a transient problem, so the caller retries until its timeout."""
+    """The KDC or token issuer has a temporary problem, so the caller retries until its timeout."""
 
     failure_kind = FailureKind.TIMED_OUT
 
 
 def malformed_after_handshake(address: Address) -> AuthenticationFailed:
-    """Returns the error for a node that has agreed to SASL. It does not quote the response, which may echo a secret."""
+    """Returns the error for a malformed response after the SASL handshake. It quotes nothing, as that may be secret."""
     return AuthenticationFailed(
         f"authentication to {address} failed",
         why="it accepted the SASL mechanism, and then sent a malformed response",
@@ -273,7 +273,7 @@ class ApiCodec(Protocol):
 
 @attrs.define
 class Traffic:
-    """The totals of one or more connections, after their handshakes."""
+    """Counts the requests, responses and bytes of one or more connections, without their handshakes."""
 
     requests: int = 0
     responses: int = 0

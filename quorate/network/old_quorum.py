@@ -45,9 +45,10 @@ class KnownLeader:
 
 
 async def ask_for_leader(address: Address, send: Callable[[Any], Awaitable[Any]]) -> KnownLeader | None:
-    """Asks a controller that has rejected DescribeCluster. `send` returns a response, or None.
+    """Asks a controller that has rejected DescribeCluster who the leader is. `send` returns None if a request fails.
 
-    Returns None if it does not respond, or has not loaded its metadata yet: then it rejects that request at any level.
+    Returns None if the controller does not respond, or has not loaded its metadata yet. Until then, it rejects
+    DescribeCluster at any metadata.version.
     """
     versions = await send(_VERSIONS)
     if versions is None or versions.finalized_features_epoch < 0:

@@ -37,7 +37,7 @@ def versions_request() -> ApiVersionsRequest:
 
 @cache
 def load_schemas() -> None:
-    """Imports the library of Kafka's schemas. Call it before a timeout starts, which would blame the server.
+    """Imports the library of Kafka's schemas. Call it before starting a timeout, or the import counts against that.
 
     The import blocks the event loop, for seconds on a busy host. It also imports Hypothesis if that is installed.
     """

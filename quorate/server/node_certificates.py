@@ -211,7 +211,7 @@ class NodeCertificates:
         return use
 
     def _for_zookeeper(self, settings: TlsSettings) -> TlsContexts | None:
-        """Loads the TLS contexts for ZooKeeper. Unusable files only warn: a controller can serve without it."""
+        """Loads the TLS contexts for ZooKeeper. Unusable files get only a warning, as the node can serve without."""
         use = TlsUse(name=_ZOOKEEPER, connects=True)
         try:
             return TlsContexts(settings, use, reread=partial(self._reread_zookeeper, settings))

@@ -13,13 +13,13 @@ from quorate.sim.simulation import Simulation
 
 
 def with_leader_moves(options: WorldOptions, seed: int) -> WorldOptions:
-    """Adds the operator to half of the seeds. A separate generator keeps the other options stable."""
+    """Enables leader moves in half of the seeds. It has its own random generator, so that other options do not change."""
     every_ms = random.Random(f"leader moves {seed}").choice([None, None, 200, 1500])
     return attrs.evolve(options, move_leader_every_ms=every_ms)
 
 
 def request_moves(world: Simulation, every_ms: int) -> None:
-    """Sends requests until the faults end. Some race, and some arrive after their epoch or their expiry."""
+    """Sends MoveLeader requests until the faults end. Some overlap, and some arrive in a later epoch or have expired."""
     rng = random.Random(f"leader moves {world.seed}")
 
     def request() -> None:

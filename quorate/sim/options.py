@@ -53,7 +53,7 @@ class WorldOptions:
     """Graceful shutdowns. The node restarts after `down_ms`."""
     resign_every_ms: int | None = None
     move_leader_every_ms: int | None = None
-    """An operator asks for another leader (`leader_moves`)."""
+    """The average interval at which an operator asks for another leader (`leader_moves`)."""
     space_every_ms: int | None = None
     snapshot_every_ms: int | None = None
     """The interval between time-based snapshots, over all nodes together. See also `snapshot_bytes`."""

@@ -46,7 +46,7 @@ class Simulation:
     nodes: list[SimNode]
     nemesis: Nemesis
     clients: Clients
-    """They propose records directly to the leader of a bare quorum."""
+    """The clients of a bare quorum, which propose records directly to its leader."""
     writers: Writers
     sessions: "Sessions | None"
     """The Kafka clients of a whole cluster. Only such a cluster has `images` and `rpcs`."""

@@ -115,7 +115,10 @@ def _is_foreign(znode: str) -> bool:
 
 
 async def _may_be_ephemeral(zookeeper: ZooKeeper, znode: str) -> bool:
-    """A persistent znode, such as the path of a nested lock, is no contender, and would never leave the queue."""
+    """Tells whether a znode is ephemeral, or may be so because its ACL hides it.
+
+    A persistent znode, such as the path of a nested lock, is no contender, and would never leave the queue.
+    """
     try:
         stat = await zookeeper.exists(znode)
     except ZooKeeperError as error:
@@ -170,7 +173,9 @@ class Contender:
     async def look(self) -> QueuePosition | None:
         """Joins the queue if necessary. Returns its position if it is first. After None, wait for `alarm`."""
         self.behind = None
-        let_pass: set[str] = set()  # one that is still behind a newer znode has no real sequence number
+        # The znodes that this contender has already queued again for. One of them that still sorts behind its newer
+        # znode has no real sequence number, and is ignored.
+        let_pass: set[str] = set()
         while True:
             self.alarm = self._alarms.new()
             position = await self._position_in_this_session()

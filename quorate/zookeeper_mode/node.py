@@ -98,7 +98,10 @@ def _first_per_key(problems: Iterable[SettingProblem]) -> list[SettingProblem]:
 
 
 def check_zookeeper_start(node: ZooKeeperNode) -> tuple[NodeCertificates, ControllerFactory]:
-    """Loads the credentials and plugins, for the start and for `storage info`. It changes nothing."""
+    """Loads the certificates and plugins, and checks the directory, without changing any file.
+
+    Both the broker's start and `storage info` call it.
+    """
     loaded = load_certificates(node.broker), controller_factory(node, load_policies(node.controller))
     check_directory(node.broker)
     return loaded

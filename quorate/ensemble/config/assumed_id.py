@@ -6,7 +6,7 @@ from typing import Final
 from quorate.metadata.files import failing_storage
 
 ASSUMED_IDS: Final[dict[Path, str]] = {}
-"""What this process reads in place of each missing file."""
+"""The id that this process uses for each `myid` file that has not been written yet."""
 
 
 def write_assumed_id() -> None:

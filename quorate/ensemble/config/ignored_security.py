@@ -1,8 +1,8 @@
 """Decides which settings outside zoo.cfg stop a member's start because they are not in effect (shell).
 
 Other programs share the environment, and Kafka brokers even share KAFKA_OPTS. So a setting counts only if it is about
-security, and is meant for a ZooKeeper server: no client reads its key, or its JAAS file has a server's section.
-A key in zoo.cfg settles the matter, because it also overrides a flag in Apache ZooKeeper.
+security, and is meant for a ZooKeeper server: no client reads its key, or its JAAS file has a server's section. If
+zoo.cfg has the same key, the setting does not count, because zoo.cfg overrides a flag in Apache ZooKeeper too.
 """
 
 import os
@@ -28,7 +28,7 @@ _SERVER_TLS_KEYS: Final = re.compile(r"ssl\.(clientAuth|authProvider|clientHostn
 _SHARED_TLS_KEYS: Final = re.compile(
     r"ssl\.(crl|ocsp|ciphersuites|enabledProtocols|context\.supplier\.class)"
 )
-"""Clients read these too."""
+"""The TLS keys that ZooKeeper clients read too, so that they may be meant for another program."""
 _BUILT_IN_PROVIDER: Final = re.compile(
     r"org\.apache\.zookeeper\.server\.auth\.(SASL|X509|Digest|IP)Authent\w+"
 )
@@ -41,7 +41,7 @@ _DEFAULTS: Final = {
     "ssl.quorum.hostnameVerification": "true",
     "ssl.quorum.clientHostnameVerification": "true",
 }
-"""The other switches are off by default."""
+"""The defaults of the security settings. A switch that is not listed here is off by default."""
 
 
 class Requested(NamedTuple):
@@ -61,7 +61,10 @@ class Requested(NamedTuple):
 def ignored_security(
     requests: Iterable[Requested], in_effect: Mapping[str, str], remedy: str
 ) -> Iterator[SettingProblem]:
-    """Yields a problem for each security setting for this server whose key is not `in_effect`. None shows a value."""
+    """Yields a problem for each security setting that is meant for this server, but is missing from `in_effect`.
+
+    The problems never show a setting's value, which may be a secret.
+    """
     for request in requests:
         if request.key not in in_effect and _changes_security(request, in_effect):
             why = f"This security setting is meant for a ZooKeeper server, but is not in effect. {remedy}."
@@ -94,7 +97,10 @@ def _changes_security(request: Requested, in_effect: Mapping[str, str]) -> bool:
 
 
 def _is_servers_jaas_file(request: Requested, section: str) -> bool:
-    """Tells whether the file has the server's section. If it cannot be read, only the flag's place can tell."""
+    """Tells whether a JAAS file is meant for the server, because it has the server's section.
+
+    If the file cannot be read, it counts if its flag comes from a place that only a ZooKeeper server uses.
+    """
     try:
         path = parse_path(request.value.removeprefix("=").removeprefix("file:"))
         return jaas.has_section(files.read_text(path), section) if os.path.isfile(path) else request.is_own

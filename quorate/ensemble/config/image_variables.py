@@ -45,7 +45,7 @@ _SECURITY_KEYS: Final = {
     "ZOOKEEPER_QUORUM_AUTH_ENABLE_SASL": "quorum.auth.enableSasl",
     "ZOOKEEPER_QUORUM_AUTH_SERVER_REQUIRE_SASL": "quorum.auth.serverRequireSasl",
 }
-"""The variables that turn on a protection, each with the key that does so here."""
+"""The variables of other images that enable a security feature, each with the equivalent key of zoo.cfg."""
 
 
 def requested_by_images(environment: Mapping[str, str]) -> Iterator[Requested]:

@@ -49,7 +49,7 @@ _REPORTED_PROPERTY: Final = re.compile(
 )
 """Besides ZooKeeper's properties, it matches those that restrict Java's code, its TLS and Kafka's plugins."""
 _FLAGS_VARIABLE_NAME: Final = re.compile(r"JVM_?FLAGS|(JAVA|JVM|KAFKA|ZOO|ZK)\w*_OPT|EXTRA_ARGS")
-"""Matches in the name of a variable with JVM flags. A ZooKeeper launcher's variable begins with it."""
+"""Matches a part of the name of a variable with JVM flags. In a ZooKeeper launcher's variable, it is the start."""
 _FILE_OF_FLAGS: Final = re.compile(r"""(?:^|\s)["']?(?:@|-XX:(?:VMOptionsFile|Flags)=)(\S+)""")
 _OUTPUT_OF_COMMAND: Final = re.compile(r"""(^|\s)["']?(\$\(|`)""")
 _SOURCING_COMMANDS: Final = frozenset({".", "source", "eval"})
@@ -127,14 +127,15 @@ def is_other_launchers_variable(name: str) -> bool:
 def _requested_in_variables(variables: Mapping[str, Text]) -> Iterator[Requested]:
     for name, text in variables.items():
         if name in _VARIABLES or is_other_launchers_variable(name):
-            is_own = name == "SERVER_JVMFLAGS" or text.origin != name  # the latter is a script's
+            # A variable whose origin is not its own name was set by a script beside zoo.cfg.
+            is_own = name == "SERVER_JVMFLAGS" or text.origin != name
             yield from _requested(text, is_own=is_own, reaches_server=name in _VARIABLES)
             for path in _FILE_OF_FLAGS.findall(text.value):
                 yield from _requested_in_file(path.strip("\"'"), is_own=is_own)
 
 
 def _requested_in_file(path: str, *, is_own: bool) -> Iterator[Requested]:
-    """Searches a file of flags, or a script that is not evaluated."""
+    """Yields the settings that a file of JVM flags mentions, or a script that is not evaluated."""
     with contextlib.suppress(InvalidSettings):
         lines = files.read_text(pathlib.Path(path)).splitlines() if os.path.isfile(path) else []
         for number, line in enumerate(lines, 1):
@@ -153,7 +154,7 @@ def _requested(text: Text, *, is_own: bool, reaches_server: bool = False) -> Ite
 def _requested_in_statement(
     tokens: list[str], origin: str, variables: Mapping[str, Text]
 ) -> Iterator[Requested]:
-    """Searches a statement that is not applied, and the script that it sources."""
+    """Yields the settings that a shell statement mentions, and those of any script that it sources."""
     for before, token in itertools.pairwise(["", *tokens]):
         if not token.startswith(_NOT_FOR_SERVERS):
             value = _expand_shell_value(token, variables, _MAX_CHARACTERS)
@@ -255,7 +256,10 @@ def _unused_flag_warnings(
 def _read_script(
     path: pathlib.Path, variables: dict[str, Text], requests: list[Requested]
 ) -> Iterator[SettingProblem]:
-    """Applies a script's plain assignments to `variables`. Warns of other statements, and notes their `requests`."""
+    """Applies a script's plain assignments to `variables`.
+
+    Any other statement that may set a flag gets a warning, and the settings that it mentions are added to `requests`.
+    """
     depth, room = 0, _MAX_CHARACTERS
     try:
         script = files.read_text(path).replace("\r\n", "\n").replace("\r", "\n")

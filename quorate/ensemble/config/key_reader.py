@@ -194,8 +194,8 @@ class KeyReader:
     def refuse(self, key: str, why: str, *, hide: bool = False) -> None:
         """Notes a problem for a key that asks for something that is not offered.
 
-        A flag only gets a warning, because other Java programs may share the variable that it comes from.
-        `report_ignored_security` makes the exceptions.
+        A flag only gets a warning, because other Java programs may share the variable that it comes from. If the flag
+        is about security, `report_ignored_security` may still stop the start.
         """
         if key in self._from_flags:
             self._rejected_flags.add(key)
@@ -234,7 +234,7 @@ class KeyReader:
 
     def report_ignored_security(self, *, requires_sasl: bool) -> None:
         """Notes a problem for each security setting outside zoo.cfg that is for this member, and not in effect."""
-        # Unlike zoo.cfg, a flag that leaves a protection off does not override a flag that is not applied.
+        # A key in zoo.cfg overrides an ignored flag. Another flag does not if it only leaves the protection turned off.
         left_off = {key for key in self._from_flags if is_default(key, self.texts[key].value)}
         keys = filter(self.is_given, self.texts.keys() - self._rejected_flags - left_off)
         in_effect = {key: self.texts[key].value.strip() for key in keys}

@@ -129,7 +129,10 @@ def check_server_lines(keys: KeyReader, config: MemberConfig) -> None:
 
 
 def is_single_server(keys: KeyReader, servers: Mapping[NodeId, Server]) -> bool:
-    """Tells whether the only server line is ignored, as in Apache ZooKeeper. No firewall may cover its quorum port."""
+    """Tells whether there is only one server line, which makes the server standalone, as in Apache ZooKeeper.
+
+    Its quorum port then stays closed. An operator who expects that may have no firewall rule for the port.
+    """
     if not keys.read_switch("standaloneEnabled", default=True) or len(servers) != 1:
         return False
     keys.warn(

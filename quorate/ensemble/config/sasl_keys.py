@@ -53,7 +53,8 @@ def read_client_sasl_settings(keys: KeyReader) -> ClientSaslSettings:
     is_unusable = sasl_settings is None and keys.is_given(JAAS_FILE)
     for key in filter(keys.is_given, (_REMOVE_HOST, _REMOVE_REALM, _RULES)):
         if is_unusable and JAAS_FILE not in keys.problems:
-            # The file of a flag may be another program's. But this key shows that the member needs the file.
+            # An unusable JAAS file that a flag names may be meant for another program. But this key shows that the
+            # member needs it.
             keys.read_text(key)
             keys.refuse(key, f"It needs Kerberos, which {JAAS_FILE} could not set up; its warning says why.")
         else:

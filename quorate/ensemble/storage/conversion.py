@@ -108,7 +108,7 @@ def prepare_directory(
 
 
 def check_directory(config: MemberConfig, files: Files, *, may_be_empty: bool = False) -> list[str]:
-    """Raises the refusals of `prepare_directory` without changing a file. Returns the names in the directory."""
+    """Refuses a directory that `prepare_directory` cannot use, without changing a file. Returns its file names."""
     directory = config.directory
     names = _names(files, directory)
     old_names = old_files(names)

@@ -74,7 +74,8 @@ class Holder:
                 within_s,
                 locks_text([attempt.path for attempt in self._holding]),
             )
-            # No other lock should have to wait for an expiry.
+            # Wait until the attempts that hold no lock have left their queues, so that others need not wait for this
+            # session to expire.
             await self._until(lambda: self._queued == self._holding, SILENCE_SHARE * self.session.timeout_s)
         self.close_reported.set_result(None)
         await self._until(lambda: not self._holding, math.inf)

@@ -73,7 +73,7 @@ class Account:
     on_rejected: Callable[[], None] | None = None
     """Called when a server has rejected the credentials. It must not block."""
     fall_back: Callable[[ClientMechanism], bool] = lambda _rejected: False
-    """Gets a rejected exchange, and returns whether the next one will differ, so that the caller connects again."""
+    """Called with a rejected exchange. Returns whether another form of the credentials is worth a new connection."""
     quotable: Callable[[str], str] = str
     """Returns the part of a server's error message that may be shown."""
 

@@ -64,7 +64,8 @@ class LoginEntry:
     uses_properties: bool = attrs.field(default=False, eq=False)
     """Whether a value comes from a flag -DNAME=VALUE in the environment."""
     other_user: str | None = attrs.field(default=None, repr=False)
-    """Another user in its section. Kafka pools their names and passwords, whatever the mechanism."""
+    """The user of another entry in the same section. Kafka pools the credentials of a section, whatever the mechanism.
+    """
 
     def is_on(self, option: str) -> bool:
         return self.options.get(option, "").lower() == "true"
@@ -89,7 +90,7 @@ class LoginEntry:
 
     @property
     def uses_keytab(self) -> bool:
-        """Whether Java reads a keytab, which may be the default one."""
+        """Whether Java would read a keytab for this entry: the one that it names, or else the default one."""
         return self.is_on("useKeyTab") and self.principal is not None
 
     @property

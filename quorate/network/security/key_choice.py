@@ -47,7 +47,7 @@ def choose_key(chains: Chains, source: StoreSource) -> KeyChoice:
 
 
 def _ranked(chains: Chains, buckets: int) -> list[str]:
-    """Sorts aliases by key type, and then as in a HashMap. Raises ValueError or IndexError for a bad certificate."""
+    """Sorts aliases by key type, and then in Java's HashMap order. A bad certificate raises ValueError or IndexError."""
 
     def rank(alias: str) -> tuple[int, int]:
         algorithm, _ = der.elements(der.certificate_fields(chains[alias][0])[_PUBLIC_KEY_FIELD].content)
@@ -59,7 +59,10 @@ def _ranked(chains: Chains, buckets: int) -> list[str]:
 
 
 def hashtable_order(aliases: Iterable[str]) -> list[str]:
-    """Returns the order in which Java lists a JKS store's entries: the last bucket first, and in it the newest."""
+    """Returns the aliases in the order in which Java lists a JKS store, which is that of a Hashtable.
+
+    It lists the buckets from the last to the first, and within a bucket the newest entry first.
+    """
     inserted, buckets = list[str](), 11
 
     def listed() -> list[str]:

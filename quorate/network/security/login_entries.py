@@ -30,7 +30,7 @@ _HARMLESS: Final = (
     r"debug|serviceName|storeKey|doNotPrompt|isInitiator|refreshKrb5Config|renewTGT|renewTicket|client"
     r"|tryFirstPass|storePass|clearPass"
 )
-"""The options that select no identity. All others get a warning."""
+"""The options that are silently ignored, because they do not affect the identity. Other ignored ones get a warning."""
 
 
 def select_entry(config: SecurityValues, module: str) -> LoginEntry | None:
@@ -63,7 +63,10 @@ def reject_other_user(config: SecurityValues, entry: LoginEntry) -> None:
 
 
 def _reject_other_source(config: SecurityValues, entry: LoginEntry) -> None:
-    """Raises ValueError unless a key that Kafka ignores is the only source, or agrees with Kafka's source."""
+    """Checks an entry that comes from a key that Kafka ignores.
+
+    Raises ValueError if Kafka would find a different entry elsewhere, and so authenticate as somebody else.
+    """
     text, module = config.exact(config.kafka_jaas_key), entry.module
     remedy = f"Remove this key, or rename it to {config.kafka_jaas_key}"
     try:

@@ -152,7 +152,10 @@ class IssuedTokens:
 
 
 def _claimed_life_s(token: str, now_s: float) -> float:
-    """Returns the time until a JWT's claim `exp`, or infinity. The server judges a token that seems to have expired."""
+    """Returns the seconds until a JWT's `exp` claim, or infinity if it has none.
+
+    The result is at least `_PAUSE_S`, so that the server decides about a token that seems to have expired.
+    """
     with contextlib.suppress(ValueError, TypeError, LookupError, OverflowError, RecursionError):
         claims = json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))
         return max(_PAUSE_S, float(claims["exp"]) - now_s)

@@ -1,7 +1,8 @@
 """Extracts from a PKCS12 store the certificates that Java would trust, and the keys that it sees (pure; RFC 7292).
 
-A store is a list of bags. Java makes an entry of each encrypted key, and of each certificate that has its attribute for
-trusted key usage. It trusts those certificates, and each key's own. Other certificates only complete the chains.
+A store is a list of *bags*, each with a key or a certificate. Java makes an entry of each encrypted key, and of each
+certificate that has Java's attribute for trusted key usage. It trusts those certificates, and the certificate of each
+key. Other certificates only complete the chains.
 """
 
 from collections.abc import Iterator, Sequence

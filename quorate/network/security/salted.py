@@ -1,4 +1,4 @@
-"""Salts and hashes SCRAM passwords as typed, as Kafka does, and tells what SASLprep makes of a text (pure)."""
+"""Salts and hashes SCRAM passwords without normalizing them, as Kafka does, and offers SASLprep separately (pure)."""
 
 import hashlib
 from collections.abc import Mapping

@@ -24,7 +24,7 @@ from quorate.network.security.salted import HASHES, normalized, salted_password
 
 _TOKEN_EXTENSION: Final = "tokenauth=true"
 _ITERATIONS: Final = range(4096, 10_000_001)
-"""The iterations that a client accepts: fewer weaken its proof, and more stall it."""
+"""The iteration counts that a client accepts. Fewer would weaken its proof, and more would stall it."""
 _NAME: Final = r"(?![^\0,]*=(?!2C|3D))[^\0,]++"
 _NONCE: Final = r"[\x21-\x2b\x2d-\x7e]++"
 _EXTENSION: Final = r",[A-Za-z]++=[^\0,]++"

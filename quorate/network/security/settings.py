@@ -52,7 +52,7 @@ class StoreKeys:
     store_password: str = "ssl.keystore.password"
     key_password: str = "ssl.key.password"
     alias: str | None = None
-    """None if no setting picks a key of this store."""
+    """The setting that selects one key of this store, or None if there is no such setting."""
 
 
 @attrs.frozen(kw_only=True)
@@ -69,7 +69,7 @@ class StoreSource:
     as_zookeeper: bool = False
     """Whether a truststore is read as in ZooKeeper, which trusts no key's certificate and knows fewer layouts."""
     alias: str | None = None
-    """The key to use, of a keystore with several."""
+    """The alias of the key to use, if the keystore has several."""
 
 
 @attrs.frozen(kw_only=True)
@@ -114,7 +114,7 @@ class KerberosServerSettings:
     """A listener's Kerberos key, and the rules for its clients' principals."""
 
     keytab: str | None
-    """None means the default keytab."""
+    """The path of the keytab, or None for the default one."""
     principal: str
     rules: Rules
 

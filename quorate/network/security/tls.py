@@ -232,7 +232,10 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
 
 
 def _require_one_key(keystore: Keystore, stores: Stores, *, serves: bool) -> None:
-    """Raises AmbiguousKey unless the keystore has one key, or a setting picks one. Java chooses in each handshake."""
+    """Raises AmbiguousKey unless the keystore has only one key, or a setting selects one.
+
+    Java chooses a key in each handshake, but Python's TLS presents the same key to all peers.
+    """
     choice, setting = keystore.key_choice(), keystore.source.keys.alias
     remedy = "keep only one key in it"
     if choice is None and keystore.source.alias:
@@ -255,7 +258,10 @@ def _require_one_key(keystore: Keystore, stores: Stores, *, serves: bool) -> Non
 
 
 def kafka_key(choice: KeyChoice, stores: Stores, *, serves: bool) -> str:
-    """Returns the alias that Kafka presents. A client's servers are assumed to trust what that client trusts."""
+    """Returns the alias of the key that Kafka would present.
+
+    For a client, that depends on which issuers the server trusts. They are assumed to be those that the client trusts.
+    """
     trusted = [] if serves or stores.truststore is None else _certificates(stores.truststore.pem)
     requested = {authority.subject for authority in trusted}
     return min(

@@ -44,7 +44,7 @@ class SecurityValues:
         ) + "sasl.jaas.config"
 
     def exact(self, key: str) -> str | None:
-        """Like `text`, but tries no prefix."""
+        """Returns the value of exactly this key. Unlike `text`, it does not try the prefixes."""
         return self._texts.get(key, "").strip() or None
 
     def within(self, prefix: str) -> "SecurityValues":

@@ -27,7 +27,9 @@ _CLASSES: Final = "org.apache.kafka.common.config.provider."
 _STORE_PASSWORD = re.compile(r"(zookeeper\.)?ssl\.(key|keystore|truststore)\.password")
 _PLACEHOLDER = re.compile(r"\$\{([^}:]*):(?:([^}]*):)?([^}:]*)\}")
 _SECRET_KEY = re.compile(r".*\.(password|(?<!\.old\.)secret|key|jaas\.config|digest)")
-"""An old secret only decrypts what was stored with it, so that a placeholder can be replaced."""
+"""Matches the keys of secrets. An old secret is exempt: it only decrypts stored values, and must keep working while a
+secret that was a placeholder is replaced.
+"""
 _NO_PROVIDERS: Final = "config.providers is not set. Name a provider there, or write the value itself"
 _NOT_REPLACED: Final = (
     "only ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY} are replaced, with a provider of config.providers, "
@@ -70,7 +72,7 @@ def without_unused(raw: RawSettings) -> RawSettings:
 
 
 def available_value(raw: RawSettings, key: str, value: str, environ: Mapping[str, str]) -> str | None:
-    """Resolves one value, or returns None. A missing secret or provider thus hides no other value."""
+    """Resolves the placeholders of one value, or returns None. Failures in other values do not affect it."""
     if not has_placeholder(key, value):
         return value
     declared = {name: text for name, text in raw.texts.items() if name.startswith(_PROVIDERS_KEY)}
@@ -102,7 +104,10 @@ def _why_not_replaced(raw: RawSettings) -> str:
 
 
 def check_secrets(reader: Reader, keys: Iterable[str]) -> None:
-    """Rejects a placeholder in the secrets among these keys: whoever can read the file would know the secret."""
+    """Rejects each secret among these keys that still contains a placeholder.
+
+    The placeholder's text would be used as the secret, and whoever can read the file would know it.
+    """
     for key in keys:
         if _SECRET_KEY.fullmatch(key) and has_placeholder(key, reader.raw.texts[key].value):
             why = f"A secret cannot contain a placeholder: {_why_not_replaced(reader.raw)}."

@@ -39,7 +39,7 @@ class Family:
     labels: tuple[str, ...] = ()
     states: tuple[str, ...] = ()
     kafka: str = ""
-    """A similar Kafka metric that controllers do not serve. Those that they serve are in `controller.jmx.mbeans`."""
+    """The name of a similar Kafka metric, unless controllers serve that metric itself (`controller.jmx.mbeans`)."""
 
     def of(self, value: "float | str | Histogram", *labels: str) -> "Sample":
         """Returns a sample of this metric. `labels` are in the order of their declaration."""

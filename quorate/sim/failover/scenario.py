@@ -126,7 +126,9 @@ class FailoverScenario:
         if not world.nemesis.active:
             return
         world.schedule.after(rng.randint(3_000, 20_000), self._change_firewall)
-        broker = rng.choice(self._unproxied_brokers())  # a rejected probe would pass a proxy for its broker
+        # Only brokers without a proxy get a firewall: a rejected probe would make the proxy's port look like the
+        # broker's own.
+        broker = rng.choice(self._unproxied_brokers())
 
         def disconnect() -> None:
             if world.nemesis.active:
@@ -178,7 +180,10 @@ class FailoverScenario:
         victim.start_unless_up()
 
     def _check_proofs(self) -> None:
-        """Restarts the brokers whose first probe has met a fault. Then only those behind a proxy may lack proof."""
+        """Checks that exactly the brokers without a proxy have proven that they hold their ports.
+
+        It first restarts those whose registration probe was disturbed by a fault.
+        """
         for broker in self._unproxied_brokers():
             if self._state_of(broker) is Availability.NO_PROOF:
                 self._world.marks["a broker is restarted for its proof"] += 1

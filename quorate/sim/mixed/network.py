@@ -152,8 +152,9 @@ def _lacks_pre_vote(node: SimNode) -> bool:
 def _is_removed(node: SimNode) -> bool:
     """Whether the node is a voter neither in its own log nor in the committed log.
 
-    Kafka never stands for election once its log has its removal. The Quorate core that imitates it does, until it
-    learns of the commit (`is_electable`). The imitation keeps that only while the quorum may need it to elect a leader.
+    A Kafka voter never stands for election once its log has the record that removes it. The Quorate core that simulates
+    it still does, until it learns that the record is committed (`is_electable`). The simulation allows that only while
+    the quorum may need this voter to elect a leader.
     """
     return not node.core.is_voter and not node.is_voter
 

@@ -173,13 +173,14 @@ def _cached_credentials(cache: str | None, principal: str | None) -> Any:
         name, mechs = _client_name(principal), [gssapi.MechType.kerberos]
         if cache is None:
             return gssapi.acquire_cred(name, mechs=mechs, usage="initiate").creds
-        # The library would fill an empty cache from the user's default keytab, as whoever that names.
+        # Name an empty client keytab. Otherwise the library would fill an empty cache from the user's default keytab,
+        # which may belong to another principal.
         store = {b"ccache": _file_name(cache), b"client_keytab": b"MEMORY:quorate-empty"}
         return gssapi.acquire_cred_from(store, name, mechs=mechs, usage="initiate").creds
 
 
 def cached_principal(cache: str | None, principal: str | None) -> str | None:
-    """Returns whose valid ticket a cache has. It is None if there is none, or none of `principal`."""
+    """Returns the principal of the valid ticket in a cache. Returns None if it has none, or none for `principal`."""
     with contextlib.suppress(KerberosError), _as_kerberos_error("the ticket has expired"):
         details = _gssapi().inquire_cred(_cached_credentials(cache, principal))
         return _name_text(details.name) if details.lifetime else None
@@ -293,7 +294,10 @@ class ServerKey:
 
     @contextlib.contextmanager
     def credentials(self) -> Iterator[Callable[[Any], Any]]:
-        """Yields what acquires credentials by name. As in Java, the former keys serve while the keytab is rewritten."""
+        """Yields a function that acquires the server's credentials for a principal's name.
+
+        As in Java, the previous keys are used while the keytab is being rewritten or is damaged.
+        """
         content = _read_keytab(self._keytab)
         if content == self._content or _has_any_key(self._keytab):
             self._content = content
@@ -323,7 +327,7 @@ def _client_name(principal: str | None) -> Any:
 def _fetch_ticket(keytab: str, principal: str | None, server: Any) -> Ticket:
     """Gets a ticket from the KDC, in a new memory cache, so the ticket in use and those of `kinit` stay untouched."""
     gssapi = _gssapi()
-    # If the keytab is at fault, ServerKey says how.
+    # Constructing a ServerKey also validates the keytab, and raises an error that says what is wrong with it.
     guard = _TICKETS.guard(keytab if principal is None else ServerKey(keytab, principal).principal)
     digest = hashlib.sha256(_read_keytab(keytab)).digest()
     cache = f"MEMORY:quorate-{uuid.uuid4()}".encode()
@@ -397,7 +401,7 @@ class ClientKey:
     cache: str | None = None
     """The file of the ticket cache, if that is not the default one."""
     prefers_cache: bool = False
-    """Whether a valid ticket of the principal in the cache comes before the keytab."""
+    """Whether a valid ticket of the principal in the cache takes precedence over the keytab."""
     server_principal: str | None = None
     """The server's principal. None means the service `zookeeper` on its host, which krb5.conf may canonicalize."""
     warn: Callable[[str], object] = _logger.warning
@@ -439,7 +443,10 @@ class ClientKey:
         return _ClientContext(_cached_credentials(self.cache, self.principal), server)
 
     def _uses_cache(self) -> bool:
-        """Tells whether the cache replaces the keytab now. Tickets that were fetched in advance need no KDC."""
+        """Tells whether to use the ticket cache instead of the keytab now.
+
+        A valid ticket that was already fetched with the keytab is preferred, because it needs no request to the KDC.
+        """
         if not self.prefers_cache or any(ticket.is_valid for ticket in _TICKETS.of(self)):
             return False
         return cached_principal(self.cache, self.principal) is not None

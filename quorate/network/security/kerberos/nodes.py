@@ -28,7 +28,10 @@ _log = structlog.get_logger("kerberos")
 def listener_mechanisms(
     listener: str, settings: KerberosServerSettings, peers: SaslClientSettings | None
 ) -> Mechanisms:
-    """Returns GSSAPI as the mechanism of a listener, to which nodes connect with `peers`. Raises TlsConfigError."""
+    """Returns the GSSAPI mechanism for a listener. Raises TlsConfigError if its keytab or realm is unusable.
+
+    `peers` has the settings with which other nodes connect to this listener, if they do.
+    """
     with selection.as_config_error(f"the listener {listener}"):
         key = library.ServerKey(settings.keytab or library.default_keytab(), settings.principal, _log.warning)
         selection.check_own_realm(None if peers is None else peers.server_principal, key)
@@ -55,7 +58,8 @@ def node_account(listener: str, settings: SaslClientSettings, hosts: Sequence[st
         key = attrs.evolve(selection.client_key(settings), warn=_log.warning)
         # With useTicketCache, the default keytab may be missing: such an entry also works after a later kinit.
         attrs.evolve(key, keytab=settings.login.keytab).check()
-        for host in hosts:  # Only now: a principal that is created later must not cut off a running node.
+        # Check this only at the start, so that a principal that is created later cannot cut off a running node.
+        for host in hosts:
             selection.unambiguous_name(key, _START_WAIT_S, host)
         prepare(hosts)
     full_names = map(quorum_port.full_name, hosts)  # The thread does these DNS lookups.

@@ -28,7 +28,7 @@ THREADS: Final = 20
 _COMMAND_WAIT_S: Final = 10.0
 """How long a command waits before it reports an unresponsive KDC. Its own timeout would blame the member."""
 _REFUSAL_PAUSE_S: Final = 0.5
-"""Raft retries within milliseconds, and each attempt may be a request to the KDC."""
+"""The pause after a failed attempt. Raft retries within milliseconds, and each attempt may query the KDC."""
 _WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
 """Without a rule, the identity of a principal is its whole name."""
 _CHECK_KDC: Final = "Check that the KDC runs, and its address in krb5.conf"

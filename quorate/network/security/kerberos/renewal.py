@@ -46,7 +46,10 @@ class User(Protocol):
 
 
 class LockoutGuard:
-    """Holds back the rejected keys of one principal. Attempts take turns, so several servers cost only one failure."""
+    """Keeps a principal from being locked out, by not sending a key again soon after the KDC has rejected it.
+
+    Attempts run one at a time, so that connections to several servers cause only one failure at the KDC.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -55,7 +58,7 @@ class LockoutGuard:
 
     @contextlib.contextmanager
     def attempt(self, digest: bytes) -> Iterator[None]:
-        """Surrounds a request to the KDC with a keytab. Raises KeyRejected instead, during that keytab's pause."""
+        """Wraps a request to the KDC. Raises KeyRejected without running it if this keytab was recently rejected."""
         with self._lock:
             self._rejected = {
                 key: pause for key, pause in self._rejected.items() if pause[0] > time.monotonic()

@@ -13,7 +13,10 @@ from quorate.network.security.tls import TlsConfigError
 
 
 def client_key(settings: SaslClientSettings) -> library.ClientKey:
-    """Returns the sources of tickets in Java's order. Raises KerberosError if a default one is not Java's."""
+    """Returns the keytab and the ticket cache that a client uses, with the same precedence as in Java.
+
+    Raises KerberosError if the default keytab is unusable, or if the default cache has another user than Java's would.
+    """
     entry = settings.login
     key = library.ClientKey(
         keytab=(entry.keytab or library.default_keytab()) if entry.uses_keytab else None,
@@ -40,7 +43,7 @@ def client_key(settings: SaslClientSettings) -> library.ClientKey:
 
 
 def kafka_realm(server_principal: str | None, host: str) -> str | None:
-    """Returns the server's realm under Kafka, unless it is the default realm or the settings name one."""
+    """Returns the realm in which Kafka would look for a server. None if it is the default or the settings name one."""
     return library.mapped_realm(host) if (server_principal or "").endswith("/_HOST") else None
 
 
@@ -51,7 +54,10 @@ def server_name(key: library.ClientKey, host: str) -> str:
 
 
 def unambiguous_name(key: library.ClientKey, patience_s: float, host: str) -> str:
-    """Returns `server_name`. Raises KerberosError if the KDC knows a mapped host in the default realm."""
+    """Returns `server_name`, after checking that the realm is unambiguous.
+
+    Raises KerberosError if [domain_realm] maps the host to one realm, and the KDC also knows it in the default realm.
+    """
     name, trial = server_name(key, host), attrs.evolve(key)
     if name == host:
         return name
@@ -65,7 +71,7 @@ def unambiguous_name(key: library.ClientKey, patience_s: float, host: str) -> st
 
 
 def check_own_realm(server_principal: str | None, key: library.ServerKey) -> None:
-    """Raises KerberosError if nodes with these settings would seek this listener in another realm. It needs no KDC."""
+    """Raises KerberosError if other nodes would look for this listener's principal in another realm than its own."""
     host = key.principal.rpartition("@")[0].partition("/")[2]
     if key.realm == library.default_realm() and kafka_realm(server_principal, host):
         raise _two_realms(server_principal, host)
