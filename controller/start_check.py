@@ -88,7 +88,7 @@ def require_start(config: ControllerConfig) -> StartCheck:
 
 
 def check_start(config: ControllerConfig) -> StartCheck:
-    """Loads the plugins and credentials, and checks the audit log's path and the metadata directory without writing.
+    """Loads the plugins and credentials, and checks the audit log and the metadata directory. It changes no file.
 
     Raises:
         InvalidSettings, TlsConfigError: the controller cannot start on any host.

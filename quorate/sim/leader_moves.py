@@ -13,13 +13,13 @@ from quorate.sim.simulation import Simulation
 
 
 def with_leader_moves(options: WorldOptions, seed: int) -> WorldOptions:
-    """Enables leader moves in half of the seeds. It has its own random generator, so that other options do not change."""
+    """Enables leader moves in half of the seeds. Its own random generator keeps the other options unchanged."""
     every_ms = random.Random(f"leader moves {seed}").choice([None, None, 200, 1500])
     return attrs.evolve(options, move_leader_every_ms=every_ms)
 
 
 def request_moves(world: Simulation, every_ms: int) -> None:
-    """Sends MoveLeader requests until the faults end. Some overlap, and some arrive in a later epoch or have expired."""
+    """Sends MoveLeader requests until the faults end. Some overlap, and some arrive too late to be valid."""
     rng = random.Random(f"leader moves {world.seed}")
 
     def request() -> None:

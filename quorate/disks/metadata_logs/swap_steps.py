@@ -217,7 +217,7 @@ class Swap:
         _FILES.sync_directory(self.target)
 
     def _give_existing_files(self, owner: Owner) -> None:
-        """Gives the target's existing files to `owner`, and the directory too, unless that user can already write it."""
+        """Gives the target's existing files to `owner`, and the directory too, unless that user can write to it."""
         ownership.give(self.target / META_PROPERTIES, owner)  # its replacement inherits that
         ownership.give(self.target / _COMMAND_LOCK, owner)
         stats = self.target.stat()

@@ -47,7 +47,7 @@ def choose_key(chains: Chains, source: StoreSource) -> KeyChoice:
 
 
 def _ranked(chains: Chains, buckets: int) -> list[str]:
-    """Sorts aliases by key type, and then in Java's HashMap order. A bad certificate raises ValueError or IndexError."""
+    """Sorts aliases by key type, then in Java's HashMap order. A bad certificate raises ValueError or IndexError."""
 
     def rank(alias: str) -> tuple[int, int]:
         algorithm, _ = der.elements(der.certificate_fields(chains[alias][0])[_PUBLIC_KEY_FIELD].content)
