@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from quorate.admin.text.manual_search import Entry, Index
+from quorate.cli.terminal.manual_search import Entry, Index
 from tests import ROOT
 from tools.pages import alerts
 

@@ -145,8 +145,8 @@ def _report_error(error: BaseException, *, debug: bool, is_node: bool = False) -
         import traceback
 
         traceback.print_exception(error)
-    from quorate.admin.text.manual import with_reading_hints
     from quorate.cli.terminal.explain import translate
+    from quorate.cli.terminal.manual import with_reading_hints
 
     failure = translate(error)
     if failure.what:

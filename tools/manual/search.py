@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from sphinx import addnodes
 from sphinx.application import Sphinx
 
-from quorate.admin.text import manual_search
-from quorate.admin.text.manual_search import Entry
+from quorate.cli.terminal import manual_search
+from quorate.cli.terminal.manual_search import Entry
 
 
 def _linked_entries(app: Sphinx, docname: str) -> Iterator[tuple[Entry, str]]:

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import typer
 
-from quorate.admin.text import manual
 from quorate.cli import app
+from quorate.cli.terminal import manual
 from quorate.cli.terminal.examples import examples_of
 from quorate.cli.terminal.help_text import parameter_rows, usage
 from quorate.cli.terminal.lazy import Entry, walk

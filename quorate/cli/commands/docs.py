@@ -10,8 +10,8 @@ from typing import Annotated, Final
 
 import typer
 
-from quorate.admin.text import manual, manual_search
-from quorate.admin.text.manual_layout import Layout
+from quorate.cli.terminal import manual, manual_search
+from quorate.cli.terminal.manual_layout import Layout
 from quorate.cli.terminal.output import warn
 from quorate.cli.terminal.pager import Pager
 from quorate.metadata.command_errors import WrongUsage

@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from quorate.admin.text import manual, manual_search
-from quorate.admin.text.manual_layout import Layout
 from quorate.cli.entry import main
+from quorate.cli.terminal import manual, manual_search
+from quorate.cli.terminal.manual_layout import Layout
 from tests import ROOT
 from tools.check_package import source_files
 

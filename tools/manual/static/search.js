@@ -1,5 +1,5 @@
 // The search page. tools/manual/search.py writes INDEX, and Sphinx provides Stemmer.
-// The ranking mirrors quorate/admin/text/manual_search.py, which explains it.
+// The ranking mirrors quorate/cli/terminal/manual_search.py, which explains it.
 "use strict";
 
 const MAX_RESULTS = 30;

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from quorate.admin.text import manual
+from quorate.cli.terminal import manual
 
 STOP_WORDS: Final = frozenset(
     re.findall(
