@@ -401,7 +401,7 @@ def _write_config(node: NodeFiles, files: ClusterFiles, extra: Mapping[str, str]
         f"{node.name} of the cluster in this directory, written by `quorate dev`.",
         "To change settings, edit this file and restart the node. Keep id, port and directory.",
     ]
-    node.config.write_text(toml_text(values, comments))
+    node.config.write_text(toml_text(values, comments), encoding="utf-8")
 
 
 def _format(

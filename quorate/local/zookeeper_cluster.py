@@ -166,4 +166,4 @@ def _write_broker_config(node: NodeFiles, zookeeper: str, settings: Mapping[str,
         f"{node.name} of the cluster in this directory, written by `quorate dev --zookeeper`.",
         "To change settings, edit this file and restart the broker. Keep id, port and zookeeper.connect.",
     ]
-    node.config.write_text(toml_text(values, comments))
+    node.config.write_text(toml_text(values, comments), encoding="utf-8")

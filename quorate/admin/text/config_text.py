@@ -7,25 +7,24 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+import tomli_w
+
 from quorate.metadata.command_errors import Refused
 
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 """Stands for a byte of a path or an argument that is not UTF-8."""
-_TOML_ESCAPED: Final = re.compile(r'["\\]|[^ -~]')
 _PROPERTIES_ESCAPED_IN_KEY: Final = re.compile(r"[\\=:#!]|[^!-~]")
 _PROPERTIES_ESCAPED_IN_VALUE: Final = re.compile(r"\\|[^ -~]|^ ")
 
 
 def toml_text(settings: Mapping[str, str], comments: Iterable[str] = ()) -> str:
-    """Formats settings as TOML in ASCII, with one quoted key and value per line.
+    """Formats settings as TOML, with one key per line. The text must be saved as UTF-8.
 
     Raises:
         Refused: a key or value is not Unicode text.
     """
     _check_unicode(settings)
-    return _lines(
-        comments, (f"{_toml_string(key)} = {_toml_string(value)}" for key, value in settings.items())
-    )
+    return _lines(comments, ()) + tomli_w.dumps(settings)
 
 
 def properties_text(settings: Mapping[str, str], comments: Iterable[str] = ()) -> str:
@@ -56,18 +55,6 @@ def _check_unicode(settings: Mapping[str, str]) -> None:
 
 def _lines(comments: Iterable[str], settings: Iterable[str]) -> str:
     return "".join(f"{line}\n" for line in (*(f"# {comment}" for comment in comments), *settings))
-
-
-def _toml_string(text: str) -> str:
-    return f'"{_TOML_ESCAPED.sub(_toml_escape, text)}"'
-
-
-def _toml_escape(match: re.Match[str]) -> str:
-    """Escapes one character for TOML, which has no surrogate pairs, unlike JSON and Java."""
-    if match[0] in '"\\':
-        return f"\\{match[0]}"
-    code = ord(match[0])
-    return f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}"
 
 
 def _properties_escape(match: re.Match[str]) -> str:

@@ -205,7 +205,7 @@ def kraft_mode(node: NodeFiles, controllers: str) -> dict[str, str]:
 async def restart(deployment: Deployment, node: NodeProcess, values: Mapping[str, str]) -> None:
     """Restarts a broker with another configuration."""
     await node.stop()
-    node.files.config.write_text(toml_text(values))
+    node.files.config.write_text(toml_text(values), encoding="utf-8")
     await node.start()
     await deployment.brokers.ready(within_s=READY_WITHIN_S)
 

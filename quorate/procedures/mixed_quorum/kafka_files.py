@@ -414,5 +414,5 @@ def _create(path: pathlib.Path, content: str) -> None:
             why="--write-from never overwrites a file",
             remedy="name a new file for the Quorate controller",
         ) from None
-    with open(descriptor, "w", encoding="ascii") as file:
+    with open(descriptor, "w", encoding="utf-8") as file:
         file.write(content)

@@ -185,6 +185,10 @@ def _check_encoding(texts: Mapping[str, Text]) -> None:
 
 # --- TOML
 
+_TOML_ADVICE: Final = (
+    'Text needs straight quotation marks, as in process.roles = "controller", and so does a key that starts with '
+    "another key. A copied line may have invisible characters. Name a file in Kafka's format *.properties."
+)
 _MAY_END_VALUE = re.compile(r"[\]}]|\"{3}|'{3}")
 
 
@@ -201,15 +205,7 @@ def _toml_settings(content: str, file: str) -> RawSettings:
     try:
         tables = tomllib.loads(_LINE_END.sub("\n", content))
     except tomllib.TOMLDecodeError as error:
-        hint = (
-            f"The file contains invisible characters. {_RETYPE}."
-            if INVISIBLE.search(content)
-            else "Put a key in quotation marks if it starts with another key."
-            if "overwrite" in str(error)
-            else 'TOML needs straight quotation marks around text, as in process.roles = "controller". If the file '
-            "is in Kafka's format, name it *.properties."
-        )
-        raise unreadable(file, f"It is not TOML: {error}. {hint}") from error
+        raise unreadable(file, f"It is not TOML: {error}. {_TOML_ADVICE}") from error
     lines = _toml_lines(content)
     texts: dict[str, Text] = {}
     problems = []

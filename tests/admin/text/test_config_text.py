@@ -30,7 +30,7 @@ def values_of(path):
 @example(settings={AWKWARD: AWKWARD, "#a": "\\", "b": ""})
 def test_written_settings_are_read_back_unchanged(tmp_path_factory, write, name, settings):
     path = tmp_path_factory.getbasetemp() / name
-    path.write_text(write(settings, ["A comment."]), encoding="ascii")
+    path.write_text(write(settings, ["A comment."]), encoding="utf-8" if write is toml_text else "ascii")
 
     assert values_of(path) == settings
 

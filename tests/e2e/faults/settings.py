@@ -172,7 +172,9 @@ def words(values: Values) -> str:
 def configure(node: NodeFiles, values: Mapping[str, object]) -> None:
     """Sets keys in the file of a node."""
     lines = [
-        line for line in node.config.read_text().splitlines() if line.partition(" = ")[0][1:-1] not in values
+        line
+        for line in node.config.read_text().splitlines()
+        if line.partition(" = ")[0].strip('"') not in values
     ]
     lines += [f"{json.dumps(key)} = {json.dumps(str(value))}" for key, value in values.items()]
     node.config.write_text("\n".join(lines) + "\n")

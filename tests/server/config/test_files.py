@@ -119,7 +119,9 @@ def test_invisible_characters_are_reported(tmp_path: pathlib.Path) -> None:
     assert "a.properties:2: node.id\u00a0\n    The key contains an invisible character" in refusal(
         tmp_path, "a.properties", "a=1\nnode.id\u00a0= 1"
     )
-    assert "The file contains invisible characters" in refusal(tmp_path, "a.toml", "a = 1\nnode.id\u00a0= 1")
+    message = refusal(tmp_path, "a.toml", "a = 1\nnode.id\u00a0= 1")
+    assert "(at line 2, column 8)" in message
+    assert "invisible characters" in message
 
 
 def test_each_key_has_its_line_number(tmp_path: pathlib.Path) -> None:
