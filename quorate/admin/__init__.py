@@ -1,1 +1,1 @@
-"""Questions to a running cluster and changes to it (`client`), and the text that goes in and out (`text`)."""
+"""Queries and changes a running cluster (`client`), and parses and formats the text that goes in and out (`text`)."""

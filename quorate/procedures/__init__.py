@@ -1,1 +1,1 @@
-"""What an operator does in several steps: backups, recoveries, replica moves, take-overs and offline migrations."""
+"""The logic of operations with several steps: backups, recoveries, replica moves, mixed quorums, offline migrations."""

@@ -1,1 +1,1 @@
-"""The code that controllers and brokers share: configuration, startup, authorization, reads and metrics."""
+"""The code that the processes of nodes share: configuration, startup, logging, authorization, reads and metrics."""

@@ -1,1 +1,1 @@
-"""Formats and parses text: tables, records, settings, and the syntax of Kafka's tools."""
+"""Parses option values and input files in the syntax of Kafka's tools, and formats tables, records and settings."""

@@ -1,6 +1,5 @@
-"""A module or package for each group of commands: its options, its requests and its output.
+"""A module or package for each group of commands: its options, its output, and the logic that only it needs.
 
-Logic that only one group needs is here too, such as the lock recipe and its guard process in `zookeeper/`. Groups do
-not import each other; what they share is in `cli/terminal/`. Three large subjects have
-their own packages: `cli/demos/`, `procedures/offline_migration/` and `procedures/recovery/`.
+Groups do not import each other. What they share is in `cli/terminal/` if it needs the terminal, and otherwise in
+`admin/`, `disks/` or `procedures/`.
 """

@@ -1,1 +1,1 @@
-"""The terminal code that all commands share: the parser, options, output and exit codes."""
+"""The terminal code that commands share: parsing, options, output, exit codes, completion and the manual's reader."""

@@ -1,1 +1,4 @@
-"""Reads, compares and converts Quorate and Kafka metadata logs, from disk or from a leader."""
+"""Reads, verifies and converts the metadata directories of Quorate and Kafka nodes, and defines the format of backups.
+
+`log_source` gives a directory and a running cluster one interface, for the commands that accept either.
+"""
