@@ -109,7 +109,7 @@ async def quorum_view(session: Session) -> QuorumView:
         {**requests, **_probe_requests([*voter_addresses, *session.servers])}, session.request_options
     )
     seen = await seen_by_leader(session, {id: responses[id] for id in requests}, only_voters=True)
-    # A voter that refused the connection and fetches now may have been starting.
+    # Ask again if a voter refused the connection but fetches now, because it may have been starting.
     again = {id: requests[id] for id in seen if seen[id] and responses[id].kind is FailureKind.REFUSED}
     responses |= await call_nodes(
         {**again, **_probe_requests(addresses[id] for id in again)}, session.request_options

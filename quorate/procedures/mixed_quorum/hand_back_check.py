@@ -62,7 +62,10 @@ def check_log(
 
 
 def _check_levels(voter: StoppedVoter, supported: Mapping[str, int]) -> Iterator[str]:
-    """Refuses a level that is too high. Warns of one that Quorate does not know, which only Kafka can have enabled."""
+    """Refuses a feature level in the log that is too high for the Kafka release.
+
+    A level that Quorate does not know gets only a warning, because only a Kafka controller can have enabled it.
+    """
     for feature, level in sorted(voter.highest_levels.items()):
         if level <= supported.get(feature, 0):
             continue

@@ -220,8 +220,8 @@ def _read_sources(
 ) -> tuple[sources.RecoverySource, ...]:
     """Reads the given logs and backups.
 
-    An earlier attempt in the new controller's directory is included, so that the command can be repeated. So is a
-    retired log there, which may be the newest that is left.
+    An earlier attempt in the new controller's directory is included, so that the command can be repeated. A retired log
+    in that directory is included too, because it may be the newest log that is left.
     """
     paths = [source for source in named if source not in order.inventories]
     if not order.dry_run:
