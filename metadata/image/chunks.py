@@ -136,8 +136,6 @@ class ChunkReader:
 
     def __init__(self) -> None:
         self.is_complete = False
-        self.chunk_number = 0
-        """The number of the last chunk that `read` has yielded."""
         self._topics: deque[_AwaitedTopic] = deque()
         self._unread = bytearray()
         """The bytes of C blocks that do not make a whole chunk yet."""
@@ -198,7 +196,7 @@ class ChunkReader:
             raise MalformedRecord("it has bytes after the last chunk")
 
     def _read_chunk(self, key: bytes, chunk_index: int, chunk: bytes) -> Sequence[FlatPartition]:
-        self.chunk_number, slots = _CHUNK_HEAD.unpack_from(chunk)
+        _, slots = _CHUNK_HEAD.unpack_from(chunk)
         if not 0 < slots <= CHUNK_SLOTS:
             raise MalformedRecord("a chunk has impossible offsets")
         offsets = [*struct.unpack_from(f">{slots + 1}I", chunk, _CHUNK_HEAD.size)]

@@ -1,4 +1,4 @@
-"""`storage downgrade` approves a directory exactly if the named release then becomes the active controller on it."""
+"""`storage downgrade` agrees with what the named release does with a directory and its settings."""
 
 import functools
 import json
@@ -13,7 +13,7 @@ from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.metadata.records import FeatureLevelRecord, FormerIsrRecord, KRaftVersionRecord
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import open_directory
-from tests.compatibility.releases import COMMITS, RELEASES, check_out, command_of, since
+from tests.compatibility.releases import check_out, command_of
 from tests.disks.directories import Disk, recovery_state, topic
 from tests.e2e.conftest import needs
 from tests.rigs.ports import free_port
@@ -22,8 +22,8 @@ from tests.rigs.waiting import wait_until
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
-def current_formats(disk, *, has_lost_log=False):
-    """Writes a snapshot in format 3, and the fields of quorum-state that 0.6.0 has added."""
+def current_formats(disk):
+    """Writes a snapshot in format 3, and the optional fields of quorum-state."""
     image = LogFiles.at(disk.path).image()
     voters = described(disk.path).voters.record()
     with disk.opened() as log:
@@ -35,22 +35,12 @@ def current_formats(disk, *, has_lost_log=False):
             kraft_version=KRaftVersionRecord(k_raft_version=1),
         )
     directory = open_directory(disk.path, node_id=1, is_controller=True)
-    directory.elections.write(
-        ElectionState(disk.epoch, participants=frozenset({uuid.UUID(int=7 << 64)}), has_lost_log=has_lost_log)
-    )
+    directory.elections.write(ElectionState(disk.epoch, participants=frozenset({uuid.UUID(int=7 << 64)})))
     directory.close()
-
-
-def lost_log(disk):
-    current_formats(disk, has_lost_log=True)
 
 
 def high_metadata_version(disk):
     disk.write([FeatureLevelRecord(name="metadata.version", feature_level=31)])
-
-
-def recovered_by_0_4(disk):
-    disk.write([recovery_state(0)])
 
 
 def recovered(disk):
@@ -61,20 +51,13 @@ def recovered_live(disk):
     disk.write([recovery_state(1), FormerIsrRecord(topic_id=topic("a").topic_id, partitions=())])
 
 
-APPROVED = {
-    current_formats: RELEASES,
-    lost_log: RELEASES,
-    high_metadata_version: since("0.1.0"),
-    recovered_by_0_4: since("0.4.0"),
-    recovered: since("0.5.0"),
-    recovered_live: since("0.6.0"),
-}
-IN_CI = {(current_formats, RELEASES[-1]), (recovered, "0.4.0"), (recovered_live, "0.5.0")}
-CASES = [
-    pytest.param(prepare, release, marks=() if (prepare, release) in IN_CI else pytest.mark.full)
-    for prepare in APPROVED
-    for release in RELEASES
-    if prepare is not lost_log or release not in since("0.6.0")  # these wait for a leader
+TARGETS = [pytest.param("0.7.0", marks=pytest.mark.full), "0.8.0"]
+STATES = [
+    current_formats,
+    *(
+        pytest.param(state, marks=pytest.mark.full)
+        for state in (high_metadata_version, recovered, recovered_live)
+    ),
 ]
 
 
@@ -111,45 +94,32 @@ def becomes_active(source, directory, port, log):
             node.kill()
 
 
-@pytest.mark.parametrize(("prepare", "release"), CASES)
-def test_downgrade_approves_only_what_the_release_runs_on(prepare, release, source_of, tmp_path):
+@pytest.mark.parametrize("release", TARGETS)
+@pytest.mark.parametrize("prepare", STATES)
+def test_the_release_runs_on_a_directory_that_downgrade_approves(prepare, release, source_of, tmp_path):
     port, log = free_port(), tmp_path / "controller.log"
     disk = Disk(tmp_path / "node", port=port)
     prepare(disk)
 
-    code = main(["storage", "downgrade", str(disk.path), "--release", COMMITS[release]])
+    code = main(["storage", "downgrade", str(disk.path), "--release", release])
 
-    assert code == (0 if release in APPROVED[prepare] else 1)
-    assert becomes_active(source_of(release), disk.path, port, log) == (code == 0), log.read_text()
-
-
-def test_downgrade_warns_that_earlier_releases_let_a_voter_without_its_log_vote(tmp_path, capsys):
-    disk = Disk(tmp_path / "node")
-    lost_log(disk)
-
-    assert main(["storage", "downgrade", str(disk.path), "--release", "0.5.0"]) == 0
-    assert "has lost its log" in capsys.readouterr().err
-    assert main(["storage", "downgrade", str(disk.path), "--release", "0.6.0"]) == 0
-    assert capsys.readouterr().err == ""
+    assert code == 0
+    assert becomes_active(source_of(release), disk.path, port, log), log.read_text()
 
 
 SETTINGS = {
     "quorate.log.level": "info",
-    "quorate.authorizer.timeout.ms": "1000",
-    "quorate.audit.log.file": "audit.log",
-    "quorate.lead.when.unfit": "true",
-    "quorate.bootstrap.voters": "1@localhost:9093",
-    "quorate.early.fencing.enable": "false",
+    "quorate.metrics.jmx.exporter.config": "",
+    "quorate.bootstrap.release.version": "4.0",
+    "quorate.early.fencing.assume.no.proxy": "true",
 }
 
 
-@pytest.mark.parametrize(
-    "release", [pytest.param(name, marks=() if name == "0.5.0" else pytest.mark.full) for name in RELEASES]
-)
+@pytest.mark.parametrize("release", TARGETS)
 def test_downgrade_names_the_settings_that_the_release_rejects(release, source_of, tmp_path, capsys):
     config = write_config(Disk(tmp_path / "node").path, 9093, SETTINGS)
 
-    assert main(["storage", "downgrade", str(config), "--release", COMMITS[release], "--output=json"]) == 0
+    assert main(["storage", "downgrade", str(config), "--release", release, "--output=json"]) == 0
 
     printed = capsys.readouterr()
     command = command_of(source_of(release), "storage", "info", str(config))

@@ -94,7 +94,6 @@ def test_a_released_drain_is_finished_and_the_release_reads_the_result(release, 
     assert view.configs == {("BROKER", "101"): {"leader.replication.throttled.rate": "5000000"}}
     assert not DRAIN_FILE.exists()
 
-    run(f"storage downgrade {directory} --release {release}")
     verify = command_of(
         check_out(release, tmp_path / "source"), "log", "verify", str(directory), "-o", "json"
     )

@@ -4,7 +4,6 @@ import importlib
 import pkgutil
 
 from quorate.controller.audit.changes import changes_of
-from quorate.disks.metadata_logs.earlier_releases import RECORDS_SINCE
 from quorate.metadata import records as r
 from quorate.metadata.image.writer import image_records
 from quorate.metadata.records.features import _VERSIONS_SINCE
@@ -37,14 +36,19 @@ AT_EVERY_LEVEL = {
     r.TopicRecord,
     r.UnfenceBrokerRecord,
     r.UnregisterBrokerRecord,
-    # Every release of Quorate replays them.
+    # Every release that `storage downgrade` accepts replays them.
     r.MigrationOrderRecord,
     r.QuorumRecoveryRecord,
-    # `storage downgrade` refuses a directory that has them.
     r.FormerIsrRecord,
     r.RecoveryStateRecord,
 }
-IN_THE_FIRST_RELEASE = {(r.QuorumRecoveryRecord.api_key, 0), (r.MigrationOrderRecord.api_key, 0)}
+IN_THE_PREVIOUS_RELEASE = {
+    (r.QuorumRecoveryRecord.api_key, 0),
+    (r.MigrationOrderRecord.api_key, 0),
+    (r.RecoveryStateRecord.api_key, 0),
+    (r.RecoveryStateRecord.api_key, 1),
+    (r.FormerIsrRecord.api_key, 0),
+}
 
 
 def _names(record_classes) -> list[str]:
@@ -109,17 +113,17 @@ def test_no_record_reaches_a_release_that_cannot_replay_it():
     assert not unguarded, (
         f"an earlier release would stop at {unguarded}. Give a record of Kafka its metadata.version in "
         "_VERSIONS_SINCE of metadata/records/features.py. For one of ours, let `storage downgrade` refuse it in the "
-        "log and in snapshots (disks/metadata_logs/earlier_releases.py), and add it to AT_EVERY_LEVEL in this file"
+        "log and in snapshots, and add it to AT_EVERY_LEVEL in this file"
     )
 
 
-def test_downgrade_knows_the_first_release_of_each_version_of_a_quorate_record():
+def test_the_previous_release_replays_each_version_of_a_quorate_record():
     declared = {
         (api_key, version)
         for api_key, record_class in r.DATA_RECORDS.items()
         if not record_class.in_kafka
         for version in range(record_class.versions[0], record_class.versions[1] + 1)
     }
-    unknown = declared - IN_THE_FIRST_RELEASE - RECORDS_SINCE.keys()
+    unknown = declared - IN_THE_PREVIOUS_RELEASE
 
-    assert not unknown, f"add {unknown} to RECORDS_SINCE in disks/metadata_logs/earlier_releases.py"
+    assert not unknown, f"let `storage downgrade` refuse a directory with {unknown}, and exempt them here"

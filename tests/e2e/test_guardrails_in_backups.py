@@ -3,16 +3,16 @@
 import shutil
 
 import pytest
-import trio
 
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from tests.rigs.cluster import Cluster, Layout
+from tests.rigs.commands import quorate_async
 from tests.rigs.nodes import Kind
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
-async def test_a_restore_and_an_export_keep_guardrails(tmp_path, run):
+async def test_a_restore_and_an_export_keep_guardrails(tmp_path):
     layout = Layout(controller_kind=Kind.QUORATE, controllers=1, level=21)
     async with Cluster(tmp_path / "cluster", layout) as cluster:
         await cluster.start()
@@ -20,7 +20,7 @@ async def test_a_restore_and_an_export_keep_guardrails(tmp_path, run):
         at = f"--bootstrap {cluster.bootstrap_controllers}"
 
         async def quorate(line):
-            return (await trio.to_thread.run_sync(run, line))[0]
+            return (await quorate_async(*line.split(), "--output=json")).checked().json()
 
         assert (await quorate(f"guardrails set max.partitions=7 {at}"))["warnings"] == []
         voter = cluster.new_voter_list()

@@ -100,9 +100,6 @@ def test_commands_work_or_say_why_not(cluster, tmp_path):
     assert cluster.run("snapshot", "save", backup, "--json").checked().json()["leader_confirmed"]
 
     trio.run(cluster.voters[0].stop)
-    warnings = call_main("storage", "downgrade", first.config, "--release", "0.6.0").err
-    assert "no release before 0.7.0 can vote" in warnings
-    assert "controller.quorum.voters: 0.6.0 does not support" in warnings
     assert (
         "A voter of this cluster is running"
         in call_main("storage", "recover", first.data, "--yes").checked(1).err

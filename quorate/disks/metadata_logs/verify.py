@@ -21,18 +21,15 @@ from quorate.disks.metadata_logs.offline_log import (
     locate,
     read_consistently,
 )
-from quorate.disks.metadata_logs.stored_index import has_wrong_index
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.builder import ImageBuilder
-from quorate.metadata.image.chunks import CHUNKS_FORMAT
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.errors import with_ensemble_remedies
 from quorate.raft.log.layout import META_PROPERTIES
-from quorate.server.snapshot_formats import stored_format
 
 _SHOWN_DIFFERENCES: Final = 10
 
@@ -49,7 +46,6 @@ class VerifiedSnapshot:
     agrees: bool | None
     differences: tuple[str, ...] = ()
     """The first few differences from the log."""
-    has_wrong_index: bool = False
 
 
 @attrs.frozen(kw_only=True)
@@ -64,16 +60,7 @@ class Verified:
 
     def findings(self) -> list[str]:
         """Returns the anomalies that do not prevent a node from starting."""
-        return [
-            *self.info.log.lines()[1:],
-            *(
-                f"Snapshot {snapshot.id} has a wrong index of replicas, which release 0.2.0 wrote. Its partitions are "
-                "intact, and this release does not read the index. A controller of 0.2.0 can leave a "
-                "fenced broker as leader: upgrade all controllers."
-                for snapshot in self.snapshots
-                if snapshot.has_wrong_index
-            ),
-        ]
+        return self.info.log.lines()[1:]
 
 
 def verify_directory(directory: pathlib.Path) -> Verified:
@@ -180,14 +167,8 @@ def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[Verifi
             records=load.record_count,
             digest=snapshot_digest.hex(),
             agrees=None,
-            has_wrong_index=_has_wrong_index(files, id),
         )
         yield verified if from_log is None else _compare_with_log(verified, from_log, builder.image())
-
-
-def _has_wrong_index(files: LogFiles, id: OffsetAndEpoch) -> bool:
-    has_index = stored_format(files.snapshot_batches(id)) == CHUNKS_FORMAT
-    return has_index and has_wrong_index(files.snapshot_batches(id))
 
 
 def _replay(batch: RecordBatch, builder: ImageBuilder, kafka: KafkaAllowances | None) -> None:

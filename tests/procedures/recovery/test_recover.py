@@ -158,7 +158,6 @@ def test_a_newer_log_of_a_broker_goes_to_the_surviving_controller(disks, site, t
     assert (done["chosen"], done["directory"]) == (str(broker.path), str(other.path))
     assert "kept" in LogFiles.at(other.path).image().topics.names()
     assert "gone" in LogFiles.at(pathlib.Path(done["old_directory"])).image().topics.names()
-    assert "No release before" in site.run("storage", "downgrade", other.path, code=1)["what"]
 
 
 def test_without_any_controllers_directory_the_configuration_names_the_new_one(disks, site, tmp_path):

@@ -50,7 +50,7 @@ app = lazy_group(
         ),
         Entry(
             "downgrade",
-            "Rewrites a directory for an earlier release.",
+            "Checks a node before a rollback.",
             "storage.downgrade:downgrade_storage",
         ),
         Entry("random-uuid", "Generates a random UUID.", "storage.ids:random_id"),
