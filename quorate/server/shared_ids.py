@@ -28,6 +28,8 @@ OBSERVED_DELAYED_SHUTDOWNS: Final = "quorate.observed.delayed.shutdowns"
 """The read-only config in which the active controller reports what stopping brokers wait for."""
 OBSERVED_REFUSED_BROKERS: Final = "quorate.observed.refused.brokers"
 """The read-only config in which the active controller reports rejected broker registrations, with reasons."""
+OBSERVED_METADATA_LAG: Final = "quorate.observed.metadata.lag"
+"""The read-only config in which the active controller reports each broker's metadata offset and lag: `OFFSET MS`."""
 MAX_OBSERVED_BYTES: Final = 32_767
 """The longest string that every version of DescribeConfigs can carry."""
 _MAX_PROBLEM_CHARACTERS: Final = 2_000

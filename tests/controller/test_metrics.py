@@ -79,7 +79,9 @@ def test_each_expired_session_is_counted_once() -> None:
 def test_each_broker_has_its_state_and_at_the_leader_its_heartbeat_age(monkeypatch) -> None:
     def by_labels() -> dict[tuple[str, ...], object]:
         return {
-            sample.labels: sample.value for sample in metrics.broker_samples(node.controller, node.now_ms)
+            sample.labels: sample.value
+            for sample in metrics.broker_samples(node.controller, node.now_ms)
+            if sample.family is not metrics.METADATA_LAG
         }
 
     node = controller_with_broker()
@@ -93,6 +95,27 @@ def test_each_broker_has_its_state_and_at_the_leader_its_heartbeat_age(monkeypat
     node.lose_leadership()
     monkeypatch.setattr(metrics, "MAX_BROKER_SERIES", 1)
     assert by_labels() == {("2", "fenced"): 1}
+
+
+def test_the_metadata_lag_grows_only_while_heartbeats_stay_behind() -> None:
+    def lag_after_heartbeat(offset: int) -> object:
+        node.pass_time(2_000)
+        node.call(node.heartbeat(1, current_metadata_offset=offset))
+        return values(node)[metrics.METADATA_LAG]
+
+    def committed() -> int:
+        return node.controller.committed_image.offset
+
+    node = controller_with_broker()
+    for number in range(3):  # it is one heartbeat behind the writes
+        applied = committed()
+        node.call(create(f"t{number}"))
+        assert lag_after_heartbeat(applied) == 0
+    assert [lag_after_heartbeat(applied) for _ in range(3)] == [2, 4, 6]
+    assert lag_after_heartbeat(committed()) == 0
+
+    node.lose_leadership()
+    assert metrics.METADATA_LAG not in values(node)
 
 
 def test_milliseconds_are_reported_as_seconds() -> None:

@@ -180,10 +180,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Partitions reject writes with acks=all.
-          cause: Partitions have no leader, or fewer in-sync replicas than `min.insync.replicas` requires, because brokers
-            are down or lagging.
-          fix: Pause any rolling restart. Start the brokers that hold the missing replicas, or find out why they lag.
-          guide: docs/operations.md#rolling-restart
+          cause: Partitions have no leader, or fewer in-sync replicas than `min.insync.replicas` requires. Brokers are down,
+            their disks hang, or followers cannot reach the leader. The brokers outside the ISR need not be the faulty ones.
+          fix: Pause any rolling restart. Run `quorate cluster health`, which names the broker, disk or connection to repair.
+            Do not restart a leader on a guess, because it may have the only copy of recent messages.
+          guide: docs/troubleshooting.md#running-brokers-are-out-of-sync
           runbook_url: docs/alerts.md#quorateunderminisrpartitions
 
       - alert: QuorateUnderReplicatedPartitions
@@ -195,10 +196,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Replicas are out of sync.
-          cause: A broker is down, is catching up after a restart, or cannot keep up with the leaders.
-          fix: Run `quorate topics describe --under-replicated-partitions`, and check the brokers that are missing from the
-            ISRs. Drain a broker that will not return.
-          guide: docs/moving-replicas.md
+          cause: A broker is down or catching up, its disk hangs, or it cannot fetch from a leader. The leader may be at
+            fault.
+          fix: Run `quorate cluster health`, which names the broker, disk or connection to repair. Drain a broker that will
+            not return.
+          guide: docs/troubleshooting.md#running-brokers-are-out-of-sync
           runbook_url: docs/alerts.md#quorateunderreplicatedpartitions
 
       - alert: QuorateReassignmentSlow

@@ -157,7 +157,7 @@ _HIDDEN = _probe(NodeState.UNREACHABLE, FailureKind.REFUSED)
         ({1: _UP}, {}, True, "Broker 2 is assigned replicas, but not listed"),
         ({1: _UP, 2: _UP}, {2: ["/data"]}, True, "A log directory has failed on broker 2"),
         ({1: _HIDDEN, 2: _UP}, {}, True, "Broker 1 is running, but unreachable"),
-        ({1: _HIDDEN, 2: _HIDDEN}, {}, True, "Broker 2 is running, but not in sync"),
+        ({1: _HIDDEN, 2: _HIDDEN}, {}, True, "Broker 2 is out of sync with broker 1"),
         ({1: _UP, 2: _UP}, {}, False, "No replica on brokers 1, 2 is eligible"),
     ],
 )

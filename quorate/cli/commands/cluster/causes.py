@@ -8,11 +8,13 @@ from typing import Final
 import attrs
 
 from quorate.admin.client.node_state import BrokerProbe, NodeState
+from quorate.admin.client.replication import STALLED_MS, MetadataLag, Replication
 from quorate.admin.client.topic_health import Condition, Gap, TopicHealth
 from quorate.network.failures import FailureKind
 from quorate.procedures.replicas.waits import Moving
 
 _MAX_EXAMPLES: Final = 10
+_SAMPLED_PARTITIONS: Final = 5_000
 
 
 class Cause(enum.Enum):
@@ -48,6 +50,13 @@ class Cause(enum.Enum):
             "(docs/operations.md#retire-a-broker-disk-or-a-failed-log-directory)"
         ),
     )
+    STALLED = (
+        "{brokers} {are} not applying metadata, which points to a hung disk",
+        (
+            "repair the disks of {brokers}; the kernel's log may name the device. "
+            "Keep the other brokers running, because they may have the only copy of recent messages"
+        ),
+    )
     UNREACHABLE = (
         "{brokers} {are} running, but unreachable from this host",
         (
@@ -62,8 +71,29 @@ class Cause(enum.Enum):
             "After a quorum recovery, run `quorate partitions recover` instead"
         ),
     )
+    CUT_OFF = (
+        "followers cannot reach {brokers}, although they fetch from other leaders",
+        (
+            "repair the connection from {peers} to {brokers}. Check the firewall, the advertised inter-broker "
+            "listener, any replication throttle, and the fetch errors in the followers' logs"
+        ),
+    )
+    CANNOT_FETCH = (
+        "{brokers} cannot fetch from several leaders",
+        (
+            "repair the connection from {brokers} to {peers}. Check the followers' firewall, their inter-broker "
+            "credentials, any replication throttle, and the fetch errors in their logs. Keep the leaders running"
+        ),
+    )
+    UNDECIDED = (
+        "{brokers} {are} out of sync with {peers}, and the evidence does not decide which side is at fault",
+        (
+            "check both the connection from {brokers} to {peers}, and the disks of {brokers}. "
+            "The followers' logs show a failed connection as fetch errors. Keep the leaders running"
+        ),
+    )
     LAGGING = (
-        "{brokers} {are} running, but not in sync",
+        "{brokers} {are} running, and catching up",
         (
             "wait for {brokers} to catch up. If the counts do not fall, look for fetch errors in the broker's log, and "
             "check its disks, its network path to the partition leaders, and any replication throttle"
@@ -76,6 +106,8 @@ class Damage:
     """The brokers and the consequences of one cause. Its size does not depend on the number of partitions."""
 
     brokers: set[int] = attrs.Factory(set)
+    peers: set[int] = attrs.Factory(set)
+    """The other ends of their replication: the leaders of followers, or the followers of leaders."""
     counts: Counter[Condition] = attrs.Factory(Counter)
     affected_topics: Counter[Condition] = attrs.Factory(Counter)
     examples: dict[Condition, list[str]] = attrs.Factory(dict)
@@ -89,10 +121,19 @@ class Diagnosis:
     """The damage of each cause. A partition with several causes counts under each."""
 
     def __init__(
-        self, probes: Mapping[int, BrokerProbe], failed_disks: Mapping[int, Collection[str]]
+        self,
+        probes: Mapping[int, BrokerProbe],
+        failed_disks: Mapping[int, Collection[str]],
+        lags: Mapping[int, MetadataLag] | None = None,
+        replication: Replication | None = None,
     ) -> None:
         self.probes = probes
         self.failed_disks = failed_disks
+        self.lags = lags or {}
+        self._replication = replication or Replication()
+        self.sample: list[str] = []
+        """The topics to watch: the first ones with gaps, and the first ones without."""
+        self._sampled = Counter[bool]()
         self.damage: defaultdict[Cause, Damage] = defaultdict(Damage)
         self._blame(probes, offline=())
 
@@ -101,15 +142,23 @@ class Diagnosis:
         return [
             id
             for id, probe in self.probes.items()
-            if probe.state is NodeState.UNREACHABLE and not probe.is_fenced
+            if probe.state is NodeState.UNREACHABLE and not probe.is_fenced and not self.is_stalled(id)
         ]
 
+    def is_stalled(self, id: int) -> bool:
+        """Tells whether a broker's heartbeats show that it applies no metadata. A fenced one may still be starting."""
+        is_unfenced = id in self.probes and not self.probes[id].is_fenced
+        return is_unfenced and id in self.lags and self.lags[id].ms >= STALLED_MS
+
     def add_topic(self, topic: TopicHealth) -> None:
+        if self._sampled[bool(topic.gaps)] < _SAMPLED_PARTITIONS:
+            self._sampled[bool(topic.gaps)] += topic.partitions
+            self.sample.append(topic.name)
         if not topic.gaps:
             return
         counts = Counter[tuple[Cause, Condition]]()
         for (gap, condition), count in topic.gaps.items():
-            for cause in self._blame(gap.missing, gap.offline) or [self._blame_running(gap)]:
+            for cause in self._blame(gap.missing, gap.offline) or self._blame_running(gap):
                 counts[cause, condition] += count
         for (cause, condition), count in counts.items():
             damage = self.damage[cause]
@@ -138,6 +187,8 @@ class Diagnosis:
         probe = self.probes.get(id)
         if probe is None:
             return Cause.UNLISTED
+        if self.is_stalled(id):  # a hung disk can also block all its request handlers
+            return Cause.STALLED
         if probe.state is NodeState.DOWN:
             return (
                 Cause.HUNG if probe.failure and probe.failure.kind is FailureKind.TIMED_OUT else Cause.STOPPED
@@ -147,15 +198,33 @@ class Diagnosis:
         # The broker's own report is preferred: a replica is also offline if its broker was fenced after the probe.
         return Cause.DISK if self.failed_disks.get(id, is_offline) else None
 
-    def _blame_running(self, gap: Gap) -> Cause:
-        """Records the cause of a gap whose brokers all run. Followers drop out if they cannot reach their leader."""
-        cause, brokers = Cause.LAGGING, gap.missing
+    def _blame_running(self, gap: Gap) -> set[Cause]:
+        """Records the causes of a gap whose brokers all run. Followers drop out if they cannot reach their leader."""
+        leader = gap.leader
+        if leader is None:
+            self.damage[Cause.NO_CANDIDATE].brokers |= gap.missing
+            return {Cause.NO_CANDIDATE}
         # If this host reaches no follower either, its own network says nothing about the leader.
         reaches_follower = any(self.probes[id].state is NodeState.RESPONDS for id in gap.missing)
-        if gap.leader is None:
-            cause = Cause.NO_CANDIDATE
-        elif reaches_follower and gap.leader in self.probes and self.probes[gap.leader].cannot_connect:
-            cause = self._failure(gap.leader, is_offline=False) or Cause.UNREACHABLE
-            brokers = frozenset([gap.leader])
-        self.damage[cause].brokers |= brokers
-        return cause
+        is_silent = reaches_follower and leader in self.probes and self.probes[leader].cannot_connect
+        if is_silent or self.is_stalled(leader):
+            cause = self._failure(leader, is_offline=False) or Cause.UNREACHABLE
+            self.damage[cause].brokers.add(leader)
+            return {cause}
+        causes = {id: self._why_out_of_sync(id, leader) for id in gap.missing}
+        for follower, cause in causes.items():
+            culprit, peer = (leader, follower) if cause is Cause.CUT_OFF else (follower, leader)
+            self.damage[cause].brokers.add(culprit)
+            self.damage[cause].peers.add(peer)
+        return {*causes.values()}
+
+    def _why_out_of_sync(self, follower: int, leader: int) -> Cause:
+        replication = self._replication
+        stuck = replication.stuck.get(follower, ())
+        if leader in replication.sources.get(follower, ()):
+            return Cause.LAGGING
+        if leader not in stuck or not {follower, leader} <= replication.applying:
+            return Cause.UNDECIDED
+        if replication.is_cut_off(leader):
+            return Cause.CUT_OFF
+        return Cause.CANNOT_FETCH if len(stuck) > 1 else Cause.UNDECIDED

@@ -25,6 +25,14 @@ _REJECTED_REMEDY: Final = (
     "repeat this check with a broker's address in --bootstrap, and the brokers' client settings in --command-config. "
     "If other brokers accept these settings, compare their listeners and certificates"
 )
+_REPLACE_LEADER: Final = (
+    ". To restore writes before that, run `{mark}`, stop broker {id} with SIGTERM, and start it again. "
+    "That loses the acks=1 messages that only it has. Remove the mark after the repair"
+)
+_KEEP_LEADER: Final = ". Keep {brokers} running, because a stop may take partitions offline"
+_NO_LAG: Final = (
+    "The brokers' metadata lag is unknown: this host cannot read it from a Quorate 0.9 or later leader."
+)
 _THROTTLE_ADVICE: Final = "To speed up a move, raise its throttle (docs/moving-replicas.md#the-throttle)."
 _FILTERS: Final = {
     Condition.LEADERLESS: "--unavailable-partitions",
@@ -78,12 +86,20 @@ def _quorum_problem(survey: Survey) -> Iterator[Problem]:
 
 def _problem(survey: Survey, diagnosis: Diagnosis, cause: Cause, damage: Damage) -> Problem:
     names, verb = node_names("broker", damage.brokers), "is" if len(damage.brokers) == 1 else "are"
-    text, remedy = (with_target(part.format(brokers=names, are=verb)) for part in cause.value)
+    peers = node_names("broker", damage.peers)
+    text, remedy = (with_target(part.format(brokers=names, are=verb, peers=peers)) for part in cause.value)
+    if cause is Cause.CUT_OFF and survey.may_replace_leader:
+        (id,) = damage.brokers
+        remedy += _REPLACE_LEADER.format(id=id, mark=related("guardrails", "set", f"leads.last.{id}"))
+    elif cause is Cause.CUT_OFF:
+        remedy += _KEEP_LEADER.format(brokers=names)
     if cause is Cause.UNREACHABLE and not any(diagnosis.probes[id].cannot_connect for id in damage.brokers):
         remedy = _REJECTED_REMEDY
     kind, command = "brokers", _brokers_command(survey)
     details = [*_consequences(damage)]
-    if cause in (Cause.NO_CANDIDATE, Cause.LAGGING):
+    if cause is Cause.UNDECIDED and not diagnosis.lags:
+        details.append(_NO_LAG)
+    if cause is Cause.NO_CANDIDATE or damage.peers:
         worst = next(condition for condition in Condition if damage.counts[condition])
         kind, command = worst.key, related("topics", "describe", _FILTERS[worst])
         if not survey.has_topic_apis:
@@ -102,7 +118,9 @@ def _problem(survey: Survey, diagnosis: Diagnosis, cause: Cause, damage: Damage)
 def _evidence(diagnosis: Diagnosis, damage: Damage) -> Iterator[str]:
     for id in sorted(damage.brokers & diagnosis.probes.keys()):
         probe = diagnosis.probes[id]
-        if failed := diagnosis.failed_disks.get(id):
+        if diagnosis.is_stalled(id):
+            yield f"The heartbeats of broker {id} show a metadata lag of {diagnosis.lags[id].ms // 1000:,} s."
+        elif failed := diagnosis.failed_disks.get(id):
             yield f"Offline on broker {id}: {first_names(sorted(failed))}"
         elif probe.failure:
             reason = probe.failure.text.partition(". ")[0]  # its general advice would compete with the remedy

@@ -24,11 +24,17 @@ from quorate.admin.client.node_state import (
 )
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import InZooKeeperMode, quorum_view
+from quorate.admin.client.replication import (
+    Replication,
+    has_successors,
+    read_metadata_lags,
+    watch_replication,
+)
 from quorate.admin.client.running_brokers import with_broker_findings
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth, TopicScan
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.cli.commands.cluster.causes import Diagnosis
+from quorate.cli.commands.cluster.causes import Cause, Diagnosis
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import RequestRejected
@@ -84,6 +90,10 @@ class Survey:
     """The checks that are missing or incomplete, with the reasons."""
     waits: dict[TopicPartition, Wait] = attrs.Factory(dict)
     """What the first moves wait for."""
+    replication: Replication | None = None
+    """It is watched only if running brokers are out of sync."""
+    may_replace_leader: bool = False
+    """Whether stopping the one leader that its followers cannot reach would restore writes by clean elections."""
     is_from_log: bool = False
     has_topic_apis: bool = True
     """Whether `quorate topics` works with the same addresses."""
@@ -134,9 +144,31 @@ async def survey_cluster(session: Session) -> Survey:
         return survey
     with survey.checking(*_METADATA_CHECKS, needs=f"ALTER{_AT_CONTROLLERS}"):
         await _read_metadata(session, survey)
+        await _explain_running_brokers(session, survey)
     if survey.totals and survey.totals.lacks_min_isr:
         survey.unchecked.setdefault("partitions", min_isr.UNKNOWN_MIN_ISR)
     return survey
+
+
+async def _explain_running_brokers(session: Session, survey: Survey) -> None:
+    """Watches the running brokers that are out of sync. Then it reads the ISRs again, since some may have rejoined."""
+    if not survey.diagnosis or not (damage := survey.diagnosis.damage.get(Cause.UNDECIDED)):
+        return
+    survey.replication = await watch_replication(
+        session,
+        survey.quorum,
+        serving_addresses(survey.diagnosis.probes),
+        followers=damage.brokers,
+        leaders=damage.peers,
+        topics=survey.diagnosis.sample,
+    )
+    await _read_metadata(session, survey)
+    # With any other problem, or a topic that is hidden, the stop could make things worse.
+    if survey.is_complete and survey.diagnosis.damage.keys() == {Cause.CUT_OFF}:
+        damage = survey.diagnosis.damage[Cause.CUT_OFF]
+        if len(damage.brokers) == 1 and damage.counts[Condition.UNDER_MIN_ISR]:
+            serving = serving_addresses(survey.diagnosis.probes).keys()
+            survey.may_replace_leader = await has_successors(session, min(damage.brokers), serving)
 
 
 async def _read_metadata(session: Session, survey: Survey) -> None:
@@ -163,7 +195,8 @@ async def _diagnose_brokers(
     may_describe = "voters" not in survey.unchecked  # DescribeLogDirs needs the same permission
     disks = await read_disks(session, serving_addresses(probes) if may_describe else {}, with_replicas=False)
     failed = {id: log_dirs.failed for id, log_dirs in disks.items() if log_dirs.contents or log_dirs.failed}
-    survey.diagnosis = Diagnosis(probes, failed)
+    lags = await read_metadata_lags(session, survey.quorum)
+    survey.diagnosis = Diagnosis(probes, failed, lags, survey.replication)
     return survey.diagnosis
 
 
