@@ -10,7 +10,7 @@ import abc
 import email.utils
 import http
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -25,6 +25,8 @@ from quorate.network.listener import host_of
 from quorate.server.metrics import health
 
 _TARGET: Final = re.compile(r"/(?:metrics|(?P<probe>livez|readyz)(?:/(?P<only>[^?]*))?)(?:\?(?P<query>.*))?")
+_EXPORTER_PATHS: Final = {"/": "/metrics", "/metrics/": "/metrics", "/-/healthy": "/livez"}
+"""The further paths of a JMX exporter, for the scrape jobs and probes of a controller that has taken its port."""
 _READ_BYTES: Final = 4096
 _PAGE_CACHE_S: Final = 0.5
 """A page is reused for this long."""
@@ -60,9 +62,10 @@ class HttpResponse:
     headers: tuple[tuple[str, str], ...] = ()
 
 
-def _route(request: h11.Request) -> re.Match[str] | HttpResponse:
+def _route(request: h11.Request, aliases: Mapping[str, str]) -> re.Match[str] | HttpResponse:
     """The parts of the request's target, or an error response."""
-    target = _TARGET.fullmatch(request.target.decode("latin-1"))
+    path, mark, query = request.target.decode("latin-1").partition("?")
+    target = _TARGET.fullmatch(aliases.get(path, path) + mark + query)
     if target is None:
         return error_response(http.HTTPStatus.NOT_FOUND, "The paths are /metrics, /livez and /readyz.")
     return refuse_method(request) or target
@@ -171,9 +174,10 @@ class MetricsServer(HttpServer):
         limits: HttpLimits | None = None,
         render_more: Callable[[], Awaitable[bytes]] | None = None,
     ) -> None:
-        """`render_more` returns a further part of the page, which is made outside the event loop."""
+        """`render_more` returns the series of a JMX exporter's rule file, which are made outside the event loop."""
         super().__init__("METRICS", limits)
         self._render_more = render_more
+        self._aliases = {} if render_more is None else _EXPORTER_PATHS
         self._rendering = trio.Lock()
         self._render = render
         self._readiness = readiness
@@ -182,11 +186,11 @@ class MetricsServer(HttpServer):
         self._page_at = 0.0
 
     def _refusal(self, request: h11.Request) -> HttpResponse | None:
-        target = _route(request)
+        target = _route(request, self._aliases)
         return target if isinstance(target, HttpResponse) else None
 
     async def _respond(self, request: h11.Request) -> HttpResponse:
-        target = _route(request)
+        target = _route(request, self._aliases)
         if isinstance(target, HttpResponse):
             return target
         if target["probe"] is None:

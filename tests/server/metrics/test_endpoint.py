@@ -106,10 +106,12 @@ async def ask(client: Client, reader: h11.Connection) -> tuple[int, bytes]:
 
 @asynccontextmanager
 async def serving(
-    render: Callable[[], bytes] | None = None, limits: HttpLimits | None = None
+    render: Callable[[], bytes] | None = None, limits: HttpLimits | None = None, **more
 ) -> AsyncIterator[ServedEndpoint]:
     pages, source = Pages(), MemorySource()
-    endpoint = MetricsServer(render or pages, readiness=lambda: CHECKS, content_type=TYPE, limits=limits)
+    endpoint = MetricsServer(
+        render or pages, readiness=lambda: CHECKS, content_type=TYPE, limits=limits, **more
+    )
     async with trio.open_nursery() as nursery:
         await nursery.start(endpoint.serve, [source])
         yield ServedEndpoint(endpoint, source, pages)
@@ -127,6 +129,23 @@ async def test_get_metrics_returns_the_page_with_its_headers(autojump_clock: Clo
         headers = dict(response.headers)
         assert (headers[b"content-type"], headers[b"content-length"]) == (TYPE.encode(), b"7")
         assert b"date" in headers
+
+
+@pytest.mark.parametrize("path", [b"/", b"/?name=a", b"/metrics/", b"/-/healthy"])
+async def test_the_paths_of_a_jmx_exporter_are_served_with_its_rules(
+    autojump_clock: Clock, path: bytes
+) -> None:
+    async def kafka_series() -> bytes:
+        return b"kafka 1\n"
+
+    async with serving(render_more=kafka_series) as served:
+        client = served.connect()
+        await client.stream.send_all(b"GET %b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n" % path)
+
+        ((response, body),) = responses_in(await everything(client))
+
+        assert response.status_code == 200
+        assert (body == b"page 1\nkafka 1\n") == (path != b"/-/healthy")
 
 
 async def test_head_returns_the_length_of_the_page_without_a_body(autojump_clock: Clock) -> None:
