@@ -42,6 +42,8 @@ class HealthProblem:
     is_outage: bool = False
     """Whether the finding makes `quorum status` fail. Other findings are reported as warnings."""
     is_logged: bool = True
+    for_administrators: str = ""
+    """The rest of the line, for clients that may see `super.users`."""
 
 
 def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[HealthProblem]:

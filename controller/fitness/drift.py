@@ -3,7 +3,7 @@
 A difference is a conflict if the voter would allow what the other one denies, or lock out a node that it admits.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 import attrs
@@ -64,6 +64,12 @@ def conflicts(own: ComparedSettings, *others: ComparedSettings) -> list[Incompat
     findings = settings_findings(own, others, accepted=_LOAD_LIMITS)
     findings += [finding for finding in settings_findings(own, others) if not finding.allows_more]
     return worst_first(finding for finding in findings if finding.severity.forbids(voting=True))
+
+
+def lacking_super_users(own: ComparedSettings, others: Iterable[ComparedSettings]) -> list[str]:
+    """Returns the other voters' super users that a voter lacks. Those of Kafka controllers are hidden."""
+    theirs = ";".join(other.values[keys.SUPER_USERS] or "" for other in others)
+    return sorted(keys.members(theirs, ";") - keys.members(own.values[keys.SUPER_USERS] or "", ";"))
 
 
 def _agree(first: ComparedSettings, second: ComparedSettings) -> bool:

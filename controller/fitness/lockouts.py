@@ -22,7 +22,7 @@ class Lockouts:
     def __init__(self, session_timeout_ms: int) -> None:
         self._session_ms = session_timeout_ms
         self.locked_out: set[int] = set()
-        """The brokers of the last handover, until they reach this controller or the next leader fences them too."""
+        """The brokers of the last handover, until they reach this controller, or fail under the next leader too."""
         self._is_confirmed = False
         self._has_followed = False
         self._yields_until_ms = 0
@@ -37,6 +37,10 @@ class Lockouts:
 
     def is_yielding(self, now_ms: int) -> bool:
         return bool(self.locked_out) and now_ms < self._yields_until_ms
+
+    def is_served_elsewhere(self, cluster: ClusterImage) -> bool:
+        """Whether a locked-out broker is unfenced, and so depends on another voter being the leader."""
+        return not self.locked_out.isdisjoint(_unfenced(cluster))
 
     def on_active(self, cluster: ClusterImage, now_ms: int) -> None:
         self._without_heartbeat = _unfenced(cluster)
@@ -61,7 +65,11 @@ class Lockouts:
         elif now_ms - self._role_began_ms >= self._session_ms * 3 // 2:
             unfenced = _unfenced(cluster)
             if not self._is_confirmed:  # later, a fenced broker may only be restarting
-                self.locked_out &= unfenced
+                self.locked_out = {
+                    id
+                    for id in self.locked_out & unfenced
+                    if cluster.brokers[id].epoch == self._handed_over[id]
+                }
             self._is_confirmed = True
             self.locked_out.intersection_update(cluster.brokers)
             self._serving_voters = {*self._serving_voters, leader.leader_id} if unfenced else set()

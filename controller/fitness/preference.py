@@ -6,13 +6,17 @@ it (`lockouts`). Beside Kafka voters, other incompatibilities count too (`mixed.
 
 from collections.abc import Iterator
 
+import attrs
+
 from quorate.controller.config import LEADS_WHEN_UNFIT, ControllerConfig
 from quorate.controller.findings import HealthProblem
-from quorate.controller.fitness.drift import Drift, find_drift
+from quorate.controller.fitness.drift import Drift, find_drift, lacking_super_users
 from quorate.controller.fitness.lockouts import Lockouts
+from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
+from quorate.controller.mixed.settings_check import audit_gaps
 from quorate.controller.state_machine import ControllerMachine
-from quorate.controller.wording import listed
+from quorate.controller.wording import listed, one_line
 from quorate.metadata.ids import NodeId
 from quorate.raft.core.events import Fitness, FitnessChanged
 from quorate.raft.replica import Replica
@@ -43,6 +47,7 @@ class LeaderPreference:
         self._mixed.is_yielding = (
             preference.fitness in (Fitness.YIELDING, Fitness.UNFIT) or self._node.disk_low
         )
+        self._mixed.lockout = self._lockout()
         if preference != self.current:
             self.current = preference
             self._node.submit(preference)
@@ -60,9 +65,12 @@ class LeaderPreference:
     def _other_voters(self) -> frozenset[NodeId]:
         return frozenset(self._node.voters.last.ids if self._node.is_voter else ()) - {self._node.id}
 
-    def _compare(self) -> None:
+    def _other_settings(self) -> dict[int, ComparedSettings]:
         voters = self._other_voters()
-        others = {id: settings for id, settings in self._mixed.peers.settings().items() if id in voters}
+        return {id: settings for id, settings in self._mixed.peers.settings().items() if id in voters}
+
+    def _compare(self) -> None:
+        others = self._other_settings()
         majority = self._node.voters.last.majority
         image = self._machine.caught_up_image
         has_acls = image is None or len(image.acls) > 0
@@ -100,14 +108,33 @@ class LeaderPreference:
             text = f"{name} has configuration drift{self._effect_of_drift()}. {conflicts}"
             is_outage = self.current.fitness is Fitness.UNFIT and not self._willing_voters()
             yield HealthProblem(text, f"{text} Give all voters the same settings.", is_outage=is_outage)
-        if self.lockouts.locked_out:
-            verb = "gives" if self.lockouts.is_yielding(self._node.now_ms()) else "gave"
-            yield HealthProblem(
-                "lockout",
-                f"{name} {verb} up the leadership, because broker {listed(sorted(self.lockouts.locked_out))} did not "
-                "reach it. If this warning persists, another voter serves that broker: compare their super.users, "
-                f"TLS, SASL and firewall settings, and restart controller {self._node.id}.",
-            )
+        if self._mixed.lockout is not None:
+            yield self._mixed.lockout
+        if self._node.leads:  # a client of the brokers reaches no other voter
+            for reply in self._mixed.peers.responding().values():
+                if reply.lockout is not None:
+                    yield attrs.evolve(reply.lockout, is_logged=False)
+        for gap in audit_gaps([self._mixed.settings, *self._other_settings().values()]):
+            yield HealthProblem(gap, str(gap))
+
+    def _lockout(self) -> HealthProblem | None:
+        """Describes the brokers that have not reached this voter. Denied requests are no evidence of a principal,
+        because any client can claim a broker's id.
+        """
+        if not self.lockouts.locked_out:
+            return None
+        verb = "gives" if self.lockouts.is_yielding(self._node.now_ms()) else "gave"
+        differences = "".join(f" {conflict.what}" for conflict in self.drift.conflicts)
+        lacking = lacking_super_users(self._mixed.settings, self._other_settings().values())
+        return HealthProblem(
+            "lockout",
+            f"Controller {self._node.id} {verb} up the leadership, because broker "
+            f"{listed(sorted(self.lockouts.locked_out))} did not reach it. Compare its super.users, TLS, SASL and "
+            f"firewall settings with the leader's, and restart controller {self._node.id}, which ends this "
+            f"report.{differences}",
+            is_outage=self.lockouts.is_served_elsewhere(self._machine.image.cluster),
+            for_administrators=f" Its super.users lacks {one_line(listed(lacking))}." if lacking else "",
+        )
 
     def _effect_of_drift(self) -> str:
         if self._is_overridden:

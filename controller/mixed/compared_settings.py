@@ -14,6 +14,7 @@ from typing import Final
 import attrs
 
 from quorate.controller.config import ControllerConfig
+from quorate.controller.findings import HealthProblem
 from quorate.controller.mixed.findings import Incompatibility
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.connect_string import ConnectString
@@ -112,6 +113,7 @@ MIGRATED_KEYS: Final = (*CLIENT_FACING_KEYS, AUTHORIZER, *POLICIES, SUPER_USERS,
 CHROOT: Final = "zookeeper.connect"
 """Only its chroot is kept, because one ensemble has many addresses."""
 ACCEPTED: Final = "quorate.accepted.differences"
+AUDIT_LOG: Final = "quorate.audit.log.file"
 _DYNAMIC: Final = "dynamic "
 """In `Texts`, the prefix of a dynamic config."""
 _TLS_IN_USE: Final = ("TLSv1.2", "TLSv1.3")
@@ -153,6 +155,7 @@ class ComparedSettings:
             QUOTA_CALLBACK,
             AUTO_JOIN,
             ACCEPTED,
+            AUDIT_LOG,
             CHROOT,
         )
         visible = {key: text for key, text in texts.items() if text is not None}
@@ -212,6 +215,8 @@ class NodeReport:
     """The endpoints that it will ask for as a voter. Release 0.4.0 does not report them."""
     is_yielding: bool = False
     """Whether it declines the leadership."""
+    lockout: HealthProblem | None = None
+    """Its report of the brokers that have not reached it."""
 
     def text(self) -> str:
         """Returns the value of `OBSERVED_REPORT`, which has no secrets."""
@@ -224,6 +229,7 @@ class NodeReport:
                 "unmarked_voters": self.unmarked_voters,
                 "advertised": [(endpoint.name, endpoint.host, endpoint.port) for endpoint in self.advertised],
                 "standing": "unfit" if self.is_yielding else "open",
+                "lockout": self.lockout and attrs.asdict(self.lockout),
             }
         )
 
@@ -248,6 +254,7 @@ class NodeReport:
             unmarked_voters=tuple(document["unmarked_voters"]),
             advertised=tuple(Endpoint(*parts) for parts in document.get("advertised", ())),
             is_yielding=document.get("standing") == "unfit",
+            lockout=HealthProblem(**document["lockout"]) if document.get("lockout") else None,
         )
 
 

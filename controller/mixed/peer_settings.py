@@ -2,7 +2,8 @@
 configuration differences (shell).
 
 A voter asks the other voters, and a standby asks its Kafka leader. A controller is asked again when it registers after
-a restart. Its answer is kept while it is down, and dropped when it leaves the voter set.
+a restart, and by each new leader, which relays its lockouts. Its answer is kept while it is down, and dropped when it
+leaves the voter set.
 
 Each request opens a connection. After a timeout, a connection is set up in the background and kept for later
 requests, so that a controller with a slow handshake can respond within the same timeout as any other.
@@ -16,6 +17,7 @@ import structlog
 import trio
 
 from quorate.controller.config import ControllerConfig
+from quorate.controller.findings import HealthProblem
 from quorate.controller.mixed.compared_settings import (
     OBSERVED_REPORT,
     ComparedSettings,
@@ -51,6 +53,7 @@ class SettingsReply(NamedTuple):
     is_denied: bool = False
     host: str | None = None
     """The IP address at which the controller has responded."""
+    lockout: HealthProblem | None = None
 
 
 @attrs.define(eq=False)
@@ -121,7 +124,7 @@ class PeerSettings:
             self._unresponsive.discard(key.id)
         for target in self._kept_connections.keys() - endpoints.items():
             self._kept_connections[target].close()
-        leader = node.leader if self._has_drift or not self.has_asked_enough else None
+        leader = node.leader if node.leads or self._has_drift or not self.has_asked_enough else None
         due = []
         for key, endpoint in endpoints.items():
             occasion = (endpoint, self._machine.image.cluster.controllers.get(key.id), leader)
@@ -195,7 +198,8 @@ class PeerSettings:
         if question.led_epoch is not None and not self.has_asked_enough:
             return False  # a new leader waits until all questions of its first round have ended
         age_ms = self._machine.node.now_ms() - question.ended_ms
-        if self._has_drift:
+        answer = self.answers.get(question.key.id)
+        if self._has_drift or (question.led_epoch is not None and answer and answer.lockout):
             # Two voters that prefer each other must not both change their minds at the same moment.
             return age_ms >= _DRIFT_INTERVAL_MS // (2 if self._config.node_id < question.key.id else 1)
         return question.key.id in self._unresponsive and age_ms >= _RETRY_INTERVAL_MS
@@ -309,4 +313,4 @@ def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool
     if not reports:
         return SettingsReply(is_kafka)
     report = NodeReport.parse(reports[0])
-    return SettingsReply(is_kafka, report.settings, report.is_yielding)
+    return SettingsReply(is_kafka, report.settings, report.is_yielding, lockout=report.lockout)

@@ -92,6 +92,24 @@ def settings_findings(
     return findings
 
 
+def audit_gaps(controllers: Sequence[ComparedSettings]) -> Iterator[Incompatibility]:
+    """Reports each Quorate controller without an audit log, if another has one. Release 0.8.0 does not tell."""
+    files = {
+        settings.node_id: settings.values.get(keys.AUDIT_LOG)
+        for settings in controllers
+        if not settings.is_kafka
+    }
+    for node_id in sorted(files) if any(files.values()) else ():
+        if files[node_id] == "":
+            yield Incompatibility(
+                "audit-log",
+                VoterSeverity.WARNING,
+                f"Controller {node_id} has no audit log, although another controller has one.",
+                why="the changes that it accepts as the leader are in no audit log",
+                remedy=f"set {keys.AUDIT_LOG} on controller {node_id}, and restart it",
+            )
+
+
 def unless_accepted(
     finding: Incompatibility, key: str, accepted: Collection[str], handover: Handover
 ) -> Incompatibility:

@@ -5,6 +5,7 @@ It sends no requests: `quorum_view` collects the status.
 """
 
 import enum
+import re
 import uuid
 from collections.abc import Mapping
 from typing import Any, Final
@@ -49,6 +50,10 @@ _NO_LOG_REMEDY: Final = (
     "logs, so otherwise recover from another node's log or a backup (docs/recovery.md). Only if the cluster was "
     "never used: stop all controllers, delete their directories, and repeat the first start (docs/bootstrap.md)"
 )
+_LOCKOUT: Final = re.compile(
+    r"^Controller (\d+) (?:gives|gave) up the leadership, because broker", re.MULTILINE
+)
+"""The start of a controller's report of a lockout, in every release."""
 _KAFKA_LEADS: Final = "A Kafka controller leads, so early fencing, guardrails and the audit log are off."
 _NO_VOTERS: Final = (
     "the controllers that responded know no voters: they were formatted without initial voters, and have not found "
@@ -176,6 +181,11 @@ class QuorumView:
     """Whether the nodes are members of a ZooKeeper ensemble."""
     is_unused: bool = False
     """Whether every node that described the quorum is a formatted controller that has seen no election."""
+    locking_out: frozenset[int] = attrs.Factory(
+        lambda self: frozenset(map(int, _LOCKOUT.findall("\n".join((*self.remarks, *self.warnings))))),
+        takes_self=True,
+    )
+    """The voters that are known to lock brokers out."""
 
     @property
     def has_no_voters(self) -> bool:

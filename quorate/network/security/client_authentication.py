@@ -111,6 +111,7 @@ class ClientAuthenticator:
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name="client", connects=True), logger=logger)
         self.tls: Final = tls
+        self.scram_user: Final = account.user if account and account.mechanism.startswith("SCRAM") else None
 
     async def handshake(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, address: Address

@@ -38,7 +38,7 @@ from quorate.controller.mixed.findings import (
     worst_first,
 )
 from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION
-from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
+from quorate.controller.mixed.settings_check import Handover, audit_gaps, settings_findings, unless_accepted
 from quorate.controller.start_check import StartCheck, check_start
 from quorate.disks.metadata_logs import kraft_log
 from quorate.metadata.clock import wall_ms
@@ -368,7 +368,7 @@ def _credential_findings(file: ControllerFile) -> Iterator[Incompatibility]:
 def _own_findings(
     file: ControllerFile, report: VoterReport, voters: Sequence[DescribedNode]
 ) -> Iterator[Incompatibility]:
-    """Checks the controller's credentials, id, list of voters, address, listener and data directory."""
+    """Checks the controller's credentials, audit log, id, list of voters, address, listener and data directory."""
     if report.is_static and file.config.node_id in report.voters:
         yield from voter_list_findings(file.config, report, voters)
     elif report.is_static:
@@ -382,6 +382,10 @@ def _own_findings(
             remedy="replace it with controller.quorum.bootstrap.servers",
         )
     yield from _credential_findings(file)
+    others = (
+        voter.report.settings for voter in voters if voter.report and voter.node_id != file.config.node_id
+    )
+    yield from audit_gaps([file.settings, *others])
     yield from id_and_address_findings(file.settings, file.address, report, voting=False)
     name = file.config.controller_listener_names[0]
     known_names = {endpoint.name for endpoint in report.listeners.get(report.leader_id, ())}

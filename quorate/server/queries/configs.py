@@ -80,6 +80,13 @@ class DescribingNode:
         )
 
 
+def may_see_super_users(permits: Permits) -> bool:
+    return any(
+        permits(operation, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
+        for operation in (Operation.CLUSTER_ACTION, Operation.ALTER)
+    )
+
+
 def describe_configs_response(
     image: MetadataImage,
     request: DescribeConfigsRequest,
@@ -201,10 +208,7 @@ class _Describer:
         if name != str(self._node.node_id) and name in map(str, self._image.awaited_brokers):
             return self._awaited_broker_configs(name, keys)
         self._check_is_this_node(name)
-        shows_super_users = any(
-            self._permits(operation, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
-            for operation in (Operation.CLUSTER_ACTION, Operation.ALTER)
-        )
+        shows_super_users = may_see_super_users(self._permits)
         withheld = (
             () if shows_super_users else AUTHORIZER_KEYS
         )  # the value of a key without a definition is hidden

@@ -145,3 +145,22 @@ def test_a_leader_that_was_replaced_within_a_session_does_not_count_as_serving_t
 
     assert not voter.hands_over(successors=[3])
     assert voter.hands_over(successors=[2])
+
+
+def test_a_lockout_is_a_failure_only_while_the_broker_is_unfenced():
+    voter = Voter()
+    assert not voter.lockouts.is_served_elsewhere(voter.cluster)
+    voter.hands_over(hears=[8])
+    assert voter.lockouts.is_served_elsewhere(voter.cluster)
+    assert voter.follow(2, 2 * ISOLATION_EXPIRES_MS).lockouts.is_served_elsewhere(voter.cluster)
+
+    voter.register(7, fenced=True)
+    assert not voter.lockouts.is_served_elsewhere(voter.cluster)
+
+
+def test_a_broker_that_restarts_before_the_next_leader_confirms_it_was_not_locked_out():
+    voter = Voter()
+    voter.hands_over()
+    voter.register(7, epoch=6)
+
+    assert voter.follow(2).lockouts.locked_out == {8}

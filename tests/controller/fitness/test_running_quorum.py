@@ -1,6 +1,7 @@
 """Three voters and a broker with a login of its own, in this process. One voter gets a wrong line, and may lead."""
 
 import contextlib
+import json
 import random
 import shutil
 from functools import partial
@@ -9,8 +10,10 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.session import open_session
 from quorate.cluster.node_client import RequestOptions, call_node
-from quorate.controller import main
+from quorate.controller import main, server
 from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.mixed.compared_settings import OBSERVED_REPORT, NodeReport, settings_request
 from quorate.local.in_process import NodeTask
@@ -18,6 +21,7 @@ from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import encode_request
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.addresses import parse_server
 from quorate.network.background import background_tasks
 from quorate.network.ports import HeldPorts
@@ -226,6 +230,53 @@ async def test_a_leader_with_a_wrong_password_hands_over_and_no_broker_is_fenced
         await soon(quorum.hears_broker)
         assert not any(quorum.fenced_states)
         await quorum.until_fitness(YIELDING, FIT, FIT)
+
+
+async def test_a_lockout_fails_the_checks_until_the_voter_restarts(tmp_path, monkeypatch):
+    async def view_at(id):
+        async with open_session([parse_server(quorum.first[id])], reporter=CollectedWarnings()) as session:
+            return await quorum_view(session)
+
+    async with running(tmp_path, monkeypatch, with_broker=True) as quorum:
+        for id in (1, 2):
+            await quorum.restart(id, {"super.users": "User:ANONYMOUS;User:brokers"})
+        await soon(lambda: all("up the leadership" in quorum.said_by(id) for id in (1, 2)))
+        await soon(quorum.hears_broker)
+        await soon(lambda: quorum.said_by(3).count("up the leadership") == 2)  # for the brokers' clients
+
+        assert (await view_at(BROKER)).locking_out == {1, 2}
+        watch = await quorum.command("quorum", "watch", "--until-healthy", "--count", "1")
+        health = await quorum.command("cluster", "health", "--json")
+        (problem,) = json.loads(health.out)["problems"]
+        assert (watch.code, health.code) == (10, 10)
+        for id, text in enumerate(sorted([problem["text"], *problem["details"]]), 1):
+            assert f"restart controller {id}, which ends this report. super.users differs" in text
+            assert text.endswith("Its super.users lacks User:broker.")
+        assert "User:" not in quorum.watches[1].mixed.observed(shows_super_users=False)[OBSERVED_REPORT]
+        with monkeypatch.context() as patch:
+            patch.setattr(server, "may_see_super_users", lambda permits: False)
+            assert ["User:" in text for text in (await view_at(3)).problems()] == [False, False]
+
+        for id in (1, 2):
+            await quorum.restart(id, {})
+        assert (await quorum.command("quorum", "watch", "--until-healthy")).code == 0
+        assert not (await view_at(3)).locking_out
+
+
+async def test_all_voters_warn_of_one_without_the_audit_log(tmp_path, monkeypatch):
+    async with running(tmp_path, monkeypatch) as quorum:
+        for id in (1, 2):
+            await quorum.restart(id, {"quorate.audit.log.file": tmp_path / f"audit-{id}.log"})
+        await soon(
+            lambda: all(quorum.said_by(id).startswith("Controller 3 has no audit log") for id in VOTERS)
+        )
+        assert (await quorum.command("quorum", "watch", "--until-healthy")).code == 0
+
+        check = await quorum.command("quorum", "check-controller", tmp_path / "3.properties")
+        assert "Warning: Controller 3 has no audit log" in check.out
+
+        await quorum.restart(3, {"quorate.audit.log.file": tmp_path / "audit-3.log"})
+        await soon(lambda: not any(map(quorum.said_by, VOTERS)))
 
 
 async def test_a_broker_that_dies_with_the_leader_is_fenced_without_a_hand_over(tmp_path, monkeypatch):
