@@ -189,7 +189,7 @@ class ComparedSettings:
         return self.values.get(limit) == (_default(limit) if self.is_kafka else _own_default(limit))
 
     def without_super_users(self) -> "ComparedSettings":
-        """Returns the same settings, in which the authorizer's keys are hidden, as Kafka hides them."""
+        """Returns a copy in which the values of the authorizer's keys are hidden, as Kafka hides them."""
         hidden = {key: None for key in AUTHORIZER_KEYS if self.values[key] != _canonical(key, "")}
         return attrs.evolve(self, values={**self.values, **hidden})
 

@@ -216,7 +216,7 @@ def _finding(who: str, difference: Difference, handover: Handover) -> Incompatib
     rule = rule_of(difference.key)
     what, why = _what(who, difference), rule.why
     if difference.key == keys.SUPER_USERS and (difference.new or difference.old):
-        # A node publishes `what` to clients that may not learn the names.
+        # Clients that may not see the super users can read `what`, so the names go only into `why`.
         what = f"{difference.name} differs between {who} and {_PREDECESSORS}."
         new, old = (shown(difference.key, value) for value in (difference.new, difference.old))
         why += f". The lists are {new} and {old}"

@@ -230,7 +230,7 @@ class QuorumView:
         return [*self._mixed_quorum_notes(), *self.voter_notes(), *self.broker_notes]
 
     def voter_notes(self) -> list[str]:
-        """Names the voters that only the cluster reaches. That is no problem, since clients need only brokers."""
+        """Returns a note for each voter that runs but is unreachable from this host. Clients need only brokers."""
         return [
             f"Voter {voter.id} is unreachable from this host at {voter.address}, so its status is the leader's report."
             for voter in self.voters

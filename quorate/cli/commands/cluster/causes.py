@@ -18,7 +18,7 @@ _SAMPLED_PARTITIONS: Final = 5_000
 
 
 class Cause(enum.Enum):
-    """Why brokers or partitions are unhealthy, in the order of repair. A value has the diagnosis and the remedy."""
+    """Why brokers or partitions are unhealthy, in the order in which to fix them. Each value is (diagnosis, remedy)."""
 
     STOPPED = (
         "{brokers} {are} down",
@@ -114,7 +114,7 @@ class Damage:
     """The first affected topics."""
     stuck_moves: int = 0
     stuck_topics: set[str] = attrs.Factory(set)
-    """The first topics with a stuck move."""
+    """A limited number of the topics that have a stuck reassignment."""
 
 
 class Diagnosis:
@@ -177,7 +177,7 @@ class Diagnosis:
                 damage.stuck_topics.add(topic)
 
     def _blame(self, brokers: Collection[int], offline: Collection[int]) -> set[Cause]:
-        """Records the failures of these brokers, and returns them."""
+        """Adds each of these brokers that has a failure to the damage of its cause, and returns those causes."""
         causes = {id: cause for id in brokers if (cause := self._failure(id, is_offline=id in offline))}
         for id, cause in causes.items():
             self.damage[cause].brokers.add(id)
@@ -204,7 +204,7 @@ class Diagnosis:
         if leader is None:
             self.damage[Cause.NO_CANDIDATE].brokers |= gap.missing
             return {Cause.NO_CANDIDATE}
-        # If this host reaches no follower either, its own network says nothing about the leader.
+        # Blame an unreachable leader only if this host reaches a follower. Otherwise its own network may be the cause.
         reaches_follower = any(self.probes[id].state is NodeState.RESPONDS for id in gap.missing)
         is_silent = reaches_follower and leader in self.probes and self.probes[leader].cannot_connect
         if is_silent or self.is_stalled(leader):
