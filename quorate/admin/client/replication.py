@@ -36,6 +36,7 @@ _WAIT_MS: Final = STALLED_MS + 5_000
 _POLL_S: Final = 0.5
 _WATCH_S: Final = 3.0
 """It exceeds a fetcher's backoff after an error, which is one second by default."""
+_MAX_PARTITIONS: Final = 20_000
 _LAG: Final = re.compile(r"(-?[0-9]{1,19}) ([0-9]{1,19})")
 
 
@@ -135,7 +136,9 @@ async def _log_ends(
     session: Session, serving: Mapping[int, Address], followed: Mapping[int, list[tuple[str, int]]]
 ) -> dict[tuple[int, tuple[str, int]], int]:
     addresses = {id: serving[id] for id in followed}
-    responses = await session.call_each(addresses, lambda id: offsets_request(followed[id], LATEST))
+    responses = await session.call_each(
+        addresses, lambda id: offsets_request(followed[id][:_MAX_PARTITIONS], LATEST)
+    )
     return {
         (id, (topic.name, part.partition_index)): part.offset
         for id, response in responses.items()

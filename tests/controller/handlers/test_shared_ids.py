@@ -14,6 +14,7 @@ from quorate.raft.disk.disk_speed import DiskSpeed
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.server.shared_ids import (
     OBSERVED_DELAYED_SHUTDOWNS,
+    OBSERVED_METADATA_LAG,
     OBSERVED_REFUSED_BROKERS,
     OBSERVED_SHARED_IDS,
     read_observed,
@@ -149,11 +150,14 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
     stands.flushes = SimpleNamespace(speed=DiskSpeed(100))
     stands.latest_refusals = ()
     stands.active = SimpleNamespace(
-        refused_brokers={9: "why"}, early_fencing=dict, delayed_shutdowns=lambda: {9: "waits"}
+        refused_brokers={9: "why"},
+        early_fencing=dict,
+        delayed_shutdowns=lambda: {9: "waits"},
+        sessions=SimpleNamespace(metadata_lags_ms=lambda: {9: 2_000}, loaded_offset=lambda id: 70),
     )
     if leading:
         leads(backend)
-    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS)
+    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS, OBSERVED_METADATA_LAG)
     resource = configs.DescribeConfigsResource(resource_type=4, resource_name="3000", configuration_keys=keys)
     sent, asked = Sent(configs.DescribeConfigsRequest(resources=(resource,))), Sent(DESCRIBE_QUORUM)
 
@@ -168,6 +172,7 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
         return
     assert told[OBSERVED_REFUSED_BROKERS] == {9: "why"}
     assert told[OBSERVED_DELAYED_SHUTDOWNS] == {9: "waits"}
+    assert told[OBSERVED_METADATA_LAG] == {9: "70 2000"}
     assert list(told[OBSERVED_SHARED_IDS]) == [2]
     assert "has the node.id of voter 2 at CONTROLLER://host-2:9002" in told[OBSERVED_SHARED_IDS][2]
     assert asked.response.remarks == told[OBSERVED_SHARED_IDS][2]
