@@ -306,7 +306,7 @@ async def _ask_on(config: ControllerConfig, connection: Connection, node_id: Nod
 
 
 def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool) -> SettingsReply:
-    """Parses a controller's DescribeConfigs result. Quorate releases before 0.4.0 report no settings."""
+    """Parses a controller's DescribeConfigs result."""
     if is_kafka:
         return SettingsReply(is_kafka, ComparedSettings.of(node_id, described_texts(result)))
     reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]

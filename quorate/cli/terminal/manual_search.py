@@ -53,7 +53,7 @@ PHRASE_WEIGHT: Final = 1.25
 """The factor for an entry that has the query's words in their order, such as a pasted error message."""
 
 _PAGE_WEIGHTS: Final = (
-    (r"changelog|contributing|tests/.*|testing|benchmarks|architecture|json|readme|.*-archive", 0.5),
+    (r"changelog|contributing|tests/.*|testing|benchmarks|architecture|json|readme", 0.5),
     (r"commands.*|configuration|zoo-cfg|metrics|apis|python-api|differences|storage-format|glossary", 0.75),
     (r"ensemble.*|migration|getting-started|alerts|.*-reference", 0.85),
 )

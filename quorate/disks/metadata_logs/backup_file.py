@@ -6,7 +6,7 @@ A backup is a line of JSON that describes it, followed by a snapshot in format 1
 
 That of an ensemble also has `"state": "zookeeper"`. The SHA-256 is that of the snapshot's bytes. The snapshot's footer
 has another checksum, and the digest is that of the replayed records. A backup is valid if all three match.
-`"leader_confirmed"` and `"may_have_uncommitted"` are optional, and releases before 0.4.0 ignore them.
+`"leader_confirmed"` and `"may_have_uncommitted"` are optional.
 """
 
 import contextlib
