@@ -229,6 +229,26 @@ class RealFiles:
         return stats.f_bavail * stats.f_frsize
 
 
+class FilesWithAccess(RealFiles):
+    """Real files for `replace_file`, where the caller chooses the mode and owner of the new file."""
+
+    def __init__(self, permissions: int | None, owner: ownership.Owner | None = None) -> None:
+        self._access = permissions, owner
+
+    def open(self, path: Path, mode: Mode) -> File:
+        if mode != "replace":
+            return super().open(path, mode)
+        path.unlink(missing_ok=True)  # another user may have a leftover open, or may have linked it
+        return RealFile(ownership.open_with_access(path, *self._access), path)
+
+    def rename(self, source: Path, target: Path) -> None:
+        os.replace(source, target)
+
+
+USER_FILES: Final = FilesWithAccess(None)
+"""For files without secrets that other operators may need to read. The umask decides their mode."""
+
+
 @contextlib.contextmanager
 def failing_storage(action: str, path: Path) -> Iterator[None]:
     """Converts the system's errors to `StorageFailed`, with a text for operators."""
@@ -304,9 +324,9 @@ def read_whole(files: Files, path: Path) -> bytes:
         file.close()
 
 
-def replace_file(files: Files, path: Path, content: bytes) -> None:
+def replace_file(files: Files, path: Path, content: bytes, *, suffix: str = ".tmp") -> None:
     """Writes a temporary file, fsyncs, renames, fsyncs the directory: after a crash the old or the new file exists."""
-    temporary = path.with_name(path.name + ".tmp")
+    temporary = path.with_name(path.name + suffix)
     file = files.open(temporary, "replace")
     try:
         write_fully(file, [content], 0)

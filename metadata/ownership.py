@@ -18,6 +18,7 @@ from typing import Final, NamedTuple, Self
 
 _OPEN: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _FILE_MODE: Final = 0o640
+PRIVATE: Final = 0o600
 
 
 class Owner(NamedTuple):
@@ -69,6 +70,27 @@ def open_file(path: Path, flags: int) -> int:
             raise
         return os.open(path, flags, _FILE_MODE)
     _inherit(fd, path)
+    return fd
+
+
+def open_with_access(path: Path, mode: int | None, owner: Owner | None) -> int:
+    """Creates or empties a file, and gives it this mode and owner before it has any content. It follows no link.
+
+    Without a mode, the umask decides. Only root can give a file away; any other user sets the group, if it is a member.
+    """
+    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC
+    fd = os.open(path, flags, 0o666 if mode is None else PRIVATE)
+    try:
+        if owner is not None and os.geteuid() == 0:
+            os.fchown(fd, *owner)
+        elif owner is not None:
+            with contextlib.suppress(PermissionError):
+                os.fchown(fd, -1, owner.gid)
+        if mode is not None:
+            os.fchmod(fd, mode)
+    except OSError:
+        os.close(fd)
+        raise
     return fd
 
 

@@ -4,12 +4,12 @@ import difflib
 import os
 import pathlib
 import re
-import tempfile
 from typing import Final
 
 from quorate.admin.text.wording import first_names
-from quorate.metadata import system
 from quorate.metadata.command_errors import Refused, WrongUsage
+from quorate.metadata.files import FilesWithAccess, replace_file
+from quorate.metadata.ownership import PRIVATE
 
 CREATE_HINT: Final = "`quorate profiles create NAME --bootstrap HOST:PORT`"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
@@ -56,6 +56,14 @@ def existing_files(name: str) -> list[pathlib.Path]:
     )
 
 
+class _NewFiles(FilesWithAccess):
+    """Fails if another command has created the profile meanwhile."""
+
+    def rename(self, source: pathlib.Path, target: pathlib.Path) -> None:
+        os.link(source, target)
+        source.unlink()
+
+
 def write(name: str, text: str, *, replace: bool) -> pathlib.Path:
     """Writes a profile atomically. At no time can another user read it.
 
@@ -70,18 +78,12 @@ def write(name: str, text: str, *, replace: bool) -> pathlib.Path:
             remedy="edit the file, or add --replace to discard its settings",
         )
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor, unfinished = tempfile.mkstemp(dir=path.parent, prefix=".")
+    files = FilesWithAccess(PRIVATE) if replace else _NewFiles(PRIVATE)
+    suffix = f".{os.getpid()}.tmp"
     try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(text.encode())
-            file.flush()
-            system.fsync(descriptor)
-        if replace:
-            os.replace(unfinished, path)
-        else:
-            os.link(unfinished, path)  # fails if another command has created the profile meanwhile
+        replace_file(files, path, text.encode(), suffix=suffix)
     finally:
-        pathlib.Path(unfinished).unlink(missing_ok=True)
+        path.with_name(path.name + suffix).unlink(missing_ok=True)
     for other_format in set(existing) - {path}:
         other_format.unlink()
     return path

@@ -9,6 +9,7 @@ import os
 import shutil
 import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Final
 
 from quorate.disks.kafka_disks.host_blockers import Blocked, host_blocker, raise_if_any
@@ -23,32 +24,29 @@ from quorate.disks.kafka_disks.log_dirs import (
 )
 from quorate.disks.kafka_disks.meta_properties import META
 from quorate.metadata import system
+from quorate.metadata.files import FilesWithAccess, RealFile, replace_file, write_fully
 from quorate.metadata.findings import Finding
+from quorate.metadata.ownership import Owner, open_with_access
 
 _TEMPORARY: Final = ".quorate-tmp"
 _OWN_LOCK: Final = "quorate-offline.lock"
 _READ_WRITE: Final = 0o666
 
 
-def write_file(path: str, data: bytes, like: os.stat_result, *, durable: bool = False) -> None:
+def write_file(path: str, data: bytes, like: os.stat_result) -> None:
     """Writes a file in place, with the owner and permissions of `like`."""
-    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600)
-    try:
-        _copy_ownership(fd, like)
-        while data:
-            data = data[os.write(fd, data) :]
-        if durable:
-            system.fsync(fd)
-    finally:
-        os.close(fd)
+    with contextlib.closing(RealFile(open_with_access(Path(path), *_access(like)), Path(path))) as file:
+        write_fully(file, [data], 0)
 
 
 def replace_durably(path: str, data: bytes, like: os.stat_result) -> None:
-    """Replaces a file atomically, and syncs it and its directory."""
-    remove_temporary(path)
-    write_file(path + _TEMPORARY, data, like, durable=True)
-    os.replace(path + _TEMPORARY, path)
-    flush(os.path.dirname(path))
+    """Replaces a file atomically, with the owner and permissions of `like`."""
+    replace_file(FilesWithAccess(*_access(like)), Path(path), data, suffix=_TEMPORARY)
+
+
+def _access(like: os.stat_result) -> tuple[int, Owner]:
+    mode = stat.S_IMODE(like.st_mode)
+    return mode & _READ_WRITE if stat.S_ISDIR(like.st_mode) else mode, Owner(like.st_uid, like.st_gid)
 
 
 def update_checkpoint(directory: LogDir, name: str, offsets: Mapping[str, int]) -> None:
@@ -161,13 +159,3 @@ def _lock(broker: int, directory: str) -> Iterator[None]:
             remove(own)
     finally:
         os.close(fd)
-
-
-def _copy_ownership(fd: int, like: os.stat_result) -> None:
-    if os.geteuid() == 0:
-        os.fchown(fd, like.st_uid, like.st_gid)
-    else:
-        with contextlib.suppress(PermissionError):  # not a member of that group
-            os.fchown(fd, -1, like.st_gid)
-    mode = stat.S_IMODE(like.st_mode)
-    os.fchmod(fd, mode & _READ_WRITE if stat.S_ISDIR(like.st_mode) else mode)

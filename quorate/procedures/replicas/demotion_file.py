@@ -10,8 +10,8 @@ import attrs
 
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.files import USER_FILES, replace_file
 from quorate.procedures.replicas.demotion_plan import Demotions, SavedOrder
-from quorate.procedures.replicas.state import replace_file
 
 _VERSION: Final = 1
 _MAX_BYTES: Final = 512 * 2**20
@@ -57,7 +57,7 @@ class DemotionFile:
             for (topic, index), saved in state.saved.items()
         ]
         header = {"version": _VERSION, "cluster_id": self.cluster_id, "demoted": sorted(state.brokers)}
-        replace_file(self.path, json.dumps({**header, "partitions": partitions}))
+        replace_file(USER_FILES, self.path, json.dumps({**header, "partitions": partitions}).encode())
 
     def _parse(self, document: Any) -> Demotions:
         if _typed(document, dict)["version"] != _VERSION:

@@ -9,7 +9,6 @@ An empty marker `.NAME.move` beside the file lets overlapping moves find it, wha
 
 import contextlib
 import json
-import os
 import pathlib
 import re
 from collections.abc import AsyncIterator, Iterator
@@ -22,6 +21,7 @@ import trio
 from quorate.disks.kafka_disks.typed_json import Mismatch, Rule, decoder
 from quorate.metadata import system
 from quorate.metadata.command_errors import Refused, TimedOut
+from quorate.metadata.files import USER_FILES, replace_file
 from quorate.procedures.replicas.goals import Drain, Goal
 from quorate.procedures.replicas.limits import PlanLimits
 from quorate.procedures.replicas.view import Move
@@ -116,7 +116,7 @@ class StateFile:
                 "samples": limits.samples,
             }
         _marker(self.path).touch()
-        replace_file(self.path, json.dumps(document))
+        replace_file(USER_FILES, self.path, json.dumps(document).encode())
 
     def read_peers(self) -> dict[str, MoveState]:
         """Returns the states of this cluster's other moves in the same directory, by file name."""
@@ -168,21 +168,6 @@ def _lock_current_file(fd: int, path: pathlib.Path) -> bool:
 
 def _marker(path: pathlib.Path) -> pathlib.Path:
     return path.with_name(f".{path.name}{_MARKER_SUFFIX}")
-
-
-def replace_file(path: pathlib.Path, text: str) -> None:
-    """Replaces a state file in one step, and flushes it."""
-    unfinished = path.with_name(f"{path.name}.new")
-    with unfinished.open("w") as file:
-        file.write(text)
-        file.flush()
-        system.fsync(file.fileno())
-    unfinished.replace(path)
-    directory = os.open(path.parent, os.O_RDONLY)
-    try:
-        system.fsync(directory)
-    finally:
-        os.close(directory)
 
 
 @contextlib.contextmanager

@@ -47,6 +47,18 @@ def test_create_writes_a_private_file_and_replaces_only_on_request(folder):
     assert [stat.S_IMODE(path.stat().st_mode) for path in (folder, *folder.iterdir())] == [0o700, 0o600]
 
 
+def test_a_replaced_profile_is_private_whatever_its_mode_was(folder):
+    (folder / "prod.properties").chmod(0o644)
+    run("profiles create prod --bootstrap b:2 --replace").checked()
+    assert [stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()] == [0o600]
+
+
+def test_create_keeps_a_profile_that_appeared_meanwhile(folder, monkeypatch):
+    monkeypatch.setattr("quorate.admin.client.profile_files.files_of", lambda _: [])
+    run("profiles create prod --bootstrap b:2").checked(1)
+    assert ["hunter2" in path.read_text() for path in folder.iterdir()] == [True]
+
+
 def test_list_survives_broken_profiles_and_delete_removes_them(folder, monkeypatch):
     monkeypatch.setenv("QUORATE_PROFILE", "prod")
     (folder / "broken.toml").write_text("=")

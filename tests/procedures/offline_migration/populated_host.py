@@ -14,7 +14,7 @@ from tests.procedures.offline_migration.hosts import FIRST, HEX, Host, batch, id
 HOLD_LOCK = (
     "import fcntl, sys; f = open(sys.argv[1], 'a'); fcntl.lockf(f, fcntl.LOCK_EX); print(flush=True); input()"
 )
-WRITES = ("open", "write", "fchown", "fchmod", "link", "replace", "rename", "unlink", "rmdir")
+WRITES = ("open", "pwrite", "pwritev", "fchown", "fchmod", "link", "replace", "rename", "unlink", "rmdir")
 
 
 def populated(root, **more):

@@ -1,6 +1,7 @@
 """The throttle rates of overlapping moves, in every order of their starts and ends."""
 
 import itertools
+import os
 import re
 
 import pytest
@@ -200,3 +201,13 @@ async def test_a_damaged_state_file_is_refused_until_it_is_repaired(tmp_path, ol
     cluster.state_file.write_text(text, encoding="utf-16")
     await cluster.end("cancel")
     assert cluster.configs() == before
+
+
+async def test_other_operators_can_read_a_state_file_if_the_umask_allows_it(tmp_path):
+    cluster, commands = make(tmp_path, {"a": 900})
+    usual = os.umask(0o022)
+    try:
+        await play(commands, {"a": 900}, "a", "cancel")
+    finally:
+        os.umask(usual)
+    assert cluster.state_file.stat().st_mode & 0o777 == 0o644
