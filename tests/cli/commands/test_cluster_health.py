@@ -265,4 +265,4 @@ def test_a_broker_problem_does_not_hide_the_warnings_that_may_explain_it(monkeyp
     )
     survey = Survey(quorum=quorum, diagnosis=Diagnosis({}, {}))
 
-    assert "".join(report.lines(survey, report.problems_of(survey))).count("quorate quorum status") == 1
+    assert "Warning: This quorum is new" in report.lines(survey, report.problems_of(survey))

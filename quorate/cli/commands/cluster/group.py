@@ -2,6 +2,7 @@
 
 from quorate.admin.client.quorum_view import check_reachable
 from quorate.cli.commands.cluster import report
+from quorate.cli.commands.cluster.risks import add_risks
 from quorate.cli.commands.cluster.survey import survey_cluster
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.options import command_group
@@ -27,14 +28,16 @@ async def cluster_id(session: CommandSession) -> None:
 async def health(session: CommandSession) -> None:
     """Shows whether anything is wrong with the cluster.
 
-    Checks the voters, the brokers and their disks, the partitions and the running moves. Each problem is a cause, with
-    its consequences and a remedy. A running broker that this host cannot reach makes the check incomplete.
+    Checks the voters, the brokers with their disks and SCRAM users, the partitions and the running moves. Each problem
+    is a cause, with its consequences and a remedy. A running broker that this host cannot reach makes the check
+    incomplete. Warnings do not change the exit code.
 
     Exit code 10 if there is a problem, 1 if none was found but a check was incomplete, and 3 if no node responds.
     """
     survey = await survey_cluster(session)
     if survey.quorum is not None:
         check_reachable(survey.quorum)
+    await add_risks(session, survey)
     problems = report.problems_of(survey)
     session.printer.show(report.document(survey, problems), *report.lines(survey, problems))
     if problems:

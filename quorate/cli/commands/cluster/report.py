@@ -15,6 +15,7 @@ from quorate.metadata.explained import error_text
 
 _MAX_BROKER_DETAILS: Final = 2
 _MAX_DETAILS: Final = 8
+_MAX_WARNINGS: Final = 10
 _NAMES_WIDTH: Final = 28
 _ALL_FENCED: Final = "All brokers are fenced"
 """The start of a controller's remark that only repeats the brokers' problems."""
@@ -32,6 +33,10 @@ _REPLACE_LEADER: Final = (
 _KEEP_LEADER: Final = ". Keep {brokers} running, because a stop may take partitions offline"
 _NO_LAG: Final = (
     "The brokers' metadata lag is unknown: this host cannot read it from a Quorate 0.9 or later leader."
+)
+_USERS_REMEDY: Final = (
+    "restart no further broker, because a bug in Kafka can make it lose them too. Create each deleted user again with "
+    "a random password, and then set the passwords of the lost users again (docs/daily-tasks.md#repair-lost-users)"
 )
 _THROTTLE_ADVICE: Final = "To speed up a move, raise its throttle (docs/moving-replicas.md#the-throttle)."
 _FILTERS: Final = {
@@ -63,7 +68,16 @@ def problems_of(survey: Survey) -> list[Problem]:
             for cause in Cause
             if cause in diagnosis.damage
         ]
+    if survey.lost_users:
+        brokers = node_names("broker", {id for id, _ in survey.lost_users})
+        users = first_names(sorted({user for _, user in survey.lost_users}))
+        text = f"SCRAM users of the cluster are unknown to {brokers}: {users}."
+        problems.append(Problem("users", text, related("users", "list"), _USERS_REMEDY))
     return problems
+
+
+def _warnings(survey: Survey) -> list[str]:
+    return [*(survey.quorum.warnings if survey.quorum else ()), *survey.warnings]
 
 
 def _quorum_problem(survey: Survey) -> Iterator[Problem]:
@@ -187,10 +201,10 @@ def lines(survey: Survey, problems: Sequence[Problem]) -> Iterator[str]:
     for why in dict.fromkeys(survey.unchecked.values()):
         checks = ", ".join(check for check, reason in survey.unchecked.items() if reason == why)
         yield printable(_sentence(f"could not check all {checks}: {why}"))
-    # A warning can be the cause of a broker's problem. A problem of the quorum already names this command.
-    if survey.quorum and survey.quorum.warnings and all(problem.kind != "quorum" for problem in problems):
-        yield f"The quorum has {plural(len(survey.quorum.warnings), 'warning')}."
-        yield f"  {related('quorum', 'status')}"
+    warnings = _warnings(survey)
+    yield from (f"Warning: {printable(with_target(warning))}" for warning in warnings[:_MAX_WARNINGS])
+    if omitted := len(warnings[_MAX_WARNINGS:]):
+        yield f"{plural(omitted, 'more warning is', 'more warnings are')} in the output of --json."
     if not problems and survey.is_complete:
         yield "The cluster is healthy."
 
@@ -265,5 +279,5 @@ def document(survey: Survey, problems: Sequence[Problem]) -> dict[str, Any]:
             *(" ".join(("brokers:", finding.text, *finding.details)) for finding in _unreachable(survey)),
         ],
         "notes": survey.quorum.voter_notes() if survey.quorum else [],
-        "warnings": list(survey.quorum.warnings) if survey.quorum else [],
+        "warnings": _warnings(survey),
     }

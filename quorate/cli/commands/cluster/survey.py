@@ -94,6 +94,12 @@ class Survey:
     """It is watched only if running brokers are out of sync."""
     may_replace_leader: bool = False
     """Whether stopping the one leader that its followers cannot reach would restore writes by clean elections."""
+    lost_users: set[tuple[int, str]] = attrs.Factory(set)
+    """Each broker that lacks a SCRAM user, with that user."""
+    warnings: list[str] = attrs.Factory(list)
+    """The warnings besides the quorum's."""
+    logged: "MetadataImage | None" = None
+    """The metadata, if the log was read."""
     is_from_log: bool = False
     has_topic_apis: bool = True
     """Whether `quorate topics` works with the same addresses."""
@@ -238,7 +244,7 @@ async def _read_log(session: Session, survey: Survey, listed: Mapping[int, Regis
     from quorate.admin.client.live_image import committed_image
     from quorate.metadata.image.patterns import Trait
 
-    image = await committed_image(session)
+    image = survey.logged = await committed_image(session)
     totals = PartitionTotals()
     brokers = logged_registrations(image)
     for id in brokers.keys() & listed.keys():

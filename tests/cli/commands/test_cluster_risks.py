@@ -1,0 +1,90 @@
+"""The warnings of `cluster health`, and its comparison of users. tests/e2e/kafka/test_lost_users.py has Kafka's bug."""
+
+import shlex
+from types import SimpleNamespace
+
+import pytest
+
+from quorate.admin.client.node_state import BrokerProbe, NodeState
+from quorate.admin.client.quorum_health import QuorumView
+from quorate.cli.commands.cluster import report
+from quorate.cli.commands.cluster.causes import Diagnosis
+from quorate.cli.commands.cluster.risks import add_risks
+from quorate.cli.commands.cluster.survey import Survey
+from quorate.local.cluster_files import ClusterSpec
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.credentials import (
+    CredentialInfo,
+    DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse,
+    DescribeUserScramCredentialsResult,
+)
+from quorate.metadata.records.features import ELR_VERSION
+from quorate.network.addresses import Address
+from quorate.network.failures import Failure, FailureKind
+from tests.cli.command import dev_cluster
+from tests.rigs.waiting import wait_until
+
+_DENIED = DescribeUserScramCredentialsResponse(error_code=ErrorCode.cluster_authorization_failed)
+_SILENT = Failure(kind=FailureKind.TIMED_OUT, written=True, text="no response")
+
+
+@pytest.fixture
+def bootstrap(tmp_path):
+    spec = ClusterSpec(controllers=1, brokers=1, metadata_version=21)
+    with dev_cluster(tmp_path / "dev", spec) as ready:
+        yield ready["bootstrap"]
+
+
+@pytest.mark.slow
+def test_health_warns_of_disabled_eligible_leaders_and_of_a_throttle_without_a_move(ask, run, bootstrap):
+    def warnings(count):
+        wait_until(lambda: len(ask("cluster health")[1]["warnings"]) == count)
+        ran = run("cluster", "health", "--bootstrap", bootstrap)
+        assert ran.code == 0
+        return [line for line in ran.out.splitlines() if line.startswith("Warning: ")]
+
+    assert "Eligible leader replicas are off" in warnings(1)[0]
+    assert ask(f"features upgrade --metadata 4.1 --feature {ELR_VERSION}=1")[0] == 0
+    assert warnings(0) == []
+
+    for owner in ("--broker 101", "--broker-defaults"):
+        assert ask(f"configs alter {owner} --add-config follower.replication.throttled.rate=100")[0] == 0
+        (warning,) = warnings(1)
+        assert "throttle is set on broker 101" in warning
+        assert run(*shlex.split(warning.split("`")[1])[1:]).code == 0
+        assert warnings(0) == []
+
+
+def _users(*names, mechanism=1):
+    infos = (CredentialInfo(mechanism=mechanism, iterations=4096),)
+    results = (DescribeUserScramCredentialsResult(user=name, credential_infos=infos) for name in names)
+    return DescribeUserScramCredentialsResponse(results=tuple(results))
+
+
+@pytest.mark.parametrize(
+    ("responses", "lost", "is_complete"),
+    [
+        ([_users("a"), _users("a")], {(2, "b")}, True),
+        ([_users("a", "b", mechanism=2)] * 2, {(2, "a"), (2, "b"), (1, "a"), (1, "b")}, True),
+        ([_users("a"), _users("a", "b")], set(), True),
+        ([_DENIED], set(), True),
+        ([_SILENT], set(), False),
+    ],
+    ids=["lost", "other mechanism", "lagging", "denied", "silent"],
+)
+async def test_without_the_metadata_the_brokers_are_compared(autojump_clock, responses, lost, is_complete):
+    async def call_each(nodes, request_for):
+        if isinstance(request_for(1), DescribeUserScramCredentialsRequest):
+            return {1: _users("a", "b"), 2: remaining.pop(0)}
+        return dict.fromkeys(nodes, _SILENT)
+
+    remaining = [*responses]
+    probe = BrokerProbe(False, NodeState.RESPONDS, Address("localhost", 1))
+    quorum = QuorumView(cluster_id="c", leader_id=9, leader_epoch=1, high_watermark=1, replicas=())
+    survey = Survey(quorum=quorum, diagnosis=Diagnosis({1: probe, 2: probe}, {}), moves=1)
+
+    await add_risks(SimpleNamespace(call_each=call_each, security=None), survey)
+
+    assert (survey.lost_users, survey.is_complete) == (lost, is_complete)
+    assert [problem.kind for problem in report.problems_of(survey)] == ["users"] * bool(lost)
