@@ -40,7 +40,7 @@ _SECTIONS: Final = {
     "Administer a cluster": (
         _group("profiles", "Save the address and credentials of each cluster."),
         _group("quorum", "Show quorum status; add, remove and replace voters."),
-        _group("cluster", "Check the cluster's health, or print its id."),
+        _group("cluster", "Check the cluster's health, or whether nodes may stop."),
         _group("topics", "List, create, describe, alter and delete topics."),
         _group("brokers", "List, describe, demote, drain and unregister brokers."),
         _group("partitions", "Reassign partitions and elect leaders."),

@@ -27,6 +27,7 @@ ARGUMENTS = {
     "brokers drain": "--id 1",
     "brokers unregister": "--id 1",
     "brokers wait": "--id 1",
+    "cluster ok-to-stop": "--broker 1",
     "configs alter": "--topic t --add-config retention.ms=1",
     "configs describe": "--topic t",
     "features disable": "--feature group.version",

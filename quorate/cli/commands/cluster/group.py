@@ -1,14 +1,16 @@
-"""`quorate cluster`: checks a cluster's health, and prints its id for scripts that format Kafka brokers."""
+"""`quorate cluster`: checks a cluster's health and which nodes may stop, and prints its id."""
 
 from quorate.admin.client.quorum_view import check_reachable
 from quorate.cli.commands.cluster import report
+from quorate.cli.commands.cluster.ok_to_stop import ok_to_stop
 from quorate.cli.commands.cluster.risks import add_risks
 from quorate.cli.commands.cluster.survey import survey_cluster
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import Refused, Unhealthy
 
-app = command_group("Check the cluster's health, or print its id.")
+app = command_group("Check the cluster's health, or whether nodes may stop.")
+app.command("ok-to-stop")(ok_to_stop)
 
 
 @app.command("id")

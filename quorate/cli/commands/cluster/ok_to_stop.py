@@ -1,0 +1,99 @@
+"""`quorate cluster ok-to-stop`: tells whether some nodes may stop now, or waits until they may."""
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import trio
+import typer
+
+from quorate.admin.client.broker_wait import DEFAULT_WAIT_S, POLL_S
+from quorate.admin.client.stop_rules import Obstacle
+from quorate.admin.text import parsing
+from quorate.admin.text.wording import node_names
+from quorate.cli.commands.cluster.stop_survey import Stop, survey_stop
+from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.output import announce
+from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
+from quorate.metadata.explained import ErrorKind, ExplainedError
+
+
+@cluster_command
+async def ok_to_stop(
+    session: CommandSession,
+    broker: Annotated[
+        list[int] | None, typer.Option(metavar="ID", min=0, help="A broker to stop. Repeatable.")
+    ] = None,
+    controller: Annotated[
+        list[int] | None, typer.Option(metavar="ID", min=0, help="A controller to stop. Repeatable.")
+    ] = None,
+    rack: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Stop all brokers of this rack. Repeatable.")
+    ] = None,
+    accept_outage: Annotated[
+        list[str] | None,
+        typer.Option(metavar="TOPIC", help="Let this topic become unavailable; comma-separated or repeated."),
+    ] = None,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait for a yes, up to --timeout or one hour, if waiting can help.")
+    ] = False,
+) -> None:
+    """Tells whether these nodes may stop together now.
+
+    Each partition with one of them in its ISR must keep a leader and its min.insync.replicas. A majority of the voters
+    must stay in sync, with one that is not known to lock the brokers out. A node in combined mode counts in both roles.
+    The answer holds for this moment and reserves nothing, so let only one person or script stop nodes.
+
+    Exit code 0 for yes, 10 for no, and 1 if it cannot tell, also after a timeout.
+    """
+    named = Stop(
+        brokers={*(broker or ())},
+        controllers={*(controller or ())},
+        racks={*(rack or ())},
+        accepted={*parsing.names(accept_outage or ())},
+    )
+    if not (named.brokers or named.controllers or named.racks):
+        raise WrongUsage("No node given.", remedy="add --broker ID, --controller ID or --rack NAME")
+    deadline = trio.current_time() + (session.given_timeout_s or DEFAULT_WAIT_S)
+    reported = ""
+    while True:
+        stop, obstacles = await _look(session, named)
+        is_final = not obstacles or any(obstacle.is_lasting for obstacle in obstacles)
+        if is_final or not wait or trio.current_time() >= deadline:
+            return _answer(session, stop, obstacles)
+        if reported != (reported := "; ".join(obstacle.text for obstacle in obstacles)):
+            announce(f"Waiting: {reported}.")
+        await trio.sleep(POLL_S)
+
+
+async def _look(session: CommandSession, stop: Stop) -> tuple[Stop, list[Obstacle]]:
+    try:
+        return await survey_stop(session, stop)
+    except ExplainedError as error:
+        if error.kind is not ErrorKind.NO_ANSWER:
+            raise
+        text = " ".join(f"{error.what} {error.why or ''}".split()).rstrip(".")
+        return stop, [Obstacle(text, error.remedy or "run `quorate cluster health`", is_certain=False)]
+
+
+def _answer(session: CommandSession, stop: Stop, obstacles: Sequence[Obstacle]) -> None:
+    is_refused = any(obstacle.is_certain for obstacle in obstacles)
+    partitions = sorted({key for obstacle in obstacles for key in obstacle.partitions})
+    document = {
+        "answer": "no" if is_refused else "unknown" if obstacles else "yes",
+        "brokers": sorted(stop.brokers),
+        "controllers": sorted(stop.controllers),
+        "obstacles": [obstacle.text for obstacle in obstacles],
+        "partitions": [{"topic": topic, "partition": index} for topic, index in partitions],
+        "voters": sorted({id for obstacle in obstacles for id in obstacle.voters}),
+    }
+    roles = {"broker": stop.brokers, "controller": stop.controllers}
+    nodes = " and ".join(node_names(role, ids) for role, ids in roles.items() if ids) or "these brokers"
+    if not obstacles:
+        session.printer.show(document, f"It is safe to stop {nodes} now.")
+        return
+    session.printer.show(document)
+    why = "\n".join(obstacle.text for obstacle in obstacles)
+    remedy = "\n".join(dict.fromkeys(obstacle.remedy for obstacle in obstacles))
+    if is_refused:
+        raise Unhealthy(f"It is not safe to stop {nodes}.", why=why, remedy=remedy)
+    raise Refused(f"Cannot tell whether it is safe to stop {nodes}.", why=why, remedy=remedy)

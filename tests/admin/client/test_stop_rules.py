@@ -1,0 +1,254 @@
+"""The rules of `cluster ok-to-stop`. For partitions, the control is what the controller does when the brokers stop."""
+
+import random
+from types import SimpleNamespace
+
+import attrs
+import pytest
+
+from quorate.admin.client.node_state import NodeState
+from quorate.admin.client.quorum_health import QuorumView, Replica
+from quorate.admin.client.stop_rules import Partition, partition_obstacles, voter_obstacles
+from quorate.cli.commands.cluster.stop_survey import Stop, logged_partitions, read_isrs
+from quorate.cli.commands.cluster.survey import logged_setting
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol import brokers, cluster, topics
+from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
+from quorate.metadata.records.features import ELR_VERSION
+from tests.controller.cluster_state import SESSION_MS
+from tests.controller.stepped_controller import SteppedController, codes, set_config
+from tests.rigs.sizes import size
+
+
+class RandomCluster:
+    """Brokers that run, have crashed or are fenced, with replicas that lag or move. A seed always gives the same."""
+
+    def __init__(self, seed):
+        rng, self.node = random.Random(seed), SteppedController().lead()
+        ids = range(1, rng.randint(3, 6) + 1)
+        self.running, self.minimums = {*ids}, {}
+        for id in ids:
+            self.node.broker(id)
+        if rng.random() < 0.5:
+            for feature, level in (("metadata.version", 25), (ELR_VERSION, 1)):
+                update = FeatureUpdateKey(feature=feature, max_version_level=level, upgrade_type=1)
+                assert not self.node.call(UpdateFeaturesRequest(feature_updates=(update,))).error_code
+        for name in "abc"[: rng.randint(1, 3)]:
+            factor = min(len(ids), rng.choice([1, 2, 3, 3, 3, 4, 4]))
+            self._create(name, [rng.sample(ids, factor) for _ in range(2)], rng.choice([1, 1, 2, 2, 3]))
+            if rng.random() < 0.2:
+                self._move(name, rng.sample(ids, factor))
+        self.crash(id for id in ids if rng.random() < 0.1)
+        self.expire_sessions()
+        for key, partition in self.partitions().items():
+            self.set_isr(key, [id for id in partition.isr if id == partition.leader or rng.random() < 0.85])
+        self.crash(id for id in ids if rng.random() < 0.1)
+        self.states = {id: NodeState.RESPONDS if id in self.running else NodeState.DOWN for id in ids}
+        self.named = {*rng.sample(ids, rng.choice([1, 1, 2]))}
+
+    def _create(self, name, replica_lists, minimum):
+        assignments = tuple(
+            topics.CreatableReplicaAssignment(partition_index=index, broker_ids=tuple(replicas))
+            for index, replicas in enumerate(replica_lists)
+        )
+        topic = topics.CreatableTopic(
+            name=name, num_partitions=-1, replication_factor=-1, assignments=assignments
+        )
+        for request in (
+            topics.CreateTopicsRequest(topics=(topic,)),
+            set_config(name, "min.insync.replicas", str(minimum)),
+        ):
+            assert codes(self.node.call(request)) == [ErrorCode.none]
+        self.minimums[name] = minimum
+
+    def _move(self, name, replicas):
+        partition = topics.ReassignablePartition(partition_index=0, replicas=tuple(replicas))
+        topic = topics.ReassignableTopic(name=name, partitions=(partition,))
+        self.node.call(topics.AlterPartitionReassignmentsRequest(timeout_ms=1_000, topics=(topic,)))
+
+    @property
+    def image(self):
+        return self.node.controller.committed_image
+
+    def partitions(self):
+        return {
+            (topic.name, index): part for topic in self.image.topics for index, part in topic.partitions()
+        }
+
+    def set_isr(self, key, members):
+        partition = self.partitions()[key]
+        if partition.leader < 0:
+            return
+        change = brokers.AlterPartitionRequestPartitionData(
+            partition_index=key[1],
+            leader_epoch=partition.leader_epoch,
+            partition_epoch=partition.partition_epoch,
+            new_isr_with_epochs=tuple(brokers.BrokerState(broker_id=id, broker_epoch=-1) for id in members),
+        )
+        topic = brokers.AlterPartitionRequestTopicData(
+            topic_id=self.image.topics.by_name(key[0]).id, partitions=(change,)
+        )
+        epoch = self.image.cluster.broker(partition.leader).epoch
+        self.node.call(
+            brokers.AlterPartitionRequest(broker_id=partition.leader, broker_epoch=epoch, topics=(topic,))
+        )
+
+    def crash(self, ids):
+        self.running -= {*ids}
+
+    def expire_sessions(self):
+        for _ in range(3):
+            self.node.pass_time(SESSION_MS // 2)
+            for id in sorted(self.running):
+                self.node.call(self.node.heartbeat(id))
+
+    def stop_named(self, *, gracefully):
+        for id in sorted(self.named & self.running) if gracefully else ():
+            self.node.call(self.node.heartbeat(id, want_shut_down=True))
+        self.crash(self.named)
+        self.expire_sessions()
+
+    def isrs(self):
+        return {key: {*part.isr} if part.leader >= 0 else set() for key, part in self.partitions().items()}
+
+    def is_writable(self, key):
+        partition = self.partitions()[key]
+        required = min(self.minimums[key[0]], len(partition.replicas))
+        return partition.leader in self.running and len(partition.isr) >= required
+
+    def obstacles(self):
+        return [
+            *partition_obstacles(
+                logged_partitions(self.image),
+                self.named,
+                self.states,
+                lambda topic, _: logged_setting(self.image, topic).value,
+            )
+        ]
+
+
+def test_a_stop_is_refused_for_exactly_the_partitions_that_it_harms():
+    """A partition is harmed if it rejects writes after the stop, and lacks an ISR member that it would have kept."""
+    seen = set()
+    for seed in range(size(100, full=3_000)):
+        stopped, control = RandomCluster(seed), RandomCluster(seed)
+        obstacles, before = stopped.obstacles(), stopped.isrs()
+        stopped.stop_named(gracefully=seed % 2)
+        control.expire_sessions()
+
+        kept, left = control.isrs(), stopped.isrs()
+        harmed = {
+            key for key in before if not stopped.is_writable(key) and (before[key] & kept[key]) - left[key]
+        }
+        assert {key for obstacle in obstacles for key in obstacle.partitions} == harmed, seed
+        assert all(obstacle.is_certain for obstacle in obstacles), seed
+        seen |= {obstacle.is_lasting for obstacle in obstacles} or {None}
+    assert seen == {True, False, None}
+
+
+UP, DOWN, HIDDEN = NodeState.RESPONDS, NodeState.DOWN, NodeState.UNREACHABLE
+
+
+@pytest.mark.parametrize(
+    ("replicas", "isr", "states", "minimums", "expected"),
+    [
+        ((1,), (1,), {}, {}, ("last in-sync replica, even with all", True, True)),
+        ((1, 2), (1, 2), {2: UP}, {2: 2}, ("would fall below min.insync.replicas, even", True, True)),
+        ((1, 2, 3), (1, 2), {2: UP, 3: UP}, {2: 2}, ("would fall below min.insync.replicas", True, False)),
+        ((1, 2), (1, 2), {2: DOWN}, {}, ("last in-sync replica", True, False)),
+        ((1, 2), (1, 2), {2: HIDDEN}, {2: 1}, ("no response from broker 2", False, False)),
+        ((1, 2), (1, 2), {}, {2: 1}, ("no response from broker 2", False, False)),
+        ((1, 2), (1, 2), {2: UP}, {}, ("unknown min.insync.replicas", False, False)),
+        ((1, 2, 3), (1, 2, 3), {2: UP, 3: HIDDEN}, {2: 1}, None),
+        ((1, 2, 3), (1, 3, 2), {2: UP, 3: UP}, {1: 3, 2: 2, 3: 3}, None),  # the next leader's default counts
+    ],
+)
+def test_an_obstacle_is_certain_or_lasting_only_with_evidence(replicas, isr, states, minimums, expected):
+    partitions = [Partition("t", 0, 1, replicas, isr)]
+    obstacles = [*partition_obstacles(partitions, {1}, states | {1: UP}, lambda _, id: minimums.get(id))]
+
+    assert len(obstacles) == (expected is not None)
+    for obstacle in obstacles:
+        assert expected[0] in obstacle.text
+        assert (obstacle.is_certain, obstacle.is_lasting) == expected[1:]
+
+
+_IN_SYNC = Replica(id=0, role="voter", address=None, fetched_ms_ago=0, caught_up_ms_ago=0)
+_VOTERS = {
+    "ok": _IN_SYNC,
+    "locks": _IN_SYNC,
+    "unheard": _IN_SYNC,
+    "lags": attrs.evolve(_IN_SYNC, caught_up_ms_ago=60_000),
+    "down": attrs.evolve(_IN_SYNC, error="refused"),
+    "stalled": attrs.evolve(_IN_SYNC, disk_stalled=True),
+}
+
+
+@pytest.mark.parametrize(
+    ("voters", "stopping", "expected"),
+    [
+        ("ok ok ok", {1}, []),
+        ("ok ok ok", {1, 2}, [({1, 2}, True)]),
+        ("ok", {1}, [({1}, True)]),
+        ("ok ok ok ok ok", {1, 2}, []),
+        ("ok ok ok ok down", {1, 2}, [({5}, False)]),
+        ("ok ok ok down", {1}, [({4}, False)]),
+        ("ok ok down", {1}, [({3}, False)]),
+        ("ok ok stalled", {1}, [({3}, False)]),
+        ("ok ok lags", {1}, [({3}, False)]),
+        ("ok ok unheard", {1}, [({3}, False)]),
+        ("ok ok down", {3}, []),
+        ("ok down down", {3}, []),
+        ("ok lags lags", {3}, []),
+        ("ok down lags", {3}, [({2}, False)]),
+        ("locks locks ok", {3}, [({1, 2}, True)]),
+        ("locks locks ok", {1}, []),
+        ("locks ok ok", {3}, []),
+        ("locks locks locks", {3}, []),
+        ("locks locks locks down ok", {5}, [({1, 2, 3}, False)]),
+    ],
+)
+def test_a_majority_and_a_voter_that_serves_the_brokers_must_stay(voters, stopping, expected):
+    states = dict(enumerate(voters.split(), 1))
+    quorum = QuorumView(
+        cluster_id="c",
+        leader_id=1,
+        leader_epoch=1,
+        high_watermark=1,
+        replicas=tuple(attrs.evolve(_VOTERS[state], id=id) for id, state in states.items()),
+        locking_out=frozenset(id for id in states if states[id] == "locks"),
+    )
+    heard = {id for id in states if states[id] != "unheard"} - stopping
+
+    obstacles = voter_obstacles(quorum, stopping, heard)
+
+    assert [(obstacle.voters, obstacle.is_lasting) for obstacle in obstacles] == expected
+
+
+@pytest.mark.parametrize(
+    ("named", "expected"),
+    [
+        (Stop(brokers={1}), ({1}, {1})),
+        (Stop(controllers={1, 3}), ({1}, {1, 3})),
+        (Stop(racks={"east"}), ({1, 101}, {1})),
+        (Stop(brokers={2}), ({2}, set())),
+    ],
+)
+def test_a_node_in_combined_mode_stops_in_both_roles(named, expected):
+    """Voters 1 and 3 run Kafka. Voter 2 runs Quorate, so broker 2 is another process."""
+    stop = named.completed({1: "east", 2: None, 101: "east"}, may_be_combined={1, 3})
+    assert (stop.brokers, stop.controllers) == expected
+
+
+async def test_a_broker_with_frozen_metadata_hides_no_shrunken_isr():
+    async def call_at(broker, request, timeout_ms):
+        isr = {1: (1,), 2: (1, 2, 3), 3: (1, 2)}[broker]
+        partition = cluster.MetadataResponsePartition(
+            partition_index=0, leader_id=1, replica_nodes=(1, 2, 3), isr_nodes=isr
+        )
+        return SimpleNamespace(topics=[cluster.MetadataResponseTopic(name="t", partitions=(partition,))])
+
+    session = SimpleNamespace(client=SimpleNamespace(call_at=call_at), timeout_ms=1)
+    partitions = await read_isrs(session, Stop(brokers={1}), {id: id for id in (1, 2, 3)})
+
+    assert {partition.isr for partition in partitions} == {(1, 2, 3), (1, 2)}
