@@ -1,4 +1,4 @@
-"""Waits during a rolling restart until a broker has recovered, so that the next one can be stopped.
+"""Waits during a rolling restart until a broker has recovered.
 
 The cluster metadata is not enough to tell. A dead broker may stay in its ISRs until its session expires, so each
 broker must also respond to a request. A broker serves requests only after it has replayed its new registration, so
@@ -31,7 +31,7 @@ from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import Failure, FailureKind
 
 DEFAULT_WAIT_S: Final = 3600
-_POLL_S: Final = 1.0
+POLL_S: Final = 1.0
 
 _Partitions = Mapping[TopicPartition, MetadataResponsePartition]
 
@@ -72,24 +72,24 @@ async def wait_until_stable(
             if began - clear_since >= stable_s:
                 return observation
         reported = observation.obstacles
-        await trio.sleep(_POLL_S)
+        await trio.sleep(POLL_S)
 
 
-async def observe_broker(session: Session, broker: int) -> Observation:
-    """Checks once whether the broker is back and all replicas are in sync.
+async def observe_broker(session: Session, broker: int, *, ignores_others: bool = False) -> Observation:
+    """Checks once whether the broker is back and all replicas, or at least its own, are in sync.
 
     A missing response is an obstacle instead of an error, because the bootstrap server may be the restarting
     broker.
     """
     try:
-        return await _observe_broker(session, broker)
+        return await _observe_broker(session, broker, broker if ignores_others else None)
     except (NoResponse, TimedOut, Refused) as error:
         if isinstance(error, NoResponse) and error.kind is ErrorKind.REFUSED:
             raise
         return Observation([" ".join(str(error).split())])
 
 
-async def _observe_broker(session: Session, broker: int) -> Observation:
+async def _observe_broker(session: Session, broker: int, only: int | None) -> Observation:
     cluster = await session.write(ALL_TOPICS)
     addresses = {node.node_id: Address(node.host, node.port) for node in cluster.brokers}
     if broker not in addresses:
@@ -99,8 +99,10 @@ async def _observe_broker(session: Session, broker: int) -> Observation:
         return Observation([f"broker {broker} is fenced or not registered (unfenced brokers: {unfenced})"])
     partitions = _partitions(cluster)
     adding = await _adding_replicas(session)
-    required_brokers = {broker}.union(*(partition.isr_nodes for partition in partitions.values()))
-    obstacles = [*replica_obstacles(partitions, adding)]
+    required_brokers = {broker}
+    if only is None:
+        required_brokers.update(*(partition.isr_nodes for partition in partitions.values()))
+    obstacles = [*replica_obstacles(partitions, adding, only)]
     if obstacles:
         assigned = {replica for partition in partitions.values() for replica in partition.replica_nodes}
         obstacles += [
@@ -117,7 +119,7 @@ async def _observe_broker(session: Session, broker: int) -> Observation:
     ):
         return Observation([f"the process at {addresses[broker]} does not serve as broker {broker} yet"])
     partitions = _partitions(broker_metadata)
-    return Observation([*replica_obstacles(partitions, adding)], partitions, addresses[broker])
+    return Observation([*replica_obstacles(partitions, adding, only)], partitions, addresses[broker])
 
 
 async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Address]) -> list[str]:
@@ -138,18 +140,22 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
 
 
 def replica_obstacles(
-    partitions: _Partitions, adding: Mapping[TopicPartition, Collection[int]]
+    partitions: _Partitions, adding: Mapping[TopicPartition, Collection[int]], only: int | None = None
 ) -> Iterator[str]:
     """Yields a message for each broker with out-of-sync replicas, and one for partitions without a leader.
 
-    All brokers count, because any may stop next. Replicas that a reassignment is adding are ignored.
+    Replicas that a reassignment is adding are ignored. With `only`, so are the other brokers, and the partitions
+    without a leader, in which no broker can catch up.
     """
+    if only is not None:
+        partitions = {key: partition for key, partition in partitions.items() if partition.leader_id >= 0}
     behind: defaultdict[int, list[TopicPartition]] = defaultdict(list)
     for topic_partition, partition in partitions.items():
         for replica in {*partition.replica_nodes} - {*partition.isr_nodes, *adding.get(topic_partition, ())}:
             behind[replica].append(topic_partition)
     for replica, topic_partitions in sorted(behind.items()):
-        yield f"broker {replica} is not in sync in {partition_names(topic_partitions)}"
+        if only in (None, replica):
+            yield f"broker {replica} is not in sync in {partition_names(topic_partitions)}"
     if leaderless := [
         topic_partition for topic_partition, partition in partitions.items() if partition.leader_id < 0
     ]:

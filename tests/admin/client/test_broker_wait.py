@@ -32,6 +32,14 @@ def test_a_partition_needs_a_leader_and_its_established_replicas(leader, isr, ad
     assert [*replica_obstacles({("a", 0): partition}, {("a", 0): adding})] == obstacles
 
 
+@pytest.mark.parametrize(("leader", "only", "is_blocked"), [(1, 2, True), (1, 1, False), (-1, 2, False)])
+def test_a_wait_for_one_broker_ignores_the_damage_of_others(leader, only, is_blocked):
+    partition = MetadataResponsePartition(
+        partition_index=0, leader_id=leader, replica_nodes=(1, 2), isr_nodes=(1,)
+    )
+    assert any(replica_obstacles({("a", 0): partition}, {}, only)) == is_blocked
+
+
 @pytest.mark.parametrize(("wait_s", "ended", "obstacles"), [(60, 25, []), (10, 10, ["down"])])
 async def test_a_broker_that_is_about_to_stop_does_not_end_the_wait(autojump_clock, wait_s, ended, obstacles):
     async def look():

@@ -50,6 +50,8 @@ async def test_a_killed_broker_is_awaited_and_its_replicas_are_named(tmp_path, b
             waited = await quorate(f"brokers wait {awaited} --stable 0", code=3, timeout_s=3)
             (obstacle,) = waited.json()["obstacles"]
             assert obstacle.startswith("broker 102 does not respond")
+        waited = await quorate("brokers wait 101 --stable 0 --ignore-others")
+        assert waited.json()["ready"]
 
         planned = await quorate("brokers unregister 102 --dry-run")
         assert "the only replica of 1 partition (single-0)" in planned.err

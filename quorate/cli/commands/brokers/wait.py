@@ -1,5 +1,5 @@
 """`quorate brokers wait`: waits during a rolling restart until the restarted broker is back and all replicas are in
-sync, so that the next one can be stopped. With `--elect`, it then runs preferred leader elections for that broker.
+sync. With `--elect`, it then runs preferred leader elections for that broker.
 """
 
 from functools import partial
@@ -33,14 +33,17 @@ async def wait_for_broker(
     elect: Annotated[
         bool, typer.Option("--elect", help="Then elect the broker wherever it is the preferred replica.")
     ] = False,
+    ignore_others: Annotated[
+        bool, typer.Option("--ignore-others", help="Do not wait for other brokers that are down or behind.")
+    ] = False,
 ) -> None:
     """Waits until a restarted broker is back in sync.
 
-    The brokers must respond, and all replicas of the cluster must be in sync. The next broker can then be stopped.
-    Gives up with exit code 3 after --timeout, which is one hour by default.
+    The brokers must respond, and all replicas of the cluster must be in sync. Gives up with exit code 3 after
+    --timeout, which is one hour by default. Before you stop the next broker, ask `quorate cluster ok-to-stop`.
     """
     wait_s = session.given_timeout_s or broker_wait.DEFAULT_WAIT_S
-    observe = partial(broker_wait.observe_broker, session, id)
+    observe = partial(broker_wait.observe_broker, session, id, ignores_others=ignore_others)
     observation = await broker_wait.wait_until_stable(observe, announce, wait_s=wait_s, stable_s=stable)
     warnings = await broker_wait.min_isr_warnings(session, observation)
     session.printer.warn(warnings)
@@ -55,13 +58,13 @@ async def wait_for_broker(
     if observation.obstacles:
         session.printer.show(document)
         raise TimedOut(
-            f"After {wait_s:g} s, the next broker must not stop yet.",
+            f"After {wait_s:g} s, the brokers are not back in sync.",
             why="\n".join(observation.obstacles),
             remedy="start or drain the brokers that are down, and repeat the command. "
             "If a running broker does not respond, use --bootstrap and --command-config of a broker's listener",
         )
     in_sync = sum(id in partition.isr_nodes for partition in observation.partitions.values())
-    lines = [f"Broker {id} has {plural(in_sync, 'replica')} in sync. The next broker may stop."]
+    lines = [f"Broker {id} has {plural(in_sync, 'replica')} in sync."]
     if not elect:
         session.printer.show(document, *lines)
         return
@@ -76,7 +79,7 @@ async def wait_for_broker(
         }
     document["elected"] = partition_documents(elected)
     session.printer.show(document, f"Elected broker {id} in {plural(len(elected), 'partition')}.", *lines)
-    remedy = "repeat the command before you stop the next broker"
+    remedy = "repeat the command"
     check_items(f"given back to broker {id}", errors, len(elected) + len(errors), remedy)
 
 
