@@ -1,14 +1,18 @@
 """`quorate quorum move-leader`: makes a voter the leader of the quorum."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 import attrs
 import typer
 
 from quorate.admin.client import leader_move
+from quorate.admin.client.leader_trial import try_leader
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.command_line import with_target
+from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused
+
+_WAIT_S: Final = 120
 
 
 @cluster_command
@@ -16,14 +20,25 @@ async def move_leader(
     session: CommandSession,
     node_id: Annotated[int, typer.Argument(metavar="NODE_ID", min=0, help="The node.id of the new leader.")],
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Run the checks; change nothing.")] = False,
+    wait: Annotated[
+        bool,
+        typer.Option(
+            "--wait",
+            help="Retry until the voter leads, and fail unless every unfenced broker reaches it. "
+            "Takes up to --timeout, or two minutes.",
+        ),
+    ] = False,
 ) -> None:
     """Makes a voter the leader of the quorum.
 
     The leader or that voter must run Quorate. Metadata writes pause for one election. Refuses to run if the voter
-    lags or would not keep the leadership. This is one attempt, which nothing stores or repeats. Exit code 1 if
+    lags or would not keep the leadership. Without --wait, this is one attempt, which nothing stores. Exit code 1 if
     another voter leads afterwards.
     """
-    outcome = await leader_move.move_leader(session, node_id, dry_run=dry_run)
+    if wait and not dry_run:
+        outcome = await try_leader(session, node_id, session.given_timeout_s or _WAIT_S, announce)
+    else:
+        outcome = await leader_move.move_leader(session, node_id, dry_run=dry_run)
     before, leader_id, epoch = outcome.before, outcome.leader_id, outcome.leader_epoch
     if before.leader_id == node_id:
         lines = [f"Controller {node_id} already leads epoch {epoch}."]
@@ -35,6 +50,8 @@ async def move_leader(
         lines = [
             f"Moved the leadership from controller {before.leader_id} to controller {node_id}, in epoch {epoch}."
         ]
+    if wait and lines and not dry_run:
+        lines.append("Every unfenced broker has reached it.")
     document = {
         "dry_run": dry_run,
         "target_id": node_id,

@@ -1,0 +1,70 @@
+"""Moves the quorum's leadership to a voter and waits until the brokers have reached it, for `move-leader --wait`.
+
+Only a leader shows whether its credentials, ACLs and network admit the brokers. A rolling restart needs that
+evidence of one restarted voter before it stops the last voter with the old configuration.
+"""
+
+from collections.abc import Callable
+
+import trio
+
+from quorate.admin.client.broker_wait import POLL_S
+from quorate.admin.client.brokers import UNFENCED_BROKERS
+from quorate.admin.client.leader_move import Outcome, move_leader
+from quorate.admin.client.quorum_view import describe_quorum, quorum_view
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.text.wording import node_names
+from quorate.metadata.command_errors import Refused, TimedOut
+from quorate.network.cluster_client import NoResponse
+
+
+async def try_leader(
+    session: Session, target_id: int, wait_s: float, report: Callable[[str], None]
+) -> Outcome:
+    """Repeats the move until the voter leads, and raises unless every unfenced broker reaches it."""
+    deadline = trio.current_time() + wait_s
+    outcome = await _move(session, target_id, deadline, report)
+    if outcome.leader_id != target_id:
+        return outcome
+    # A new leader grants each broker a session, so it has fenced none yet.
+    listing = await session.write(UNFENCED_BROKERS)
+    check_response("Could not list the brokers.", listing.error_code, listing.error_message)
+    missing = {broker.broker_id for broker in listing.brokers}
+    while True:
+        _, quorum = await describe_quorum(session, session.timeout_ms)
+        if quorum.leader_epoch != outcome.leader_epoch:
+            raise _failed(
+                target_id, f"it lost the leadership before {node_names('broker', missing)} reached it"
+            )
+        missing -= {replica.replica_id for replica in quorum.observers if replica.last_fetch_timestamp >= 0}
+        missing -= {voter.replica_id for voter in quorum.current_voters}  # a controller lists itself
+        if not missing:
+            return outcome
+        if trio.current_time() >= deadline:
+            raise _failed(target_id, f"{node_names('broker', missing)} did not reach it within {wait_s:g} s")
+        await trio.sleep(POLL_S)
+
+
+async def _move(session: Session, target_id: int, deadline: float, report: Callable[[str], None]) -> Outcome:
+    reported = None
+    while target_id not in (await quorum_view(session)).locking_out:
+        try:
+            outcome = await move_leader(session, target_id, dry_run=False)
+            if outcome.leader_id == target_id or trio.current_time() >= deadline:
+                return outcome
+        except (Refused, TimedOut, NoResponse) as error:
+            if trio.current_time() >= deadline:
+                raise
+            if reported != (reported := " ".join((error.why or error.what).split()).rstrip(".")):
+                report(f"Waiting: {reported}.")
+        await trio.sleep(POLL_S)
+    raise _failed(target_id, "it has locked them out since its last restart")
+
+
+def _failed(target_id: int, why: str) -> Refused:
+    return Refused(
+        f"Controller {target_id} does not serve all brokers.",
+        why=why,
+        remedy="restart no further voter with this configuration. `quorate cluster health` has the cause",
+    )
