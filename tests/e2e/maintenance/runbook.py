@@ -1,48 +1,94 @@
 """The rolling restart and the removal of a broker, with the command lines that docs/operations.md prints."""
 
+import contextlib
+import os
 import re
 import shlex
 import signal
-from collections.abc import Awaitable, Callable
+import subprocess
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
+
+import trio
 
 from tests import ROOT
 from tests.rigs.cluster import Cluster
-from tests.rigs.nodes import Node
+from tests.rigs.commands import Ran, environment
+from tests.rigs.nodes import Kind, Node
 
 _PAGE: Final = ROOT / "docs/operations.md"
 _JVM_AFTER_SIGTERM: Final = 128 + signal.SIGTERM
 
+Hook = Callable[[], Awaitable[object]]
+_nothing: Final = trio.lowlevel.checkpoint
+
+
+def _section(title: str) -> str:
+    return _PAGE.read_text().partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+
 
 def printed(section: str, command: str) -> list[str]:
     """Returns the words after `quorate` of the section's line with this command."""
-    text = _PAGE.read_text().partition(f"\n## {section}\n")[2].partition("\n## ")[0]
-    (line,) = re.findall(rf"^    quorate ({command}\b.*)", text, re.MULTILINE)
+    (line,) = re.findall(rf"^    quorate ({command}\b.*)", _section(section), re.MULTILINE)
     return shlex.split(line, comments=True)
 
 
 class Operator:
     """It adds only the addresses, a timeout for a busy machine, and `--output json` to the printed lines."""
 
+    request_timeout_ms = 30_000
+
     def __init__(self, cluster: Cluster, bootstrap: str) -> None:
-        self._cluster = cluster
+        self._cluster, self._bootstrap = cluster, bootstrap
+        self.restarted: list[int] = []
+        """The nodes that the last loop has restarted."""
         self._options = ("--bootstrap", bootstrap, "--timeout", cluster.within_s)
 
     async def run(self, *words: object) -> Any:
         """Returns the JSON of a command that must succeed."""
         return (await self._cluster.try_quorate(*words, *self._options, "-o", "json")).checked().json()
 
-    async def restart(self, node: Node, while_stopped: Callable[[], Awaitable[object]]) -> None:
-        await self._stop(node)
+    async def run_loop(
+        self, controllers: Sequence[Node], brokers: Sequence[Node], while_stopped: Hook = _nothing
+    ) -> Ran:
+        """Runs the page's loop in bash. Its `restart` asks this method, which owns the processes."""
+        cluster = self._cluster
+        settings = cluster.directory / "client.properties"
+        settings.write_text(f"default.api.timeout.ms={self.request_timeout_ms}\n")
+        trial = controllers[0].id if controllers and controllers[0].kind is Kind.QUORATE else ""
+        _, loop = re.findall(r"```sh\n(.*?)```", _section("Rolling restart"), re.DOTALL)
+        script = f"""
+            export QUORATE_BOOTSTRAP={self._bootstrap}
+            controllers=({" ".join(str(node.id) for node in controllers)})
+            brokers=({" ".join(str(node.id) for node in brokers)})
+            trial={trial}
+            exec 3>&1 >loop.log 2>&1
+            restart() {{ echo "$2" >&3; read -r; }}
+            quorate() {{ {shlex.join(cluster.quorate_launcher)} "$@" --command-config {settings.name} </dev/null; }}
+            {loop}"""
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        self.restarted = []
+        shell = await trio.lowlevel.open_process(
+            ["bash", "-c", script], cwd=cluster.directory, env=environment(), start_new_session=True, **pipes
+        )
+        try:
+            async with shell.stdio:
+                async for line in shell.stdout:
+                    await self.restart(cluster.nodes[int(line)], while_stopped)
+                    self.restarted.append(int(line))
+                    await shell.stdin.send_all(b"\n")
+            code = await shell.wait()
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(shell.pid, signal.SIGKILL)
+        log = (cluster.directory / "loop.log").read_text()
+        return Ran(code, log, "", ("the", "loop")).noted_in(cluster.directory)
+
+    async def restart(self, node: Node, while_stopped: Hook) -> None:
+        if node.running:
+            await self._stop(node)
         await while_stopped()
         await node.start()
-        await self._cluster.quorate(*printed("Rolling restart", "quorum watch"), *self._options)
-        if node.kind.role == "broker":
-            await self.wait_for_replicas(node)
-
-    async def wait_for_replicas(self, broker: Node) -> None:
-        """Gives the printed line this broker's id."""
-        await self.run(*printed("Rolling restart", "brokers wait")[:-1], broker.id)
 
     async def elect_preferred_leaders(self) -> int:
         """Returns the number of elections."""

@@ -19,17 +19,19 @@ LAYOUT = Layout(
 
 
 class PatientOperator(Operator):
-    """It runs `brokers wait` only when it expects no lagging partition, because each look reads all of them."""
+    """The loop goes on only when no partition should lag, because each of its looks reads all of them."""
+
+    request_timeout_ms = 120_000
 
     def __init__(self, cluster, replication):
         super().__init__(cluster, cluster.bootstrap_controllers)
         self._replication = replication
 
-    async def wait_for_replicas(self, broker):
+    async def restart(self, node, while_stopped):
+        await super().restart(node, while_stopped)
         await self._cluster.ready()
         committed = (await self._cluster.report()).high_watermark
         await self._cluster.until(lambda: self._replication.is_done(committed), "the followers catch up", 900)
-        await super().wait_for_replicas(broker)
 
 
 async def add_broker(cluster, id):
@@ -67,8 +69,7 @@ async def test_a_large_cluster_is_restarted_and_gives_up_a_broker(tmp_path):
         operator = PatientOperator(cluster, replication)
         nursery.start_soon(replication.run)
 
-        for node in cluster.nodes.values():
-            await operator.restart(node, while_stopped=trio.lowlevel.checkpoint)
+        (await operator.run_loop(cluster.voters, cluster.of_kind(Kind.LIGHTWEIGHT))).checked()
         assert replication.expansions > 2 * PARTITIONS
         assert await operator.elect_preferred_leaders() > 100_000
         assert await operator.elect_preferred_leaders() == 0

@@ -1,14 +1,20 @@
 """Three controllers and three brokers go through the manual's rolling restart, and no client's request fails."""
 
+import contextlib
+import itertools
+
 import pytest
 import trio
 
+from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
+from quorate.metadata.records import UNCHANGED, PartitionChangeRecord
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.conftest import needs
 from tests.e2e.kafka import messages
 from tests.e2e.maintenance.application import PARTITIONS, REPLICAS, Application
 from tests.e2e.maintenance.runbook import Operator
-from tests.rigs.cluster import Cluster, Layout
+from tests.rigs.cluster import JOINING, Cluster, Layout
 from tests.rigs.nodes import Kind
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -19,8 +25,8 @@ NO_REBALANCE = {"auto.leader.rebalance.enable": "false"}
 
 async def restart_all(cluster, operator, application, while_stopped):
     async with application.running():
-        for node in cluster.nodes.values():
-            await operator.restart(node, while_stopped)
+        (await operator.run_loop(cluster.voters, brokers_of(cluster), while_stopped)).checked()
+        assert operator.restarted == [1, 2, 3, 101, 102, 103]
         assert await operator.elect_preferred_leaders() > 0
 
     async def are_all_topics_whole():
@@ -32,6 +38,24 @@ async def restart_all(cluster, operator, application, while_stopped):
         return len(partitions) == len(application.topics) * PARTITIONS and all(map(is_whole, partitions))
 
     await cluster.until(are_all_topics_whole, "every partition has its replicas and its preferred leader")
+    check_minimum_isr(cluster)
+
+
+def brokers_of(cluster):
+    return cluster.brokers or cluster.of_kind(Kind.LIGHTWEIGHT)
+
+
+def check_minimum_isr(cluster):
+    """Each broker has left ISRs, and no record of the metadata log leaves fewer than two replicas in one."""
+    isrs = [
+        record.isr
+        for batch in LogFiles.at(cluster.voters[0].files.data).batches()
+        for record in batch.records()
+        if isinstance(record, PartitionChangeRecord) and record.isr is not UNCHANGED
+    ]
+    assert {frozenset(isr) for isr in isrs if len(isr) < REPLICAS} == {
+        frozenset(pair) for pair in itertools.combinations((101, 102, 103), 2)
+    }
 
 
 def is_whole(partition):
@@ -88,3 +112,85 @@ async def is_known_to_all_brokers(cluster, topic):
     request = MetadataRequest(topics=(MetadataRequestTopic(name=topic),), allow_auto_topic_creation=False)
     responses = [await cluster.ask(broker, request) for broker in cluster.brokers]
     return all(len(response.topics[0].partitions) == PARTITIONS for response in responses)
+
+
+class BrokersWithCredentials(Cluster):
+    """The brokers authenticate at a second listener of the controllers, so only they depend on User:broker."""
+
+    def __init__(self, directory, layout):
+        super().__init__(directory, layout)
+        self._second = {id: f"127.0.0.1:{self.new_port()}" for id in self.places}
+
+    def settings(self, node):
+        settings = super().settings(node) | {
+            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,BROKERS:SASL_PLAINTEXT"
+        }
+        key = "listener.name.brokers.plain.sasl.jaas.config"
+        module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+        if node.kind.role == "broker":
+            return settings | {
+                "controller.listener.names": "BROKERS",
+                "controller.quorum.bootstrap.servers": ",".join(self._second.values()),
+                "sasl.mechanism.controller.protocol": "PLAIN",
+                key: f'{module} username="broker" password="secret";',
+            }
+        return settings | {
+            "listeners": f"{settings['listeners']},BROKERS://{self._second[node.id]}",
+            "controller.listener.names": "CONTROLLER,BROKERS",
+            "sasl.enabled.mechanisms": "PLAIN",
+            "super.users": "User:ANONYMOUS;User:broker",
+            key: f'{module} user_broker="secret";',
+        }
+
+    async def start_with(self, kind):
+        async def have_both_listeners():
+            response = await self.ask(await self.leader(), DESCRIBE_QUORUM)
+            return response and all(len(node.listeners) == 2 for node in response.nodes)
+
+        await self.start()
+        await self.until(have_both_listeners, "the voters have published both listeners")
+        for id in (101, 102, 103):
+            await self.launch(self.new_node(kind, self.new_place(id)), JOINING)
+        await self.until(self._is_healthy, "the brokers are unfenced")
+
+    async def _is_healthy(self):
+        ran = await self.try_quorate("cluster", "health", "--bootstrap", self.bootstrap_controllers, "--json")
+        return ran.code == 0 and ran.json()["brokers"]["total"] == 3
+
+
+@pytest.mark.parametrize("kind", [Kind.LIGHTWEIGHT, pytest.param(Kind.BROKER, marks=pytest.mark.full)])
+async def test_a_typo_stops_the_loop_before_the_last_good_voter_and_its_correction_is_rolled_out(
+    tmp_path, kind
+):
+    if kind.runs_kafka:
+        needs("java")
+        needs("mvn")
+    layout = Layout(controller_kind=Kind.QUORATE, controller_settings={"broker.session.timeout.ms": "18000"})
+    async with BrokersWithCredentials(tmp_path, layout) as cluster:
+        await cluster.start_with(kind)
+        operator = Operator(cluster, cluster.bootstrap_controllers)
+        topic = await Application(",".join(node.place.advertised for node in brokers_of(cluster))).add_topic()
+
+        async def roll_out(super_users):
+            for voter in cluster.voters:
+                voter.override({"super.users": f"User:ANONYMOUS;{super_users}"})
+            return await operator.run_loop(cluster.voters, brokers_of(cluster))
+
+        stream = contextlib.nullcontext()
+        if kind.runs_kafka:
+            await cluster.until(lambda: is_known_to_all_brokers(cluster, topic), "the brokers know the topic")
+            stream = messages.Stream(cluster.bootstrap, topic, PARTITIONS, per_second=20)
+        with stream:
+            assert (
+                "Controller 1 does not serve all brokers" in (await roll_out("User:brokers")).checked(1).out
+            )
+            assert operator.restarted == [1, 2]
+
+            # The correction differs from the last good voter's settings too.
+            (await roll_out("User:broker;User:ops")).checked()
+            assert operator.restarted == [1, 2, 3, 101, 102, 103]
+
+        check_minimum_isr(cluster)
+        if kind.runs_kafka:
+            await trio.to_thread.run_sync(stream.check)
+            print(f"{len(stream.acknowledged)} streamed messages")  # noqa: T201
