@@ -1,4 +1,4 @@
-"""Records a release for the compatibility tests: its interfaces, the files that it writes, and its chart's values.
+"""Records the files that a release writes, for the compatibility tests.
 
 Add the release to `releases.py` first. Its source comes from the git history, and runs on this Python's dependencies.
 """
@@ -26,13 +26,11 @@ RECORDERS: Final = {
 """The recorders that run in the release's checkout, by the kind of archive that they write."""
 
 
-def _run(checkout: pathlib.Path, recorder: str, *args: str | pathlib.Path) -> bytes:
-    """Runs a current recorder on the code in the checkout, and returns its output."""
+def _run(checkout: pathlib.Path, recorder: str, *args: str | pathlib.Path) -> None:
+    """Runs a current recorder on the code in the checkout."""
     sys.stderr.write(f"running {recorder}\n")
     environment = os.environ | {"PYTHONPATH": str(checkout)}
-    return subprocess.check_output(
-        [sys.executable, "-P", HERE / recorder, *args], cwd=checkout, env=environment
-    )
+    subprocess.check_output([sys.executable, "-P", HERE / recorder, *args], cwd=checkout, env=environment)
 
 
 def record(release: str) -> None:
@@ -44,10 +42,6 @@ def record(release: str) -> None:
         for kind, recorder in RECORDERS.items():
             _run(checkout, recorder, results / archive(kind, release).name)
         _run(ROOT, "record_ensemble.py", release, results / archive("ensemble", release).name)
-        shutil.copy(checkout / "configs/deploy/chart/values.yaml", results / f"values-{release}.yaml")
-        interfaces = _run(checkout, "record.py")
-
-        (HERE / f"{release}.json").write_bytes(interfaces)
         shutil.copytree(results, archive("release", release).parent, dirs_exist_ok=True)
 
 

@@ -5,6 +5,7 @@ import pathlib
 import subprocess
 import sys
 import tarfile
+import tomllib
 from typing import Final
 
 from tests import PACKAGES, ROOT
@@ -22,6 +23,10 @@ COMMITS: Final = {
 }
 """Oldest first. Two releases had the number 0.1.0."""
 RELEASES: Final = tuple(COMMITS)
+PREVIOUS: Final = RELEASES[-1]
+"""The only release whose interfaces are promised, and whose nodes run beside today's."""
+REMOVED: Final = tomllib.loads(pathlib.Path(__file__).with_name("removed.toml").read_text())
+"""Its interfaces that are gone on purpose, by kind."""
 
 _FOLDERS_BEFORE_0_7: Final = {
     "admin",

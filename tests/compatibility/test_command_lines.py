@@ -1,4 +1,4 @@
-"""Command lines that earlier releases ran print the same JSON today; new members are allowed."""
+"""Commands print the same JSON for a release's stored files as that release did; new members are allowed."""
 
 import json
 import pathlib
@@ -57,11 +57,6 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[pathlib.Path]:
     shutil.rmtree(directory)
 
 
-def _without_topic_ids(printed: list[Any]) -> list[Any]:
-    (document,) = printed
-    return [document | {"topics": [topic | {"id": None} for topic in document.get("topics", ())]}]
-
-
 def test_the_recorded_log_has_the_records_of_metadata_versions_31_to_33(release: str) -> None:
     records = RECORDED[release]["offline"]["log dump controller-1"]
     data = [record["data"] for record in records]
@@ -101,16 +96,6 @@ def test_reads_print_the_same_on_released_directories(
         }
 
     assert without_new_members(found, RECORDED[release]["reads"]) == RECORDED[release]["reads"]
-
-
-@pytest.mark.sampled(1)
-@pytest.mark.e2e
-def test_writes_print_the_same_on_a_new_cluster(release: str, tmp_path: pathlib.Path, run: Run) -> None:
-    with dev_cluster(tmp_path / "cluster", _cluster(release)) as ready:
-        for line, printed in RECORDED[release]["writes"].items():
-            found = _without_topic_ids(run(f"{line} --bootstrap {ready['bootstrap']} --timeout 60"))
-            recorded = _without_topic_ids(printed)
-            assert without_new_members(found, recorded) == recorded, line
 
 
 @pytest.mark.sampled(1)

@@ -4,7 +4,7 @@ import json
 import re
 
 from tests import ROOT
-from tests.compatibility.record import examples, members
+from tests.rigs.json_examples import examples, members
 
 _PAGE = ROOT / "docs" / "json.md"
 EXAMPLES = examples(_PAGE.read_text())

@@ -12,8 +12,8 @@ from quorate.local.cluster_files import ClusterSpec
 from tests import ROOT
 from tests.cli.command import dev_cluster
 from tests.cli.commands.documented_json import EXAMPLES, check_documented, documents_in, fixed_members
-from tests.compatibility.record import members
 from tests.disks.directories import BATCHES, ENDS, Disk, topic
+from tests.rigs.json_examples import members
 from tests.rigs.sizes import size
 from tools.pages.commands import commands, has_json
 

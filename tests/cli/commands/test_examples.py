@@ -3,87 +3,22 @@
 All examples are parsed. Those that need only a healthy cluster then run on one, in the order of examples.txt.
 """
 
-import functools
 import pathlib
-import re
 import shlex
 
 import pytest
-import typer
 
-from quorate.admin.client.zookeeper_settings import check_hosts
-from quorate.cli import app
-from quorate.cli.commands.migrate.offline.convert import _controllers
-from quorate.cli.commands.storage.downgrade import _target
-from quorate.cli.commands.storage.kraft import _ids
 from quorate.cli.terminal import examples
 from quorate.cli.terminal.examples import all_examples, examples_of
-from quorate.cli.terminal.initial_voter_options import initial_voters
-from quorate.cli.terminal.lazy import Entry
-from quorate.disks.metadata_logs.identity import check_cluster_id
-from quorate.local.cluster_files import ClusterSpec
-from quorate.network.addresses import parse_server, parse_servers
-from quorate.server.access.authorizer import STANDARD_AUTHORIZER
-from tests.cli.command import dev_cluster
+from tests.cli.commands.example_lines import (
+    build_each_command_once,  # noqa: F401 - a fixture
+    check_on_a_cluster,
+    parse,
+)
 from tests.rigs.commands import call_main
 from tools.pages.commands import FOLDER, commands, generators
 
 LINES = [example.line for example in all_examples()]
-ONLY_PARSED = re.compile(
-    r"quorate (demo|dev|lab|controller|broker|kafka|console|migrate|zookeeper|quorum check-controller"
-    r"|storage (?!info|random-uuid|version-mapping|feature-dependencies)\S+|log tail --follow"
-    r"|quorum check-recovery --wait|brokers unregister --id 104$)( |$)"
-)
-"""These serve until they are stopped, or need Kafka, ZooKeeper, a recovery or a stopped node."""
-VALUE_PARSERS = {
-    "--address": parse_server,
-    "--bootstrap": parse_servers,
-    "--cluster-id": lambda text: check_cluster_id(text, lambda warnings: pytest.fail(str(warnings))),
-    "--controllers ID@HOST:PORT,…": _controllers,
-    "--initial-controllers": initial_voters,
-    "--release": _target,
-    "--static": _ids,
-    "--zookeeper HOST:PORT,…/CHROOT": check_hosts,
-}
-"""The functions with which those commands read their structured values once they run."""
-REFUSALS = {
-    "quorum add-controller": "has no observer 4",
-    "quorum replace-controller": "no new directory of node 3",
-    "quorum unregister-controller": "CONTROLLER_ID_NOT_REGISTERED",
-    **{f"tokens {verb}": "DELEGATION_TOKEN_" for verb in ("create", "renew", "expire", "describe")},
-}
-"""The examples that the test's cluster must refuse, each with the reason."""
-FILES = {
-    "admin.properties": "security.protocol=SSL\n",
-    "bob.scram": "SCRAM-SHA-512=password=secret\n",
-    "topics.json": '{"version": 1, "topics": [{"topic": "orders"}]}',
-    "plan.json": '{"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [101, 102, 103]}]}',
-}
-_root, _load = functools.cache(app.root), functools.cache(Entry.load)
-
-
-@pytest.fixture(autouse=True)
-def _build_each_command_once(monkeypatch):
-    monkeypatch.setattr(app, "root", _root)
-    monkeypatch.setattr(Entry, "load", _load)
-    for name in ("QUORATE_BOOTSTRAP", "QUORATE_PROFILE", "QUORATE_ZOOKEEPER"):
-        monkeypatch.delenv(name, raising=False)
-
-
-def parse(line):
-    """Converts and checks a command line's values as a run would, without calling the command."""
-    command, context, (name, *rest) = app.root(), None, shlex.split(line)
-    while True:
-        context = command.make_context(name, rest, parent=context)
-        if not (rest := [*context._protected_args, *context.args]):
-            break
-        name, command, rest = command.resolve_command(context, rest)
-    for param in command.params:
-        parser = VALUE_PARSERS.get(param.opts[0]) or VALUE_PARSERS.get(f"{param.opts[0]} {param.metavar}")
-        if parser and (value := context.params[param.name]):
-            for text in value if param.multiple else [value]:
-                parser(text)
-    return context.command_path
 
 
 def test_every_command_has_examples_that_parse_and_appear_in_its_help():
@@ -125,41 +60,7 @@ def test_the_reference_has_no_page_of_a_removed_group():
     assert set(FOLDER.iterdir()) <= generators().keys()
 
 
-@pytest.fixture
-def _operator(tmp_path, monkeypatch):
-    """Starts a cluster, works in its directory, and answers the prompts."""
-    guarded = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
-    patient = {"broker.session.timeout.ms": "120000"}
-    spec = ClusterSpec(brokers=4, controller_settings=guarded | patient, broker_settings=guarded)
-    with dev_cluster(tmp_path / "cluster", spec) as ready:
-        # One broker gets all requests, so each command sees the changes of those before it.
-        monkeypatch.setenv("QUORATE_BOOTSTRAP", ready["brokers"][0]["address"])
-        monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-        monkeypatch.chdir(tmp_path / "cluster")
-        monkeypatch.setattr("sys.stdin.isatty", lambda: True)
-        monkeypatch.setattr(typer, "confirm", lambda *_, **__: True)
-        monkeypatch.setattr(typer, "prompt", lambda *_, **__: "secret")
-        pathlib.Path("backups").mkdir()
-        for name, text in FILES.items():
-            pathlib.Path(name).write_text(text)
-        yield
-
-
-def is_expected(ran):
-    if reason := REFUSALS.get(" ".join(ran.argv[1:3])):
-        return ran.code == 1 and reason in ran.err
-    if "cancel" in ran.argv and "NO_REASSIGNMENT_IN_PROGRESS" in ran.err:
-        return ran.code == 1  # the move ended between the command's two requests
-    return ran.code in (0, 10)  # a check may find a problem, such as a move that is still running
-
-
 @pytest.mark.e2e
 @pytest.mark.slow
-@pytest.mark.usefixtures("_operator")
-def test_the_examples_run_on_a_cluster():
-    lines = [line.replace("$HMAC", "c2VjcmV0") for line in LINES if not ONLY_PARSED.match(line)]
-    assert len(lines) > len(LINES) / 2
-
-    for line in lines:
-        ran = call_main(*shlex.split(line)[1:])
-        assert is_expected(ran), ran.transcript
+def test_the_examples_run_on_a_cluster(tmp_path, monkeypatch):
+    check_on_a_cluster(LINES, tmp_path, monkeypatch)

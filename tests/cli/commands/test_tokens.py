@@ -10,7 +10,7 @@ import pytest
 
 from tests.cli.command import dev_cluster
 from tests.cli.commands.documented_json import EXAMPLES
-from tests.compatibility.record import members
+from tests.rigs.json_examples import members
 from tests.rigs.secured import PASSWORD, USER, secured
 from tests.rigs.waiting import wait_until
 

@@ -24,12 +24,12 @@ from quorate.zookeeper.transactions import Created, Transaction
 from tests.cli.command import check_golden
 from tests.cli.commands.documented_json import EXAMPLES
 from tests.cli.commands.zookeeper.server_process import server
-from tests.compatibility.record import members
 from tests.e2e.releases import release  # noqa: F401
 from tests.ensemble.storage import artefacts
 from tests.ensemble.storage.artefacts import Picture, client, of_clients, served_by
 from tests.ensemble.storage.building import journal
 from tests.rigs.commands import quorate
+from tests.rigs.json_examples import members
 
 
 def check_serves(port: int, tree: Picture) -> None:

@@ -16,7 +16,6 @@ from quorate.procedures.backups.backup import write_backup
 from quorate.procedures.offline_migration.formats import Controller, write_manifest
 from quorate.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.cli.commands.documented_json import EXAMPLES
-from tests.compatibility.record import members
 from tests.procedures.offline_migration.hosts import CLUSTER, FIRST, HEX, Host, batch, id_of, tree
 from tests.procedures.offline_migration.populated_host import (
     host,
@@ -28,6 +27,7 @@ from tests.procedures.offline_migration.populated_host import (
 )
 from tests.procedures.offline_migration.stopped import broker, config, converting
 from tests.procedures.offline_migration.stopped import tree as tree_of
+from tests.rigs.json_examples import members
 
 __all__ = ["host", "manifest", "no_flushes"]  # fixtures
 

@@ -8,8 +8,8 @@ import pytest
 from quorate.procedures.offline_migration.formats import PartitionPlan, write_manifest
 from quorate.procedures.offline_migration.repairs.undeletion import undelete_broker
 from tests.cli.commands.documented_json import EXAMPLES
-from tests.compatibility.record import members
 from tests.procedures.offline_migration.hosts import Host, batch, silent, tree
+from tests.rigs.json_examples import members
 
 CHECKPOINT = "log-start-offset-checkpoint"
 

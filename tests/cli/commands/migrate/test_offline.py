@@ -33,7 +33,6 @@ from quorate.zookeeper.znodes import Create, SetData
 from tests import SOURCE
 from tests.cli.command import check_golden, dev_cluster
 from tests.cli.commands.documented_json import EXAMPLES, check_documented
-from tests.compatibility.record import members
 from tests.procedures.offline_migration.hosts import FIRST, Host, batch
 from tests.procedures.offline_migration.stopped import (
     CLUSTER,
@@ -48,6 +47,7 @@ from tests.procedures.offline_migration.stopped import (
     tree,
 )
 from tests.rigs.commands import Ran
+from tests.rigs.json_examples import members
 from tests.zookeeper.kafka_znodes.trees import BROKER
 
 DROPPED = {CONFIG: config({"message.format.version": "0.10.2"})}

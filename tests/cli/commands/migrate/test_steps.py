@@ -33,9 +33,9 @@ from quorate.zookeeper.tree import all_znodes
 from quorate.zookeeper.tree_dump import Dump, dump_lines
 from tests.cli.command import check_golden
 from tests.cli.commands.documented_json import EXAMPLES
-from tests.compatibility.record import members
 from tests.extremes.large_requests import plugin_configs
 from tests.rigs import commands
+from tests.rigs.json_examples import members
 from tests.rigs.ports import PORTS
 from tests.rigs.waiting import wait_until
 from tests.zookeeper.faulty import FaultyServer

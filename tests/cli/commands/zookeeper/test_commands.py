@@ -12,8 +12,8 @@ from tests import ROOT
 from tests.cli.command import check_golden
 from tests.cli.commands.documented_json import EXAMPLES
 from tests.cli.commands.zookeeper.server_process import json_of, server
-from tests.compatibility.record import members
 from tests.rigs.commands import Ran, quorate
+from tests.rigs.json_examples import members
 
 pytestmark = pytest.mark.e2e
 
