@@ -11,10 +11,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: quorate-ensemble
-    matchExpressions:
-      - key: statefulset.kubernetes.io/pod-name
-        operator: In
-        values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
+      quorate/node-of: quorate-ensemble
   ingress:
     - from:
         - podSelector: {}
@@ -23,10 +20,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: quorate-ensemble
-            matchExpressions:
-              - key: statefulset.kubernetes.io/pod-name
-                operator: In
-                values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
+              quorate/node-of: quorate-ensemble
         - podSelector: {matchLabels: {quorate/backup-of: quorate-ensemble}}
         - podSelector: {matchLabels: {quorate/test-of: quorate-ensemble}}
       ports: [{port: peers}]
@@ -44,10 +38,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: quorate-ensemble
-    matchExpressions:
-      - key: statefulset.kubernetes.io/pod-name
-        operator: In
-        values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
+      quorate/node-of: quorate-ensemble
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -91,8 +82,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: quorate-ensemble
-    # The next line keeps other applications' pods out. Enable it unless pods of 0.6.0 or earlier still run.
-    # quorate/node-of: quorate-ensemble
+    quorate/node-of: quorate-ensemble
   ports:
     - {name: peers, port: 2888}
     - {name: client, port: 2181}
@@ -109,8 +99,7 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: quorate-ensemble
-    # The next line keeps other applications' pods out. Enable it unless pods of 0.6.0 or earlier still run.
-    # quorate/node-of: quorate-ensemble
+    quorate/node-of: quorate-ensemble
   ports:
     - {name: client, port: 2181}
 ---
@@ -167,10 +156,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: quorate-ensemble
-            matchExpressions:
-              - key: statefulset.kubernetes.io/pod-name
-                operator: In
-                values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
+              quorate/node-of: quorate-ensemble
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
@@ -178,10 +164,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: quorate-ensemble
-            matchExpressions:
-              - key: statefulset.kubernetes.io/pod-name
-                operator: In
-                values: [quorate-ensemble-0, quorate-ensemble-1, quorate-ensemble-2, quorate-ensemble-3, quorate-ensemble-4, quorate-ensemble-5, quorate-ensemble-6, quorate-ensemble-7, quorate-ensemble-8]
+              quorate/node-of: quorate-ensemble
       initContainers:
         # Cluster DNS may still give out this pod's former address, and no drain may go on until that has expired.
         # Delaying readiness instead would keep clients out of the Service while their sessions time out.

@@ -103,13 +103,6 @@ revision=$(set_field .status.updateRevision "$@")
 replicas=$(set_field .spec.replicas "$@")
 pause=$(set_field .spec.minReadySeconds "$@")
 
-# Pods of 0.6.0 and earlier lack this label, which the Services may already require after a rollback to a later release.
-if [ -n "$(set_field .spec.template.metadata.labels.quorate/node-of "$@")" ]; then
-  for pod in $(pods "$@" | awk -v new="$revision" '$3 != new {print $1}'); do
-    kubectl "$@" label pod "$pod" "quorate/node-of=$name" >/dev/null || true
-  done
-fi
-
 waits_since=$(date +%s)
 ready_since=
 any_ready_at=$waits_since

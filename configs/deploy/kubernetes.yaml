@@ -11,10 +11,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: quorate
-    matchExpressions:
-      - key: statefulset.kubernetes.io/pod-name
-        operator: In
-        values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
+      quorate/node-of: quorate
   ingress:
     - from:
         - podSelector: {}
@@ -23,10 +20,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: quorate
-            matchExpressions:
-              - key: statefulset.kubernetes.io/pod-name
-                operator: In
-                values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
+              quorate/node-of: quorate
         - podSelector: {matchLabels: {quorate/backup-of: quorate}}
         - podSelector: {matchLabels: {quorate/test-of: quorate}}
       ports: [{port: controller}]
@@ -44,10 +38,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: quorate
-    matchExpressions:
-      - key: statefulset.kubernetes.io/pod-name
-        operator: In
-        values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
+      quorate/node-of: quorate
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -62,9 +53,6 @@ data:
     "metadata.log.dir" = "/var/lib/quorate/controller"
     "process.roles" = "controller"
     "quorate.log.format" = "json"
-  format.sh: |
-    # Only a pod of release 0.5.0 runs this script, if its machine reboots before the upgrade has replaced it.
-    test -e /var/lib/quorate/controller/meta.properties
 metadata:
   name: quorate
   labels:
@@ -84,8 +72,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: quorate
-    # The next line keeps other applications' pods out. Enable it unless pods of 0.6.0 or earlier still run.
-    # quorate/node-of: quorate
+    quorate/node-of: quorate
   ports:
     - {name: controller, port: 9093}
     - {name: metrics, port: 9464}
@@ -101,8 +88,7 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: quorate
-    # The next line keeps other applications' pods out. Enable it unless pods of 0.6.0 or earlier still run.
-    # quorate/node-of: quorate
+    quorate/node-of: quorate
   ports:
     - {name: controller, port: 9093}
 ---
@@ -131,7 +117,7 @@ spec:
         app.kubernetes.io/name: quorate
         quorate/node-of: quorate
       annotations:
-        checksum/config: "6abe5871c928d05f8fa35dc0eed1f1146a2eff5b36fdd6cac13df041a49957b2"
+        checksum/config: "658f5e2fa95d53e76fe050bd1ff23866e6b0043ab609a7ea40a4982150313fc6"
     spec:
       # Long enough for a leader to hand over and shut down.
       terminationGracePeriodSeconds: 45
@@ -159,10 +145,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: quorate
-            matchExpressions:
-              - key: statefulset.kubernetes.io/pod-name
-                operator: In
-                values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
+              quorate/node-of: quorate
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
@@ -170,10 +153,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: quorate
-            matchExpressions:
-              - key: statefulset.kubernetes.io/pod-name
-                operator: In
-                values: [quorate-0, quorate-1, quorate-2, quorate-3, quorate-4, quorate-5, quorate-6, quorate-7, quorate-8]
+              quorate/node-of: quorate
       initContainers:
         # Cluster DNS may still give out this pod's former address, and no drain may go on until that has expired.
         # Delaying readiness instead would keep clients out of the Service while their sessions time out.

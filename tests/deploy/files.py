@@ -8,10 +8,9 @@ from typing import Any, Final
 import pytest
 import yaml
 
-from tests.compatibility.releases import COMMITS, extract
+from tests.compatibility.releases import COMMITS, PREVIOUS, extract
 
 DEPLOY: Final = pathlib.Path(__file__).parents[2] / "configs" / "deploy"
-RELEASED: Final = pathlib.Path(__file__).parent / "manifests-0.5.0"
 UNIT: Final = (DEPLOY / "systemd" / "quorate@.service").read_text()
 MEMBER_DROP_IN: Final = DEPLOY / "systemd" / "quorate@zookeeper.service.d" / "member.conf"
 
@@ -74,10 +73,10 @@ def alerts() -> dict[str, str]:
     return {rule["alert"]: rule["expr"] for group in groups for rule in group["rules"]}
 
 
-def chart_of_0_6_0(directory: pathlib.Path) -> pathlib.Path:
-    """Writes the last chart whose pods lack the label quorate/node-of, and returns its path."""
-    extract(f"{COMMITS['0.6.0']}:configs/deploy", directory, "chart")
-    return directory / "chart"
+def previous_deploy(directory: pathlib.Path) -> pathlib.Path:
+    """Writes configs/deploy of the previous release below the directory, and returns its path."""
+    extract(COMMITS[PREVIOUS], directory, "configs/deploy")
+    return directory / "configs" / "deploy"
 
 
 def foreign_stateful_set(label: str) -> dict:
@@ -106,14 +105,5 @@ def foreign_stateful_set(label: str) -> dict:
     return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "broker"}, "spec": spec}
 
 
-def node_labels(stateful_set: dict, pod: str) -> dict[str, str]:
-    """The labels of a pod, given its StatefulSet's spec."""
-    return stateful_set["template"]["metadata"]["labels"] | {"statefulset.kubernetes.io/pod-name": pod}
-
-
 def selects(selector: dict, labels: dict[str, str]) -> bool:
-    """Evaluates a label selector whose expressions use the operator In."""
-    return selector["matchLabels"].items() <= labels.items() and all(
-        rule["operator"] == "In" and labels.get(rule["key"]) in rule["values"]
-        for rule in selector.get("matchExpressions", [])
-    )
+    return selector["matchLabels"].items() <= labels.items()

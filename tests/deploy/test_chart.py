@@ -11,7 +11,7 @@ import yaml
 
 import quorate
 from quorate.server.config.files import read_properties
-from tests.deploy.files import BOTH, RELEASED, Deployment, foreign_stateful_set, node_labels, selects
+from tests.deploy.files import BOTH, Deployment, foreign_stateful_set, previous_deploy, selects
 from tests.e2e.conftest import needs
 from tools.manifests import CHART, ChartError, manifests, render
 
@@ -55,23 +55,27 @@ def test_the_manifests_are_the_charts_output() -> None:
 
 
 @pytest.mark.parametrize("of", BOTH)
-def test_the_manifests_keep_the_immutable_fields_ids_and_addresses_of_0_5_0(of: Deployment) -> None:
-    items = yaml.safe_load_all((RELEASED / of.file.name).read_text())
+def test_the_manifests_keep_the_immutable_fields_ids_and_addresses_of_the_previous_release(
+    of: Deployment, tmp_path: pathlib.Path
+) -> None:
+    needs("git")
+    items = yaml.safe_load_all((previous_deploy(tmp_path) / of.file.name).read_text())
     released = {(item["kind"], item["metadata"]["name"]): item for item in items}
     old, new = released["StatefulSet", of.name], of.manifests["StatefulSet", of.name]
 
     assert released.keys() == of.manifests.keys()
     assert old["spec"] | {"template": None} == new["spec"] | {"template": None}
     for key in (("Service", of.name), ("Service", f"{of.name}-peers")):
-        assert released[key]["spec"] == of.manifests[key]["spec"]
-    for name in variables(old).keys() - {"DIRECTORY_IDS", "QUORATE_CLUSTER_ID"}:
-        assert variables(old)[name] == variables(new)[name]
+        service = of.manifests[key]["spec"]
+        assert released[key]["spec"] | {"selector": None} == service | {"selector": None}
+        assert selects({"matchLabels": service["selector"]}, old["spec"]["template"]["metadata"]["labels"])
+    assert variables(old).items() <= variables(new).items()
     files = released["ConfigMap", of.name]["data"]
     if "zoo.cfg" in files:
         settings = {line for line in files["zoo.cfg"].splitlines() if not line.startswith("#")}
         assert settings <= set(of.config["zoo.cfg"].splitlines())
     else:
-        directory = tomllib.loads(files["controller.toml"])["metadata"]["log"]["dir"]
+        directory = tomllib.loads(files["controller.toml"])["metadata.log.dir"]
         assert tomllib.loads(of.config["controller.toml"])["metadata.log.dir"] == directory
 
 
@@ -315,15 +319,12 @@ def test_a_parent_chart_can_include_both_kinds_and_disable_one(tmp_path: pathlib
     assert [name for kind, name in names if kind == "StatefulSet"] == ["main-kraft", "main-b"]
 
 
-@pytest.mark.parametrize("is_required", [False, True])
-def test_the_selectors_leave_out_foreign_pods_and_keep_unlabeled_nodes(*, is_required: bool) -> None:
-    items = objects(requireNodeLabel=is_required, replicas=9, firstNodeId=100)
+@pytest.mark.parametrize("values", [{}, {"requireNodeLabel": True}, {"requireNodeLabel": False}])
+def test_the_selectors_leave_out_foreign_pods(values: dict[str, bool]) -> None:
+    items = objects(**values, replicas=9, firstNodeId=100)
     nodes, policy = items["StatefulSet"]["spec"], items["NetworkPolicy"]["spec"]
-    node, foreign = (
-        node_labels(nodes, "main-108"),
-        node_labels(foreign_stateful_set("main")["spec"], "broker-0"),
-    )
-    unlabeled = {key: value for key, value in node.items() if key != "quorate/node-of"}
+    node = nodes["template"]["metadata"]["labels"]
+    foreign = foreign_stateful_set("main")["spec"]["template"]["metadata"]["labels"]
     service = {"matchLabels": items["Service"]["spec"]["selector"]}
     spread = [rule["labelSelector"] for rule in nodes["template"]["spec"]["topologySpreadConstraints"]]
 
@@ -334,8 +335,7 @@ def test_the_selectors_leave_out_foreign_pods_and_keep_unlabeled_nodes(*, is_req
         *spread,
     ):
         assert selects(selector, node)
-        assert is_required or selects(selector, unlabeled)
-        assert selects(selector, foreign) == (selector is service and not is_required)
+        assert not selects(selector, foreign)
     test_pod = items["Pod"]["metadata"]["labels"]
     assert any(selects(peer["podSelector"], test_pod) for peer in policy["ingress"][1]["from"])
 

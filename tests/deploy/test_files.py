@@ -25,7 +25,6 @@ from tests.deploy.files import (
     Deployment,
     alerts,
     instruction,
-    node_labels,
     pod_variables,
     prometheus_file,
     selects,
@@ -144,7 +143,7 @@ def test_only_members_and_the_backup_reach_the_peers_port() -> None:
         return any(selects(peer["podSelector"], labels) for peer in peers)
 
     for labels in (
-        node_labels(MEMBERS.stateful_set, f"{MEMBERS.name}-0"),
+        MEMBERS.stateful_set["template"]["metadata"]["labels"],
         MEMBERS.backup_pod["metadata"]["labels"],
     ):
         assert may_connect(labels)

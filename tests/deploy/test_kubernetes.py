@@ -14,7 +14,7 @@ import pytest
 
 from quorate.network.ports import LOOPBACK, HeldPorts
 from tests import ROOT
-from tests.deploy.files import BOTH, CONTROLLERS, DEPLOY, chart_of_0_6_0, foreign_stateful_set
+from tests.deploy.files import BOTH, CONTROLLERS, DEPLOY, foreign_stateful_set, previous_deploy
 from tests.deploy.site import wait_for_site
 from tests.e2e.conftest import needs
 from tools.manifests import CHART
@@ -315,21 +315,18 @@ def test_the_claims_of_another_application_with_the_releases_name_are_ignored(na
     assert "belongs to another application" in namespace.helm("firstNodeId=100")
 
 
-def test_the_services_require_the_node_label_once_all_nodes_have_it(namespace, tmp_path):
-    def required():
-        return namespace.kubectl("get", "services", "-o", "jsonpath={..selector.quorate/node-of}").split()
-
-    assert not namespace.helm("replicas=1", chart=chart_of_0_6_0(tmp_path))
+@pytest.mark.parametrize("values", ["replicas=1", "replicas=1,requireNodeLabel=true"])
+def test_an_upgrade_from_the_previous_chart_selects_the_running_pods(namespace, tmp_path, values):
+    assert not namespace.helm(values, chart=previous_deploy(tmp_path) / "chart")
     wait_for_site(namespace.pods)
-    assert "First upgrade without it" in namespace.helm("replicas=1,requireNodeLabel=true")
-    for _ in range(2):
-        assert not namespace.helm("replicas=1", "--reuse-values")
-        assert required() == []
+    before = namespace.pods()
 
-    namespace.run(DEPLOY / "kubernetes-update.sh", WITHIN="0")  # This only labels the pod.
+    assert not namespace.helm("replicas=1", "--reuse-values")
 
-    assert not namespace.helm("replicas=1")
-    assert required() == ["quorate", "quorate"]
+    for service in json.loads(namespace.kubectl("get", "services", "--output=json"))["items"]:
+        selector = ",".join(map("=".join, service["spec"]["selector"].items()))
+        assert namespace.kubectl("get", "pods", "--output=name", "-l", selector) == "pod/quorate-0\n"
+    assert namespace.pods() == before
 
 
 def test_the_notes_name_recovery_before_they_say_how_to_bootstrap(namespace):

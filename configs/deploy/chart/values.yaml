@@ -79,10 +79,6 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# Makes the Services select only pods with the label quorate/node-of. Helm does that by itself once all nodes have it.
-# Set this with `helm template` or Argo CD, which cannot see the pods, unless pods of 0.6.0 or earlier still run.
-requireNodeLabel: false
-
 # The pods must spread over this many Kubernetes nodes. Use 1 for a trial on a single machine.
 minMachines: 3
 # How long cluster DNS caches an address. A new pod waits 5 s longer before it starts.

@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Iterator
 from typing import Final
 
-from tests.deploy.files import DEPLOY, RELEASED, chart_of_0_6_0, foreign_stateful_set
+from tests.deploy.files import DEPLOY, foreign_stateful_set, previous_deploy
 from tests.deploy.kubernetes.cluster import MACHINES
 from tests.deploy.kubernetes.kubelet import Pod
 from tests.deploy.kubernetes.release import WITHIN_S, Release, wait_for
@@ -188,17 +188,15 @@ def restore(release: Release) -> None:
 
 
 def from_chart(release: Release) -> None:
-    """Upgrades from the chart of 0.6.0 beside foreign pods, and rolls back to it."""
-    release.helm(chart=chart_of_0_6_0(release.namespace.directory))
+    """Upgrades from the previous release's chart beside foreign pods, and rolls back to it."""
+    release.helm(chart=previous_deploy(release.namespace.directory) / "chart", requireNodeLabel=True)
     release.check_healthy()
     brokers = _start_brokers(release)
     with _services_keep_nodes(release):
         release.helm("--reuse-values")  # The new values then have no defaults.
         _check_budget(release)
         assert release.roll().count("evicted") == 3
-        release.helm()
         _check_selects_only_nodes(release)
-        assert "evicted" not in release.roll()
         release.check_serves()
         assert not any(pod.deleted.is_set() for pod in brokers)
         release.run("kubectl delete statefulset broker --cascade=foreground")
@@ -208,16 +206,12 @@ def from_chart(release: Release) -> None:
 
 
 def from_manifests(release: Release) -> None:
-    """Goes from the manifest of 0.5.0 to the current one, edits its ConfigMap by hand, and moves to Helm."""
+    """Goes from the previous release's manifest to the current one, edits its ConfigMap by hand, and moves to Helm."""
     name, wait_s = release.name, release.values["dnsCacheSeconds"] + 5
     shorten = rf"sed -E 's/(Seconds:|sleep) 35/\1 {wait_s}/'"
     update = _update_command(release)
-    directory_ids = " ".join(letter + _CLUSTER_ID[1:] for letter in "abc")
-    release.run(f"kubectl create configmap quorate-cluster --from-literal=id={_CLUSTER_ID}")
-    release.run(
-        f"kubectl create configmap quorate-first-start --from-literal=directory-ids='{directory_ids}'"
-    )
-    release.run(f"{shorten} {RELEASED / release.manifest} | kubectl apply -f -")
+    released = previous_deploy(release.namespace.directory) / release.manifest
+    release.run(f"{shorten} {released} | kubectl apply -f -")
     release.check_healthy()
     identities = [release.identity(node_id) for node_id in release.ids]
 
@@ -227,10 +221,8 @@ def from_manifests(release: Release) -> None:
         release.run(f"{manifest} | kubectl apply -f -")
         output = release.run(update)
         assert ("patched" in output, output.count("evicted")) == (True, 3), output
-        release.run(f"{manifest} | sed 's|# quorate/node-of|quorate/node-of|' | kubectl apply -f -")
         _start_brokers(release)
         _check_selects_only_nodes(release)
-    release.run("kubectl delete configmap quorate-cluster quorate-first-start")
     release.check_serves()
 
     release.run(f"kubectl delete statefulset,configmap,pdb,networkpolicy {name} --cascade=orphan")

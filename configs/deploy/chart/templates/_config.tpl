@@ -13,9 +13,6 @@ zoo.cfg: |
 {{- else }}
 controller.toml: |
   {{- include "quorate.controllerToml" . | trim | nindent 2 }}
-format.sh: |
-  # Only a pod of release 0.5.0 runs this script, if its machine reboots before the upgrade has replaced it.
-  test -e /var/lib/quorate/controller/meta.properties
 {{- end }}
 {{- end }}
 

@@ -28,9 +28,6 @@
 {{- fail (printf "The claims %s hold the data of an earlier cluster. These values would mount none of them, and start an empty cluster. To use the data, keep the earlier values, including %s. To start empty on purpose, delete the claims, or keep them with --set 'ignoredClaims={%s}'." (join ", " $claims.unused) (join " or " $claims.earlierValues) (join "," $claims.unused)) }}
 {{- end }}
 {{- end }}
-{{- if and .Values.requireNodeLabel (include "quorate.hasUnlabeledNode" .) }}
-{{- fail "requireNodeLabel would remove the running nodes from the Services. First upgrade without it, and replace the pods." }}
-{{- end }}
 {{- with dig "data" "zoo.cfg" "" (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
 {{- if lt (len (regexFindAll "(?m)^server\\.[0-9]+=" . -1)) (int $.Values.replicas) }}
 {{- fail (printf "The running members do not list the new ones. First upgrade with plannedReplicas=%d and replace the pods, then raise replicas." (int $.Values.replicas)) }}

@@ -4,6 +4,16 @@
 {{- .Values.fullnameOverride | default (contains $suffix .Release.Name | ternary .Release.Name (print .Release.Name "-" $suffix)) }}
 {{- end }}
 
+{{/* The labels that select the nodes. Other applications may use the same app.kubernetes.io/name. */}}
+{{- define "quorate.nodeLabels" -}}
+app.kubernetes.io/name: {{ include "quorate.name" . }}
+quorate/node-of: {{ include "quorate.name" . }}
+{{- end }}
+
+{{- define "quorate.selector" -}}
+matchLabels: {{- include "quorate.nodeLabels" . | nindent 2 }}
+{{- end }}
+
 {{/* Empty for the namespace's default account. */}}
 {{- define "quorate.serviceAccount" -}}
 {{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ include "quorate.name" $ }}{{ end }}{{ end }}

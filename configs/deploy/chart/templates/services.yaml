@@ -1,4 +1,4 @@
-{{- $selector := include "quorate.serviceSelector" . -}}
+{{- $selector := include "quorate.nodeLabels" . -}}
 # For the nodes themselves. They become ready only with a majority, so their names must resolve before that.
 apiVersion: v1
 kind: Service

@@ -41,12 +41,12 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           # Otherwise a tainted machine counts as an empty one, and no other may get a second pod.
           nodeTaintsPolicy: Honor
-          labelSelector: {{- include "quorate.podNameSelector" . | nindent 12 }}
+          labelSelector: {{- include "quorate.selector" . | nindent 12 }}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           nodeTaintsPolicy: Honor
-          labelSelector: {{- include "quorate.podNameSelector" . | nindent 12 }}
+          labelSelector: {{- include "quorate.selector" . | nindent 12 }}
       initContainers:
         # Cluster DNS may still give out this pod's former address, and no drain may go on until that has expired.
         # Delaying readiness instead would keep clients out of the Service while their sessions time out.
