@@ -97,7 +97,7 @@ def test_a_release_warns_that_it_leaves_out_uncommitted_changes(tmp_path):
 
 @pytest.mark.parametrize(
     ("release", "error"),
-    [("99.0.0", "add 99.0.0 and its commit to COMMITS"), ("0.6.0", "need 0.7.0 or later")],
+    [("99.0.0", "add 99.0.0 and its commit to COMMITS"), ("0.6.0", "0.6.0 is already recorded")],
 )
 def test_a_release_that_cannot_be_recorded_is_refused_with_the_reason(capsys, monkeypatch, release, error):
     monkeypatch.delattr(record_release, "record")

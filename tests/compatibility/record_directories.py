@@ -1,7 +1,4 @@
-"""Has a release write its directories, and records its command lines with their JSON. Run it like `record.py`:
-
-.venv/bin/python -P …/tests/compatibility/record_directories.py …/tests/artefacts/quorate/release-NUMBER.tar.xz
-"""
+"""Has a release write its directories, and records its command lines with their JSON."""
 
 import contextlib
 import json

@@ -1,9 +1,4 @@
-"""Has a release write the directories of three members and of a standalone server, and a backup.
-
-From today's checkout:
-
-.venv/bin/python -m tests.compatibility.record_ensemble NUMBER tests/artefacts/quorate/ensemble-NUMBER.tar.xz
-"""
+"""Has a release write the directories of three members and of a standalone server, and a backup."""
 
 import contextlib
 import json

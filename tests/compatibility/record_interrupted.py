@@ -1,9 +1,4 @@
-"""Has a release write the files of a recovery with running brokers, a replaced voter, and interrupted replica moves.
-
-In the release's checkout:
-
-PYTHONPATH=. .venv/bin/python -P …/record_interrupted.py …/tests/artefacts/quorate/interrupted-NUMBER.tar.xz
-"""
+"""Has a release write the files of a recovery with running brokers, a replaced voter, and interrupted moves."""
 
 import contextlib
 import json

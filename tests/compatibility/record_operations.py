@@ -1,7 +1,4 @@
-"""Has a release write the files of a standby, a recovery, an interrupted drain and a feed. In its checkout:
-
-.venv/bin/python -m tests.compatibility.record_operations …/tests/artefacts/quorate/operations-NUMBER.tar.xz
-"""
+"""Has a release write the files of a standby, a recovery, an interrupted drain and a feed."""
 
 import contextlib
 import json

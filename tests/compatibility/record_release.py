@@ -13,7 +13,7 @@ import tempfile
 from typing import Final
 
 from tests import ROOT
-from tests.compatibility.releases import COMMITS, archive, extract, since
+from tests.compatibility.releases import COMMITS, archive, extract
 
 HERE: Final = pathlib.Path(__file__).parent
 RECORDERS: Final = {
@@ -46,14 +46,13 @@ def record(release: str) -> None:
 
 
 def main(args: list[str]) -> None:
-    known = since("0.7.0")  # earlier ones lack commands that the recorders use
     parser = argparse.ArgumentParser(prog="python -m tests.compatibility.record_release", description=__doc__)
-    parser.add_argument("release", help=f"one of {', '.join(known)}")
+    parser.add_argument("release", help="its number")
     release = parser.parse_args(args).release
     if release not in COMMITS:
         parser.error(f"add {release} and its commit to COMMITS in tests/compatibility/releases.py first")
-    if release not in known:
-        parser.error(f"the recorders need {known[0]} or later")
+    if archive("release", release).exists():
+        parser.error(f"{release} is already recorded, and its archives must not change")
     record(release)
 
 

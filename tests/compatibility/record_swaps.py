@@ -1,9 +1,4 @@
-"""Has a release write the files of take-overs and hand-backs, a static quorum, guardrails and profiles.
-
-In the release's checkout:
-
-PYTHONPATH=. .venv/bin/python -P …/record_swaps.py …/tests/artefacts/quorate/swaps-NUMBER.tar.xz
-"""
+"""Has a release write the files of take-overs and hand-backs, a static quorum, guardrails and profiles."""
 
 import contextlib
 import json

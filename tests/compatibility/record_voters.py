@@ -1,9 +1,4 @@
-"""Has a release write the files of a bootstrap, a demotion, former ISRs, discarded records and a lost log.
-
-In the release's checkout:
-
-PYTHONPATH=. .venv/bin/python -P …/record_voters.py …/tests/artefacts/quorate/voters-NUMBER.tar.xz
-"""
+"""Has a release write the files of a bootstrap, a demotion, former ISRs, discarded records and a lost log."""
 
 import contextlib
 import json

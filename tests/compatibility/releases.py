@@ -79,7 +79,7 @@ def check_out(release: str, directory: pathlib.Path) -> pathlib.Path:
 
 def command_of(source: pathlib.Path, *words: str) -> list[str]:
     """Runs `quorate WORDS` of the release that `check_out` has put into `source`."""
-    return ["env", f"PYTHONPATH={source}", sys.executable, "-P", "-m", "quorate.admin", *words]
+    return ["env", f"PYTHONPATH={source}", sys.executable, "-P", "-m", "quorate", *words]
 
 
 def member_command(source: pathlib.Path, config: pathlib.Path) -> list[str]:

@@ -5,9 +5,10 @@ import re
 import pytest
 
 from quorate import __version__
+from quorate.disks.metadata_logs import earlier_releases
 from tests import ROOT
 from tests.compatibility import interfaces
-from tests.compatibility.releases import PREVIOUS, REMOVED
+from tests.compatibility.releases import COMMITS, PREVIOUS, RELEASES, REMOVED
 
 pytestmark = pytest.mark.slow  # they need git
 
@@ -15,8 +16,10 @@ CHANGELOG = re.split(r"^## (\d+\.\d+\.\d+).*", (ROOT / "CHANGELOG.md").read_text
 """The introduction, and then the number and the text of each release, newest first."""
 
 
-def test_the_previous_release_is_that_of_the_changelog():
+def test_each_earlier_release_of_the_changelog_is_recorded_and_downgrade_knows_the_last():
     assert CHANGELOG[1::2][:2] == [__version__, PREVIOUS]
+    assert set(CHANGELOG[3::2]) <= set(RELEASES)
+    assert earlier_releases.PREVIOUS.number == PREVIOUS
 
 
 @pytest.mark.parametrize(
@@ -42,6 +45,14 @@ def test_configuration_keys_keep_their_defaults(previous):
     assert released["broker.session.timeout.ms"] == "9000"
     changed = [key for key in released.keys() & today.keys() if released[key] not in ("", today[key])]
     assert sorted(changed) == sorted(REMOVED["defaults"])
+
+
+@pytest.mark.parametrize("name", [PREVIOUS, COMMITS[PREVIOUS]])
+def test_downgrade_names_exactly_the_own_keys_that_the_previous_release_lacks(previous, name):
+    today = interfaces.keys(ROOT) | {"quorate.future.key"}
+    lacking = {key for key in today - interfaces.keys(previous) if key.startswith("quorate.")}
+
+    assert set(filter(earlier_releases.RELEASES[name].rejects, today)) == lacking
 
 
 def _name(kind, entry):

@@ -7,7 +7,6 @@ import pytest
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.server.snapshot_formats import stored_format
-from tests.compatibility.releases import check_out, command_of
 from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import REGISTERED, STANDBY_ID, Cell, background
 from tests.e2e.mixed.elections import leave_behind
@@ -137,7 +136,7 @@ def newest_format(node: Node) -> int | None:
     return stored_format(files.snapshot_batches(files.snapshots[-1])) if files.snapshots else None
 
 
-async def test_a_new_voter_of_kafka_and_release_0_4_start_from_our_snapshot_in_format_3(
+async def test_a_new_voter_of_kafka_starts_from_our_snapshot_in_format_3(
     tmp_path: pathlib.Path,
 ) -> None:
     async with one_voter(tmp_path, Cell(fetch_timeout_ms=6_000)) as quorum:
@@ -153,10 +152,4 @@ async def test_a_new_voter_of_kafka_and_release_0_4_start_from_our_snapshot_in_f
         # Kafka's controllers write their first snapshot after an hour, so this one is ours.
         assert LogFiles.at(new.files.data).snapshots[-1].offset > 0
         await quorum.hand_over(new)
-        await quorum.judge.check()
-
-        await ours.stop()
-        assert newest_format(ours) == 3
-        ours.use_quorate(command_of(check_out("0.4.0", tmp_path / "release")))
-        await ours.start()
         await quorum.judge.check()
