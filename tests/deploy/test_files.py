@@ -69,7 +69,7 @@ def test_the_statefulset_can_restart_a_quorum_without_a_majority(of: Deployment)
 
     assert of.stateful_set["podManagementPolicy"] == "Parallel"
     assert (peers["clusterIP"], peers["publishNotReadyAddresses"]) == ("None", True)
-    assert peers["selector"] == of.stateful_set["selector"]["matchLabels"]
+    assert peers["selector"] == of.stateful_set["template"]["metadata"]["labels"]
     assert {container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe")} == {"/livez"}
 
 
@@ -85,7 +85,7 @@ def test_updates_and_drains_wait_for_the_quorum_and_the_dns_cache(of: Deployment
 
 @pytest.mark.parametrize("of", BOTH)
 def test_the_client_service_and_the_disruption_budget_follow_readiness(of: Deployment) -> None:
-    labels = of.stateful_set["selector"]["matchLabels"]
+    labels = of.stateful_set["template"]["metadata"]["labels"]
     clients = of.manifests["Service", of.name]["spec"]
     spread = of.pod["topologySpreadConstraints"][0]
     assert {rule["nodeTaintsPolicy"] for rule in of.pod["topologySpreadConstraints"]} == {"Honor"}
