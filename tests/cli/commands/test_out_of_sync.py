@@ -29,6 +29,7 @@ _LEADER = Replica(
     id=9, role="voter", address="c:1", kind=Implementation.QUORATE, leads=True, caught_up_ms_ago=0
 )
 _QUORUM = QuorumView(cluster_id="c", leader_id=9, leader_epoch=1, high_watermark=1, replicas=(_LEADER,))
+_COMBINED = attrs.evolve(_QUORUM, replicas=(_LEADER, attrs.evolve(_LEADER, id=1, leads=False)))
 
 
 def partition(leader, isr=(1, 2, 3), *, copying=(), elr=(), replicas=(1, 2, 3), min_isr=2):
@@ -47,6 +48,7 @@ class FakeCluster:
     hung: tuple = ()
     """The brokers that have applied no metadata since the test began."""
     reports_lag: bool = True
+    quorum: QuorumView = _QUORUM
     timeout_ms: int = 30_000
     unchecked: dict = attrs.Factory(dict)
     began_s: float = attrs.Factory(trio.current_time)
@@ -99,7 +101,7 @@ class FakeCluster:
             result.diagnosis.add_topic(topic)
 
     async def problems(self):
-        result = survey.Survey(quorum=_QUORUM, unchecked=self.unchecked)
+        result = survey.Survey(quorum=self.quorum, unchecked=self.unchecked)
         await self.read_metadata(result)
         await survey._explain_running_brokers(self, result)
         problems = report.problems_of(result)
@@ -160,8 +162,10 @@ async def test_the_evidence_names_one_cause_or_both_sides(autojump_clock, partit
         (partition(1, (1,), elr=(4,)), {}, False),
         (partition(2, (2, 1), replicas=(2, 1, 4)), {}, False),
         (partition(1), {"unchecked": {"partitions": "some topics are hidden"}}, False),
+        (partition(1), {"quorum": _COMBINED}, False),
     ],
-    ids=["idle", "eligible", "none eligible", "no ELR", "min ISR 1", "one replica", "silent", "other damage", "hidden"],
+    ids=["idle", "eligible", "none eligible", "no ELR", "min ISR 1", "one replica", "silent", "other damage", "hidden",
+         "voter"],
 )  # fmt: skip
 async def test_the_leader_may_stop_only_if_each_partition_has_a_successor(
     autojump_clock, other, options, may_stop

@@ -169,10 +169,11 @@ async def _explain_running_brokers(session: Session, survey: Survey) -> None:
         topics=survey.diagnosis.sample,
     )
     await _read_metadata(session, survey)
-    # With any other problem, or a topic that is hidden, the stop could make things worse.
+    # The stop could make things worse with any other damage, with a hidden topic, or if the broker is also a voter.
     if survey.is_complete and survey.diagnosis.damage.keys() == {Cause.CUT_OFF}:
         damage = survey.diagnosis.damage[Cause.CUT_OFF]
-        if len(damage.brokers) == 1 and damage.counts[Condition.UNDER_MIN_ISR]:
+        is_voter = survey.quorum and any(voter.id in damage.brokers for voter in survey.quorum.voters)
+        if len(damage.brokers) == 1 and damage.counts[Condition.UNDER_MIN_ISR] and not is_voter:
             serving = serving_addresses(survey.diagnosis.probes).keys()
             survey.may_replace_leader = await has_successors(session, min(damage.brokers), serving)
 
