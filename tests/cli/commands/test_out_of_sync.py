@@ -139,8 +139,14 @@ _UNDECIDED = "Brokers 2, 3 are out of sync with broker 1, and the evidence does 
         ([_ALONE, partition(2)], {}, _UNDECIDED, "from brokers 2, 3 to broker 1, and the disks of brokers 2, 3."),
         ([_ALONE, _BUSY], {"reports_lag": False}, _UNDECIDED, "check both"),
         ([_ALONE, _BUSY], {"hung": (2, 3), "timeout_ms": 2_000}, _UNDECIDED, "check both"),
+        ([_ALONE, _BUSY], {"hung": (1,), "timeout_ms": 2_000}, _UNDECIDED, "check both"),
+        (
+            [partition(1, (1, 2), min_isr=3), partition(2, (2, 3), copying=(3,)), partition(3, copying=(1, 2))], {},
+            "Followers cannot reach brokers 1, 2,", "Keep brokers 1, 2 running",
+        ),
     ],
-    ids=["leader", "link", "disks", "leader's disk", "followers", "catching up", "idle", "no lag", "no time"],
+    ids=["leader", "link", "disks", "leader's disk", "followers", "catching up", "idle", "no lag", "no time",
+         "no time for the leader", "two leaders"],
 )  # fmt: skip
 async def test_the_evidence_names_one_cause_or_both_sides(autojump_clock, partitions, options, text, remedy):
     (problem,) = await FakeCluster(partitions, **options).problems()
