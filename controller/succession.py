@@ -3,7 +3,7 @@ to the voters that it replaced (shell). `raft.log.successors` decides which quor
 
 A voter queries only the addresses of its own voter set. A quorum at any other address may be a test restore of a
 backup, so it counts only if it announces itself, which its operator must enable. The announcement is an
-EndQuorumEpoch request, and needs a voter's permissions. Kafka controllers and earlier releases reject it as a
+EndQuorumEpoch request, and needs a voter's permissions. Kafka controllers reject it as a
 request for another cluster.
 """
 

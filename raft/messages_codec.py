@@ -256,7 +256,7 @@ def _fetch_to_wire(request: raft.FetchRequest, cluster_id: str) -> wire.FetchReq
         max_wait_ms=request.max_wait_ms,
         min_bytes=0,
         history_id=_time_to_wire(request.history_id),
-        accepted_by=_time_to_wire(request.accepted_by or None),  # an earlier release gets its own bytes
+        accepted_by=_time_to_wire(request.accepted_by or None),  # UNKNOWN_TIME is not sent
         last_append_ms=_time_to_wire(request.last_append_ms),
         objects=request.objects,
         read_round=request.read_round,

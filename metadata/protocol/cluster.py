@@ -172,7 +172,7 @@ class DescribeClusterBroker:
     rack: str | None = None
     is_fenced: bool = False
     kind: str = own_tag(10_000, "string", default="")
-    """The kind of broker, `lightweight` or `kafka`. Kafka nodes, and releases before 0.5.0, leave it empty."""
+    """The kind of broker, `lightweight` or `kafka`. Kafka nodes leave it empty."""
 
 
 @attrs.frozen(kw_only=True)

@@ -82,8 +82,7 @@ def permits(acl: tuple[Acl, ...], permissions: int, identities: Iterable[Identit
 def sasl_alias(name: str) -> Identity:
     """Returns an identity that matches the entries for this SASL user, without being that user (letAnySaslUserDoX).
 
-    Like `SUPER`, it is granted by the server, and `auth` does not expand to it. It shares that scheme, so a leader
-    of an earlier release does not store it in an ACL either.
+    Like `SUPER`, it is granted by the server, and `auth` does not expand to it.
     """
     return Identity(SUPER.scheme, f"sasl:{name}")
 

@@ -2,8 +2,8 @@
 
 ZooKeeper's protocol proves that only by a write, which waits behind other clients' data. So a Quorate member gives
 a special meaning to `exists` on one path, without a watch. It responds once the leader has confirmed this
-heartbeat, with a stat that no znode can have. Apache ZooKeeper and releases before 0.4.0 treat it as an ordinary
-read. Each response is its own proof, so a client may move between all these servers.
+heartbeat, with a stat that no znode can have. Apache ZooKeeper treats it as an ordinary read.
+Each response is its own proof, so a client may move between both kinds of server.
 """
 
 from typing import Final

@@ -3,7 +3,6 @@
 `{"path", "data_b64", "stat": {...}}`; `data_b64` is null for null data and "" for empty data; the keys of `stat` are
 ZooKeeper's field names. A znode has `acl` unless it is open to all, and `lifetime` if it is a container or has a TTL.
 The first line may have `dump`: whether ACLs and lifetimes are known, and which znodes were changing or unreadable.
-Readers of releases 0.2 ignore these three keys.
 """
 
 import base64

@@ -222,6 +222,6 @@ class FollowerComparison:
 
     accepted_by: int | None = None
     """The `began_ms` of the leader that has compared this log with its own. It is `UNKNOWN_TIME` for a
-    leader of an earlier release, which compares nothing."""
+    Kafka leader, which compares nothing."""
     objects: bool = False
     """Whether it objects to this leader, because the leader lacks records that are committed here."""

@@ -7,8 +7,8 @@ A response that takes longer than a timeout would fail at every retry. Four rule
 - *The voter tells its leader*, in the BeginQuorumEpoch response, and counts for check quorum meanwhile.
 - *The replica asks for what its link carries* in a quarter of a timeout (`RequestSize`). So the leader hears from it
   often, and other requests on that link do not wait long.
-- *The leader sends less to a replica that asks for the same data again* (`ResponseSize`). That serves Kafka brokers
-  and earlier releases, which do neither.
+- *The leader sends less to a replica that asks for the same data again* (`ResponseSize`). That serves Kafka brokers,
+  which do neither.
 
 Neither size has a limit until a response was slow or lost.
 """

@@ -8,7 +8,7 @@ address that the voter advertises, the address in the log, the bootstrap servers
 - *Node id and directory id identify a replica, its address does not.* Each request to a voter names both
   (`Peer.replica`). The connection compares them with what the process reports when it opens. Two quorums formatted with
   the same cluster id have the same name: without this check a voter would follow the other quorum's leader and truncate
-  committed records. Kafka controllers and nodes of release 0.1 do not report their identity: they are accepted only
+  committed records. Kafka controllers do not report their identity: they are accepted only
   at the address in the log or at the one they advertise (`Peer.must_identify`).
 - *An observer asks any voter of its own log* (`Peer.voters`): a bootstrap server may belong to the other quorum, whose
   records would be appended to this log.

@@ -13,8 +13,8 @@ then has other records at equal offsets and epochs, and Raft's log matching no l
 - A replica whose committed records the leader lacks objects, instead of truncating them. The log stores the high
   watermark, so this also holds after a restart.
 
-The side without a majority stops, and keeps its log: it may be the last copy of acknowledged records. Kafka brokers
-and earlier releases send none of these fields. A controller judges the former by `lacks_record`, before Raft sees them.
+The side without a majority stops, and keeps its log: it may be the last copy of acknowledged records. Kafka nodes
+send none of these fields. A controller judges Kafka brokers by `lacks_record`, before Raft sees them.
 
 Writes: `fetch_at_ms`, `role`.
 """
@@ -193,7 +193,7 @@ def object_to(core: CoreState, role: Follower, response: FetchResponse, why: str
     """Refuses a response that would remove committed records. The next Fetch tells the leader.
 
     Raises:
-        LogReverted: the leader has a majority, or is of an earlier release.
+        LogReverted: the leader has a majority, or is a Kafka controller.
     """
     if response.began_ms is None:
         raise LogReverted(why)
