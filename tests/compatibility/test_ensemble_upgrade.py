@@ -1,4 +1,4 @@
-"""A rolling upgrade of an ensemble from the previous release and back, with real processes of both. It needs the git history."""
+"""A rolling upgrade of an ensemble from the previous release, and the rollback. It needs the git history."""
 
 import contextlib
 import pathlib
@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 from kazoo.client import KazooClient, KazooState
-from kazoo.exceptions import ConnectionLoss, NodeExistsError
+from kazoo.exceptions import ConnectionLoss, MarshallingError, NodeExistsError
 
 from tests.compatibility.releases import RELEASES, check_out, command_of, member_command
 from tests.e2e.conftest import needs
@@ -83,6 +83,13 @@ def session(members: Members, states: list[str]) -> Iterator[KazooClient]:
         zk.close()
 
 
+def accepts_large_write(zk: KazooClient) -> bool:
+    """Release 0.8.0 rejects it until the other members have reported their formats."""
+    with contextlib.suppress(MarshallingError):
+        return bool(zk.retry(zk.set, "/large", bytes(8 * MIB)))
+    return False
+
+
 def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> None:
     states: list[str] = []
     with (
@@ -93,6 +100,7 @@ def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> N
         held, wanted = holder.Lock("/lock"), rival.Lock("/lock")
         assert held.acquire(timeout=WITHIN_S)
         (token,) = holder.get_children("/lock")
+        zk.create("/large")
 
         def write(number: int) -> None:
             try:
@@ -108,6 +116,7 @@ def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> N
                 for member in sorted(members.all, key=lambda one: one is leader):
                     members.restart(member, is_upgraded=is_upgraded)
                     writer.wait_for_more()
+                    wait_until(lambda: accepts_large_write(zk), "a large write is rejected")
                     assert not rival.retry(wanted.acquire, blocking=False)
                     assert holder.retry(holder.exists, f"/lock/{token}").ephemeralOwner == holder.client_id[0]
 

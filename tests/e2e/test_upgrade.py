@@ -1,7 +1,9 @@
 """A rolling upgrade from the previous release and the way back, with real processes. It needs the git history."""
 
+import itertools
 import json
 import random
+import shutil
 import sys
 
 import pytest
@@ -13,6 +15,7 @@ from quorate.disks.metadata_logs.verify import verify_directory
 from quorate.local.cluster import Cluster, NodeProcess
 from quorate.local.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.image.writer import digest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.network.addresses import parse_servers
@@ -53,16 +56,20 @@ class EitherRelease(NodeProcess):
 
 
 class Writer:
-    """Creates topics until it is stopped."""
+    """Creates topics until it is stopped: in turn at the controllers, and through the broker, which forwards them."""
 
     def __init__(self, cluster):
         self.acknowledged = []
+        self.forwarded = 0
         self.stopping = False
-        self._servers = parse_servers(cluster.files.bootstrap_controllers.split(","))
+        self._files = cluster.files
 
     async def run(self):
-        async with open_client(self._servers) as client:
-            for number in range(sys.maxsize):
+        async with (
+            open_client(parse_servers(self._files.bootstrap_controllers.split(","))) as direct,
+            open_client(parse_servers(self._files.bootstrap.split(","))) as forwarded,
+        ):
+            for number, client in enumerate(itertools.cycle((direct, forwarded))):
                 topic = CreatableTopic(name=f"t{number}", num_partitions=PARTITIONS, replication_factor=1)
                 try:
                     response = await client.call_controller(CreateTopicsRequest(topics=(topic,)), 10_000)
@@ -70,13 +77,17 @@ class Writer:
                     continue
                 if response.topics[0].error_code is ErrorCode.none:
                     self.acknowledged.append(topic.name)
+                    self.forwarded += client is forwarded
                 if self.stopping:
                     return
                 await trio.sleep(0.1)
 
-    async def more(self, count=10):
-        wanted = len(self.acknowledged) + count
-        await wait_for_nodes(lambda: len(self.acknowledged) >= wanted)
+    async def more(self):
+        """Waits for further writes on both routes."""
+        forwarded, direct = self.forwarded, len(self.acknowledged) - self.forwarded
+        await wait_for_nodes(
+            lambda: self.forwarded >= forwarded + 5 and len(self.acknowledged) - self.forwarded >= direct + 5
+        )
 
 
 async def wait_for_nodes(condition):
@@ -101,12 +112,23 @@ async def fetches_a_snapshot(cluster, node, writer):
     await writer.more()
 
 
-async def test_all_nodes_upgrade_and_roll_back_without_a_conversion(tmp_path):
-    needs("git")
-    await check_under_writes(tmp_path, check_out(RELEASES[-1], tmp_path / "source"), roll_forward_and_back)
+async def format_with(cluster, release):
+    """Replaces the directories that today's code has formatted."""
+    voters = ",".join(
+        f"{node.id}@{node.address}:{uuid_to_text(random_uuid(random.Random()))}"
+        for node in cluster.files.controllers
+    )
+    for node in cluster.nodes.values():
+        node.release = release
+        shutil.rmtree(node.files.data)
+        quorum = (
+            f"--initial-controllers={voters}" if node in cluster.controllers else "--no-initial-controllers"
+        )
+        cluster_id = f"--cluster-id={cluster.files.cluster_id}"
+        await node.run_command("storage", "format", node.files.config, cluster_id, quorum)
 
 
-async def roll_forward_and_back(cluster, writer, release, _scratch):
+async def roll_forward_and_back(cluster, writer, release):
     """In each direction, the last controller also gets a snapshot from a leader of the other release."""
     last = cluster.controllers[-1]
     assert await last.source_version() != __version__
@@ -120,23 +142,21 @@ async def roll_forward_and_back(cluster, writer, release, _scratch):
             await node.run_command(*watch, "--bootstrap", cluster.files.bootstrap_controllers)
 
 
-async def check_under_writes(tmp_path, release, steps):
-    """Starts a cluster of the release, runs the steps, and checks that all nodes have every acknowledged write."""
-    spec = ClusterSpec(
-        controllers=3, brokers=1, controller_settings=SETTINGS, broker_settings=SETTINGS, metadata_version=21
-    )
+async def test_upgrade_and_rollback_under_writes_lose_nothing(tmp_path):
+    needs("git")
+    release = check_out(RELEASES[-1], tmp_path / "source")
+    spec = ClusterSpec(controllers=3, brokers=1, controller_settings=SETTINGS, broker_settings=SETTINGS)
     with HeldPorts() as ports:
         cluster = Cluster(lay_out(tmp_path / "cluster", ports, random.Random(), spec), EitherRelease)
         writer = Writer(cluster)
         try:
-            for node in cluster.nodes.values():
-                node.release = release
+            await format_with(cluster, release)
             await cluster.start()
             await cluster.ready(within_s=2 * WITHIN_S)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(writer.run)
                 await writer.more()
-                await steps(cluster, writer, release, tmp_path)
+                await roll_forward_and_back(cluster, writer, release)
                 writer.stopping = True
             await wait_for_nodes(lambda: len({end_of(node) for node in cluster.nodes.values()}) == 1)
             offset = end_of(cluster.controllers[0])
