@@ -376,7 +376,6 @@ def test_flags_in_a_script_beside_the_file_are_keys(read, tmp_path, name, script
         ". /etc/default/zookeeper",
         "[ -r more ] && . more",
         "A=sesame\n" + 'A="$A$A"\n' * 60,
-        "\0",
         "JVMFLAGS=-Dzookeeper.client.portUnification=true",
         "JVMFLAGS=-Dzookeeper.ssl.crl=true",
         f"JVMFLAGS=-D{JAAS_FILE}=zoo.cfg",  # it has no section Server
@@ -393,6 +392,28 @@ def test_flags_that_are_not_used_get_a_warning_without_their_values(read, tmp_pa
     assert config.settings.limits.request_bytes == 1_048_575
     assert ("java.env" in warning.origin, "ignored" in warning.why) == (True, True)
     assert "sesame" not in str(warning)
+
+
+def test_script_in_utf_16_is_an_error_because_it_may_require_a_login(read, tmp_path):
+    (tmp_path / "java.env").write_text("JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=true", "utf-16")
+
+    (problem,) = problems(read, "")
+
+    assert ("java.env" in problem.origin, "UTF-16" in problem.why) == (True, True)
+
+
+def test_script_and_jaas_file_may_have_latin_1_in_comments_only(read, tmp_path):
+    flags = f"-Dzookeeper.sessionRequireClientSASLAuth=true -D{JAAS_FILE}=jaas"
+    (tmp_path / "java.env").write_text(f'# geändert\nJVMFLAGS="{flags}" # für alle', "latin-1")
+    jaas = (
+        '// geändert\nServer { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="x"; };'
+    )
+    (tmp_path / "jaas").write_text(jaas, "latin-1")
+    settings = read("")[0].settings
+    assert (settings.required_schemes, settings.sasl_users) == ({"sasl"}, {"bob": "x"})
+
+    (tmp_path / "jaas").write_text(jaas.replace('"x"', '"ü"'), "latin-1")
+    assert any("not valid UTF-8" in problem.why for problem in problems(read, f"{JAAS_FILE}=jaas"))
 
 
 def test_flags_in_the_environment_require_a_login_unless_the_file_overrides_them(read, tmp_path, monkeypatch):

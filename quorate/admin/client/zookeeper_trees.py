@@ -100,7 +100,7 @@ def read_dump_file(path: pathlib.Path) -> Dump:
     """Reads a dump, which may be gzipped. Raises `Refused`, naming the line, if the file is not a dump."""
     data = path.read_bytes()
     try:
-        text = (gzip.decompress(data) if path.suffix == ".gz" else data).decode()
+        text = (gzip.decompress(data) if path.suffix == ".gz" else data).decode("utf-8-sig")
     except (OSError, EOFError, zlib.error, UnicodeDecodeError) as error:
         raise Refused("The file is not a ZooKeeper dump.", where=str(path), why=str(error)) from None
     return load_lines(text.split("\n"))  # `splitlines` would also split a path at U+2028

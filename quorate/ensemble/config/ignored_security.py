@@ -103,6 +103,10 @@ def _is_servers_jaas_file(request: Requested, section: str) -> bool:
     """
     try:
         path = parse_path(request.value.removeprefix("=").removeprefix("file:"))
-        return jaas.has_section(files.read_text(path), section) if os.path.isfile(path) else request.is_own
+        return (
+            jaas.has_section(files.read_text(path, strict=False), section)
+            if os.path.isfile(path)
+            else request.is_own
+        )
     except (InvalidSettings, ValueError):
         return request.is_own

@@ -137,7 +137,7 @@ def _requested_in_variables(variables: Mapping[str, Text]) -> Iterator[Requested
 def _requested_in_file(path: str, *, is_own: bool) -> Iterator[Requested]:
     """Yields the settings that a file of JVM flags mentions, or a script that is not evaluated."""
     with contextlib.suppress(InvalidSettings):
-        lines = files.read_text(pathlib.Path(path)).splitlines() if os.path.isfile(path) else []
+        lines = files.read_text(pathlib.Path(path), strict=False).splitlines() if os.path.isfile(path) else []
         for number, line in enumerate(lines, 1):
             if not line.lstrip().startswith("#") and "CLIENT_JVMFLAGS=" not in line:
                 yield from _requested(Text(line, f"{path}:{number}"), is_own=is_own)
@@ -174,7 +174,7 @@ def _search_options(path: pathlib.Path, used: Mapping[str, Text]) -> Iterator[Se
     if not os.path.isfile(path):
         return
     try:
-        lines = files.read_text(path).splitlines()
+        lines = files.read_text(path, strict=False).splitlines()
     except InvalidSettings as error:
         why = f"it is ignored. {error.problems[0].why} {_MOVE_SETTING_HINT}"
         yield SettingProblem(origin=str(path), key="(the whole file)", why=why, is_warning=True)
@@ -262,7 +262,7 @@ def _read_script(
     """
     depth, room = 0, _MAX_CHARACTERS
     try:
-        script = files.read_text(path).replace("\r\n", "\n").replace("\r", "\n")
+        script = files.read_text(path, strict=False).replace("\r\n", "\n").replace("\r", "\n")
         if len(script) > _MAX_CHARACTERS:
             raise ValueError(f"it has more than {_MAX_CHARACTERS:,} characters")
         for line, tokens in _statements(script):
@@ -283,6 +283,8 @@ def _read_script(
                 requests.extend(_requested_in_statement(tokens, origin, variables))
                 why = _NOT_READ.format("only plain assignments outside of conditions are read")
                 yield SettingProblem(origin=origin, key="(this line)", why=why, is_warning=True)
+    except files.NotText:
+        raise  # it may have security settings, and cannot be searched for them
     except (InvalidSettings, ValueError) as error:
         requests.extend(_requested_in_file(str(path), is_own=True))
         why = error.problems[0].why if isinstance(error, InvalidSettings) else str(error)

@@ -266,10 +266,10 @@ class KeyReader:
             self.ignore(key, "there is no such key here")
 
 
-def read_named_file(value: str) -> str:
+def read_named_file(value: str, *, strict: bool = True) -> str:
     """Returns the content of the file that a key's value names. Like a parser, it raises ValueError."""
     try:
-        return files.read_text(parse_path(value))
+        return files.read_text(parse_path(value), strict=strict)
     except InvalidSettings as error:
         raise ValueError(error.problems[0].why.removesuffix(".")) from None
 

@@ -84,7 +84,7 @@ def _read_file(keys: KeyReader, path: str, sections: JaasSections) -> PeerSaslSe
 
     The learner's section is checked even before it is used, as in ZooKeeper.
     """
-    text = read_named_file(path)
+    text = read_named_file(path, strict=False)
     server = _jaas_entry(keys, text, sections.server)
     learner = _jaas_entry(keys, text, sections.learner)
     uses_kerberos = server.module == jaas.KERBEROS

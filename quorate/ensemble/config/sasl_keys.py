@@ -75,7 +75,7 @@ def _warn_of_default_file(keys: KeyReader) -> None:
 
 def _read_jaas_file(keys: KeyReader, value: str, section: str) -> ClientSaslSettings:
     """Reads the JAAS section for client authentication. Raises ValueError, like a parser."""
-    text = read_named_file(value)
+    text = read_named_file(value, strict=False)
     if _is_only_for_members(keys, text, section):
         return ClientSaslSettings()
     try:

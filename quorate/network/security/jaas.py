@@ -31,6 +31,7 @@ _FILE_TOKEN = re.compile(
     r"""("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')|([{}])|//[^\r\n]*|/\*.*?(?:\*/|\Z)""", re.DOTALL
 )
 """A quoted text, a brace, or a comment."""
+_INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _ESCAPE = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
 _CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _PLACEHOLDER = re.compile(r"\$\{(?:\{.*?(?:\}\}|\Z)|(?P<name>[^}]*+)\}|.*)", re.DOTALL)
@@ -254,7 +255,7 @@ def _expanded(value: str, properties: Properties, where: str) -> str:
 
 
 def has_section(text: str, name: str) -> bool:
-    """Tells whether a JAAS file has this section, whatever is in it. It raises ValueError for an open quotation."""
+    """Tells whether a JAAS file has this section, whatever is in it. It raises ValueError for invalid syntax."""
     return _section_begin(_file_tokens(text), name) is not None
 
 
@@ -264,7 +265,10 @@ def _section_begin(tokens: list[tuple[str, bool]], name: str) -> int | None:
 
 
 def _file_tokens(text: str) -> list[tuple[str, bool]]:
-    return _tokens(_FILE_TOKEN.sub(lambda match: match[1] or f" {match[2] or ''} ", text))
+    tokens = _tokens(_FILE_TOKEN.sub(lambda match: match[1] or f" {match[2] or ''} ", text))
+    if any(_INVALID_BYTE.search(token) for token, _is_sign in tokens):
+        raise ValueError("A byte outside its comments is not valid UTF-8. Save the file as UTF-8")
+    return tokens
 
 
 def _options(rest: list[tuple[str, bool]]) -> dict[str, str]:

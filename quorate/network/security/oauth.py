@@ -189,9 +189,9 @@ def _read_token(path: pathlib.Path) -> str:
             content = file.read(_MAX_BYTES + 1)
     except OSError as error:
         raise AuthenticationFailed(f"cannot read {path}", why=error.strerror, remedy=_CHECK_URL) from None
-    token = content.decode(json.detect_encoding(content), "replace").strip()
+    token = content.decode("utf-8-sig", "surrogateescape").strip()
     if len(content) > _MAX_BYTES or not _TOKEN.fullmatch(token):
-        remedy = "Write only the access token into it, on one line, without JSON, quotation marks or Bearer"
+        remedy = "Write only the access token into it, as one line of UTF-8, without JSON, quotation marks or Bearer"
         raise AuthenticationFailed(f"{path} does not contain a token", remedy=remedy)
     return token
 

@@ -5,7 +5,6 @@ value of a properties file. So each block is written again in OpenSSL's form.
 """
 
 import base64
-import codecs
 import re
 import shlex
 from collections.abc import Iterator, Sequence
@@ -142,8 +141,7 @@ def _text(content: bytes) -> str:
 
     Values from the environment still have those escapes, and base64 has no backslash.
     """
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace")
+    text = content.decode("utf-8-sig", "surrogateescape")
     return _COMMENT.sub("", re.sub(r"\\[nr]|\r", "\n", text))
 
 
@@ -182,6 +180,8 @@ def _not_pem(content: bytes, file: str) -> UnusableStore:
             "it is a single certificate or key in DER",
             f"convert it to PEM: openssl x509 -inform DER -in {file}, or openssl pkey for a key",
         )
+    if b"-\0-\0-\0-\0" in content:
+        return UnusableStore("it is PEM in UTF-16", "save it as UTF-8")
     if content.lstrip().startswith((b"LS0tLS1CRUdJTi", b"MII", b"/u3+7Q")):
         return UnusableStore(
             "it is base64 without -----BEGIN lines, as in the manifest of a Kubernetes secret",

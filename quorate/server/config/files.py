@@ -1,13 +1,11 @@
 """Reads `.properties` and TOML configuration files into unvalidated text values by key, and escapes values for
 `.properties` files (shell).
 
-A file named *.toml is TOML, with nested tables joined by dots; every other one is read like java.util.Properties. A
-byte order mark determines the encoding; the default is UTF-8. Bytes that are invalid in it are allowed in comments
-only. Each `Text` has its line and, from a `.properties` file, its value without a trailing comment or quotation marks
-(`Text.bare`).
+A file named *.toml is TOML, with nested tables joined by dots; every other one is read like java.util.Properties.
+Files are UTF-8, with or without a byte order mark. Invalid bytes are allowed in comments only. Each `Text` has its
+line and, from a `.properties` file, its value without a trailing comment or quotation marks (`Text.bare`).
 """
 
-import codecs
 import pathlib
 import re
 import tomllib
@@ -28,11 +26,6 @@ from quorate.server.config.settings import (
 )
 
 MAX_FILE_BYTES: Final = 16 * 1024 * 1024
-_BYTE_ORDER_MARKS: Final = {
-    codecs.BOM_UTF8: "utf-8",
-    codecs.BOM_UTF16_LE: "utf-16-le",
-    codecs.BOM_UTF16_BE: "utf-16-be",
-}
 _INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _LINE_END = re.compile(r"\r\n|\r|\n")
 _CREDENTIAL_KEY = re.compile(
@@ -47,6 +40,10 @@ _KEEPS_LINE_BREAK: Final = (
     "Remove the line break"
 )
 _SUBSTITUTES: Final[dict[pathlib.Path, RawSettings]] = {}
+
+
+class NotText(InvalidSettings):
+    """A file is binary, or in UTF-16."""
 
 
 def substitute(path: pathlib.Path, settings: RawSettings) -> None:
@@ -120,15 +117,17 @@ def read_statements(path: pathlib.Path) -> list[tuple[str | None, str]]:
     return statements
 
 
-def read_text(path: pathlib.Path) -> str:
+def read_text(path: pathlib.Path, *, strict: bool = True) -> str:
     """Reads a text file of any format.
+
+    A format with comments needs `strict=False`. Invalid bytes then become lone surrogates, as in `os.environ`.
 
     Raises:
         InvalidSettings: it cannot be read, or has invalid bytes.
     """
     content = _content(path)
     invalid_byte = _INVALID_BYTE.search(content)
-    if invalid_byte is not None:
+    if strict and invalid_byte is not None:
         line = len(_LINE_END.findall(content, 0, invalid_byte.start())) + 1
         raise InvalidSettings([SettingProblem(origin=f"{path}:{line}", key="(this line)", why=_NOT_UTF8)])
     return content
@@ -156,17 +155,10 @@ def _content(path: pathlib.Path) -> str:
         raise unreadable(
             str(path), f"It is larger than {MAX_FILE_BYTES} bytes. Check that the path is right."
         )
-    bom = next((bom for bom in _BYTE_ORDER_MARKS if data.startswith(bom)), b"")
-    encoding = _BYTE_ORDER_MARKS.get(bom, "utf-8")
-    try:
-        text = data.removeprefix(bom).decode(encoding, "surrogateescape" if encoding == "utf-8" else "strict")
-    except UnicodeDecodeError as error:
-        raise unreadable(str(path), f"It is not {encoding.upper()} text (byte {error.start}).") from error
-    if "\0" in text:
-        raise unreadable(
-            str(path), "It is not text, or it is UTF-16 without a byte order mark. Save it as UTF-8."
-        )
-    return text
+    if b"\0" in data:
+        why = "It has null bytes, so it is UTF-16 or not text. Save it as UTF-8."
+        raise NotText([SettingProblem(origin=str(path), key="(the whole file)", why=why)])
+    return data.decode("utf-8-sig", "surrogateescape")
 
 
 def _check_encoding(texts: Mapping[str, Text]) -> None:

@@ -74,7 +74,9 @@ def read_entry(
         properties.setdefault("user.name", pwd.getpwuid(os.getuid()).pw_name)
     what = f"The JAAS file {path} cannot be used in its place"
     try:
-        return jaas.kafka_entry(files.read_text(parse_path(path)), sections, module, properties.get)
+        return jaas.kafka_entry(
+            files.read_text(parse_path(path), strict=False), sections, module, properties.get
+        )
     except InvalidSettings as error:
         raise ValueError(f"{what}. {error.problems[0].why.rstrip('.')}") from None
     except ValueError as error:

@@ -37,9 +37,9 @@ CLEAN = {"node.id": "1", "log.dirs": "/data/é"}
 @pytest.mark.parametrize(
     ("name", "content"), [("a.properties", PROPERTIES), ("a.toml", TOML), ("a.TOML", TOML)]
 )
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
-def test_every_encoding_with_a_byte_order_mark_is_read(
+def test_byte_order_mark_and_line_ends_change_nothing(
     tmp_path: pathlib.Path, name: str, content: str, encoding: str, end: str
 ) -> None:
     assert read(tmp_path, name, content.replace("\n", end).encode(encoding)) == CLEAN
@@ -58,14 +58,16 @@ def test_invalid_bytes_are_errors_only_outside_comments(tmp_path: pathlib.Path) 
         assert f"{name}:3: broker.rack\n    It contains a byte that is not valid UTF-8" in refusal(
             tmp_path, name, value.encode("latin-1")
         )
-    assert "UTF-16 without a byte order mark" in refusal(
-        tmp_path, "a.properties", PROPERTIES.encode("utf-16-le")
-    )
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
+def test_utf_16_is_rejected_by_name(tmp_path: pathlib.Path, encoding: str) -> None:
+    assert "UTF-16 or not text" in refusal(tmp_path, "a.properties", PROPERTIES.encode(encoding))
 
 
 def test_read_text_rejects_invalid_bytes(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "a.txt"
-    path.write_bytes("one\nzwei: für\n".encode("utf-16"))
+    path.write_bytes("one\nzwei: für\n".encode("utf-8-sig"))
     assert config_files.read_text(path) == "one\nzwei: für\n"
     path.write_bytes("one\nzwei: für\n".encode("latin-1"))
     with pytest.raises(InvalidSettings, match=r"a\.txt:2: "):
