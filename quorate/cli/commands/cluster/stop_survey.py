@@ -104,7 +104,7 @@ async def _read_brokers(session: Session) -> _Brokers:
         listing = await read_brokers(session)
     except NeedsBroker:  # Kafka controllers describe neither brokers nor topics
         image = await _read_log(session)
-        racks = {broker.id: broker.rack for broker in image.cluster.brokers.values()}
+        racks: dict[int, str | None] = {broker.id: broker.rack for broker in image.cluster.brokers.values()}
         return _Brokers(logged_registrations(image), racks, is_from_log=True)
     racks = {id: broker.rack for id, broker in listing.by_id.items()}
     return _Brokers(listed_registrations(listing), racks, at_controller=listing.is_complete)
