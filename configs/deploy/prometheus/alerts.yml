@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: A voter is more than 1,000 records behind, so one more failure may stop all writes.
           cause: The voter is down or still catching up, or its disk or network is too slow.
-          fix: Check the voter's process, disk and network. Run `quorate quorum watch --until-healthy` before you restart
+          fix: Check the voter's process, disk and network. Run `quorate cluster ok-to-stop --controller ID` before you restart
             another voter.
           guide: docs/operations.md#rolling-restart
           runbook_url: docs/alerts.md#quoratevoterlagging
