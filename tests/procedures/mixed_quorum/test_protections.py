@@ -183,8 +183,8 @@ def test_only_the_accepted_key_is_lowered_to_a_warning():
 
 def test_a_key_that_an_earlier_release_does_not_report_is_not_checked():
     own = ComparedSettings.of(1, {"controller.listener.names": "C"}, is_kafka=False)
-    builder = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"
-    listener = attrs.evolve(own.listeners["C"], values={"principal.builder.class": builder})
+    withdrawn = {"quorate.former.principal.spelling.enable": "false"}  # 0.8.0 reports it
+    listener = attrs.evolve(own.listeners["C"], values={**own.listeners["C"].values, **withdrawn})
     earlier = attrs.evolve(
         own,
         listeners={"C": listener},
