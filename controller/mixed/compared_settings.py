@@ -212,7 +212,7 @@ class NodeReport:
     unmarked_voters: tuple[int, ...] = ()
     """The voters that are registered as Kafka controllers. This identifies a Kafka voter even while it is stopped."""
     advertised: tuple[Endpoint, ...] = ()
-    """The endpoints that it will ask for as a voter. Release 0.4.0 does not report them."""
+    """The endpoints that it will ask for as a voter."""
     is_yielding: bool = False
     """Whether it declines the leadership."""
     lockout: HealthProblem | None = None
@@ -252,8 +252,8 @@ class NodeReport:
             settings=settings,
             findings=findings,
             unmarked_voters=tuple(document["unmarked_voters"]),
-            advertised=tuple(Endpoint(*parts) for parts in document.get("advertised", ())),
-            is_yielding=document.get("standing") == "unfit",
+            advertised=tuple(Endpoint(*parts) for parts in document["advertised"]),
+            is_yielding=document["standing"] == "unfit",
             lockout=HealthProblem(**document["lockout"]) if document.get("lockout") else None,
         )
 

@@ -147,7 +147,7 @@ def _pairs(new: ComparedSettings, old: ComparedSettings, handover: Handover) -> 
             continue
         if key in new.values and key in old.values:
             yield Difference(key, new.values[key], old.values[key], key)
-        else:  # a report of release 0.4.0 lacks it
+        else:  # a controller of the previous release does not report a newly compared key
             yield Difference(key, None, None, key)
     for key in sorted({*new.topic_defaults, *old.topic_defaults} - {*new.dynamic, *old.dynamic}):
         default = TOPIC_KEYS.by_name[key].default or ""

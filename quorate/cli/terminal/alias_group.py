@@ -193,14 +193,6 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
             check_values(command_ctx, rest)
         return name, command, rest
 
-    def standard_order(self, args: list[str]) -> list[str]:
-        """Returns the arguments with the names of the subgroups and the command first."""
-        args = self._command_first(args, is_root=False)
-        if not args or args[0] not in self.commands:
-            return args
-        command = self.load(args[0], self.commands[args[0]])
-        return [args[0], *command.standard_order(args[1:])] if isinstance(command, AliasGroup) else args
-
     def _command_first(self, args: list[str], *, is_root: bool) -> list[str]:
         """Moves the command before all options except the group's own; `--create` may be the command."""
         own, common = option_arities(self), (*COMMON, *ETCDCTL_OPTIONS)

@@ -7,7 +7,7 @@
   because they may hold user data.
 
 All of them keep the connection options and --dry-run, quote for the shell, and show no secret.
-The exception is a guess at an unknown command: if it would change the cluster, it has a placeholder for the cluster.
+The exception is the advice for an unknown command: a change to the cluster has a placeholder for its address.
 """
 
 import contextlib
@@ -43,10 +43,7 @@ _STANDARD_NAMES: Final = {
     "--validate-only": "--dry-run",
 }
 _SECRET_OPTIONS: Final = ("--password", "--hmac", "--add-scram", "--delegation-token")
-_PLACEHOLDERS: Final = {
-    "--profile": "PROFILE",
-    **dict.fromkeys(("--bootstrap", "--endpoints", "--zookeeper"), "HOST:PORT"),
-}
+_PLACEHOLDERS: Final = {"--profile": "PROFILE", "--bootstrap": "HOST:PORT", "--zookeeper": "HOST:PORT"}
 _READING_COMMANDS: Final = re.compile(
     r"(profiles|image|log|snapshot) .*|console|.* (list|describe|status|health|id|watch|wait|verify|generate|plan"
     r"|inspect|ls|get|dump|check-controller|check-recovery)"
@@ -145,9 +142,6 @@ def corrected(*added: object, without: Collection[str] = ()) -> str:
 def related(*args: object) -> str:
     """Returns `quorate ARGS…` with the running command's connection options and --dry-run, as far as it takes them."""
     line = _parse([str(arg) for arg in args])
-    if _is_guessed_change(line):
-        typed = (_with_placeholder(line.name_of(token), token.argv) for token in line.tokens)
-        line = line_of(line.path, line.command, list(itertools.chain(*typed)))
     numbers = itertools.count(1)
     parts = [
         " ".join(filter(None, (token.name, secret_placeholder(next(numbers)))))
@@ -225,12 +219,13 @@ def _is_guessed_change(suggested: Line) -> bool:
     return not is_reading or any(name in suggested.given() for name in _CHANGING_OPTIONS)
 
 
-def _with_placeholder(name: str, args: Sequence[str]) -> Sequence[str]:
+def _with_placeholder(option: Sequence[str]) -> Sequence[str]:
     """Replaces the value of an option that names a cluster by a placeholder, which the user must fill in.
 
     The option is not simply dropped, because the suggested command could then change the default cluster.
     """
-    return (name, _PLACEHOLDERS[name]) if name in _PLACEHOLDERS else args
+    name = option[0]
+    return (name, _PLACEHOLDERS[name]) if name in _PLACEHOLDERS else option
 
 
 def _inherited(suggested: Line) -> list[str]:
@@ -254,7 +249,7 @@ def _inherited(suggested: Line) -> list[str]:
         values["--broker-command-config"] = given.get("--broker-command-config")
     options: list[Sequence[str]] = [(name, *value) for name, value in values.items() if value]
     if _is_guessed_change(suggested):
-        options = [_with_placeholder(option[0], option) for option in options]
+        options = [_with_placeholder(option) for option in options]
     if "--dry-run" in given:
         options.append(("--dry-run",))
     missing = (option for option in options if suggested.accepts(option[0]) and option[0] not in present)

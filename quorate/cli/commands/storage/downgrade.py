@@ -76,7 +76,7 @@ def _check_min_isr(directory: pathlib.Path, info: DirectoryInfo, config: NodeCon
         "An earlier release cannot safely lead this cluster yet.",
         where=str(directory),
         why=why,
-        remedy=f"start this controller again, and\n{STORE_MIN_ISR}",
+        remedy=f"while the controllers are running,\n{STORE_MIN_ISR}",
     )
 
 
