@@ -58,7 +58,7 @@ class Verified:
     offset: int
     digest: str
 
-    def findings(self) -> list[str]:
+    def findings(self) -> tuple[str, ...]:
         """Returns the anomalies that do not prevent a node from starting."""
         return self.info.log.lines()[1:]
 
