@@ -394,8 +394,8 @@ def test_flags_that_are_not_used_get_a_warning_without_their_values(read, tmp_pa
     assert "sesame" not in str(warning)
 
 
-def test_script_in_utf_16_is_an_error_because_it_may_require_a_login(read, tmp_path):
-    (tmp_path / "java.env").write_text("JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=true", "utf-16")
+def test_script_that_is_not_text_is_an_error_because_it_may_require_a_login(read, tmp_path):
+    (tmp_path / "java.env").write_text("JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=true", "utf-16-le")
 
     (problem,) = problems(read, "")
 

@@ -22,6 +22,7 @@ from urllib.parse import quote_plus, unquote, urlencode
 
 import attrs
 import trio
+import webencodings
 
 from quorate.metadata.records.mechanism_names import OAUTHBEARER
 from quorate.network.addresses import Address
@@ -189,7 +190,7 @@ def _read_token(path: pathlib.Path) -> str:
             content = file.read(_MAX_BYTES + 1)
     except OSError as error:
         raise AuthenticationFailed(f"cannot read {path}", why=error.strerror, remedy=_CHECK_URL) from None
-    token = content.decode("utf-8-sig", "surrogateescape").strip()
+    token = webencodings.decode(content, "utf-8")[0].strip()
     if len(content) > _MAX_BYTES or not _TOKEN.fullmatch(token):
         remedy = "Write only the access token into it, as one line of UTF-8, without JSON, quotation marks or Bearer"
         raise AuthenticationFailed(f"{path} does not contain a token", remedy=remedy)

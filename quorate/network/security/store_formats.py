@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 import attrs
+import webencodings
 
 from quorate.metadata.explained import ErrorKind, ExplainedError
 
@@ -141,7 +142,7 @@ def _text(content: bytes) -> str:
 
     Values from the environment still have those escapes, and base64 has no backslash.
     """
-    text = content.decode("utf-8-sig", "surrogateescape")
+    text, _encoding = webencodings.decode(content, "utf-8")
     return _COMMENT.sub("", re.sub(r"\\[nr]|\r", "\n", text))
 
 
@@ -180,8 +181,6 @@ def _not_pem(content: bytes, file: str) -> UnusableStore:
             "it is a single certificate or key in DER",
             f"convert it to PEM: openssl x509 -inform DER -in {file}, or openssl pkey for a key",
         )
-    if b"-\0-\0-\0-\0" in content:
-        return UnusableStore("it is PEM in UTF-16", "save it as UTF-8")
     if content.lstrip().startswith((b"LS0tLS1CRUdJTi", b"MII", b"/u3+7Q")):
         return UnusableStore(
             "it is base64 without -----BEGIN lines, as in the manifest of a Kubernetes secret",

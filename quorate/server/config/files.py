@@ -2,8 +2,8 @@
 `.properties` files (shell).
 
 A file named *.toml is TOML, with nested tables joined by dots; every other one is read like java.util.Properties.
-Files are UTF-8, with or without a byte order mark. Invalid bytes are allowed in comments only. Each `Text` has its
-line and, from a `.properties` file, its value without a trailing comment or quotation marks (`Text.bare`).
+Files are UTF-8, unless a byte order mark says otherwise. Invalid bytes are allowed in comments only. Each `Text` has
+its line and, from a `.properties` file, its value without a trailing comment or quotation marks (`Text.bare`).
 """
 
 import pathlib
@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 import attrs
+import webencodings
 
 from quorate.metadata.configs.java_values import BLANKS
 from quorate.server.config.settings import (
@@ -43,7 +44,7 @@ _SUBSTITUTES: Final[dict[pathlib.Path, RawSettings]] = {}
 
 
 class NotText(InvalidSettings):
-    """A file is binary, or in UTF-16."""
+    """A file is binary, or cannot be decoded."""
 
 
 def substitute(path: pathlib.Path, settings: RawSettings) -> None:
@@ -155,10 +156,15 @@ def _content(path: pathlib.Path) -> str:
         raise unreadable(
             str(path), f"It is larger than {MAX_FILE_BYTES} bytes. Check that the path is right."
         )
-    if b"\0" in data:
-        why = "It has null bytes, so it is UTF-16 or not text. Save it as UTF-8."
-        raise NotText([SettingProblem(origin=str(path), key="(the whole file)", why=why)])
-    return data.decode("utf-8-sig", "surrogateescape")
+    why = "It is not text, or it is UTF-16 that is damaged or has no byte order mark. Save it as UTF-8."
+    not_text = NotText([SettingProblem(origin=str(path), key="(the whole file)", why=why)])
+    try:
+        text, _encoding = webencodings.decode(data, "utf-8", "surrogateescape")
+    except UnicodeDecodeError:
+        raise not_text from None
+    if "\0" in text:
+        raise not_text
+    return text
 
 
 def _check_encoding(texts: Mapping[str, Text]) -> None:

@@ -17,6 +17,7 @@ FILES = {
     "spaces": (PLAIN.replace("=", " ").encode(), "orders"),
     "continued": (PLAIN.replace("orders", "ord\\\n  ers").encode(), "orders"),
     "notepad": (PLAIN.replace("\n", " \r\n").encode("utf-8-sig"), "orders"),
+    "utf-16": (PLAIN.encode("utf-16"), "orders"),
     "latin-1 comment": (f"# geändert\n{PLAIN}".encode("latin-1"), "orders"),
     "escape": (PLAIN.replace("orders", "orders\\=").encode(), "orders="),
     "quotation marks": (PLAIN.replace("orders", '"orders"').encode(), '"orders"'),

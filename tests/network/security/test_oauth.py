@@ -173,7 +173,7 @@ async def test_token_file_is_read_for_each_authentication(issuer, tmp_path):
     security = settings(issuer.client_settings() | {TOKEN_URL: path.as_uri()}).client_security()
     with pytest.raises(AuthenticationFailed, match="No such file"):
         await sent(security)
-    for encoding in ("ascii", "utf-8-sig"):
+    for encoding in ("ascii", "utf-8-sig", "utf-16"):
         path.write_text(f"{encoding}\r\n", encoding)
         assert await sent(security) == f"n,,\1auth=Bearer {encoding}\1\1"
     for content, why in (("hush", "invalid_token"), ("Bearer hush", "not contain a token")):

@@ -37,7 +37,7 @@ CLEAN = {"node.id": "1", "log.dirs": "/data/é"}
 @pytest.mark.parametrize(
     ("name", "content"), [("a.properties", PROPERTIES), ("a.toml", TOML), ("a.TOML", TOML)]
 )
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_byte_order_mark_and_line_ends_change_nothing(
     tmp_path: pathlib.Path, name: str, content: str, encoding: str, end: str
@@ -60,9 +60,12 @@ def test_invalid_bytes_are_errors_only_outside_comments(tmp_path: pathlib.Path) 
         )
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
-def test_utf_16_is_rejected_by_name(tmp_path: pathlib.Path, encoding: str) -> None:
-    assert "UTF-16 or not text" in refusal(tmp_path, "a.properties", PROPERTIES.encode(encoding))
+@pytest.mark.parametrize(
+    "content",
+    [PROPERTIES.encode("utf-16-le"), PROPERTIES.encode("utf-16-be"), PROPERTIES.encode("utf-16")[:-1]],
+)
+def test_utf_16_that_cannot_be_read_is_rejected_by_name(tmp_path: pathlib.Path, content: bytes) -> None:
+    assert "UTF-16 that is damaged or has no byte order mark" in refusal(tmp_path, "a.properties", content)
 
 
 def test_read_text_rejects_invalid_bytes(tmp_path: pathlib.Path) -> None:
