@@ -164,3 +164,12 @@ def test_a_broker_that_restarts_before_the_next_leader_confirms_it_was_not_locke
     voter.register(7, epoch=6)
 
     assert voter.follow(2).lockouts.locked_out == {8}
+
+
+def test_a_broker_that_is_unregistered_and_returns_before_the_confirmation_was_not_locked_out():
+    voter = Voter()
+    voter.hands_over()
+    voter.lockouts.on_active(ClusterImage.EMPTY, voter.now_ms)
+    voter.register(7, 8, epoch=6)
+
+    assert not voter.follow(2).lockouts.locked_out
