@@ -67,8 +67,10 @@ class Lockouts:
             if not self._is_confirmed:  # later, a fenced broker may only be restarting
                 self.locked_out = {
                     id
-                    for id in self.locked_out & unfenced
-                    if cluster.brokers[id].epoch == self._handed_over[id]
+                    for id, broker in cluster.brokers.items()
+                    if id in self.locked_out
+                    and not broker.fenced
+                    and broker.epoch == self._handed_over.get(id)
                 }
             self._is_confirmed = True
             self.locked_out.intersection_update(cluster.brokers)

@@ -70,7 +70,7 @@ class RuleFile:
 
 
 class _Loader(yaml.SafeLoader):
-    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> Any:
         """Lets an anchor be defined again, as YAML and the exporter do."""
         event: Any = self.peek_event()  # type: ignore[no-untyped-call]
         if not isinstance(event, yaml.AliasEvent):
@@ -84,7 +84,7 @@ class _Loader(yaml.SafeLoader):
             raise yaml.MarkedYAMLError(problem="a mapping is too large", problem_mark=node.start_mark)
 
 
-_Loader.add_constructor("tag:yaml.org,2002:value", _Loader.construct_yaml_str)  # a bare `=`
+_Loader.add_constructor("tag:yaml.org,2002:value", lambda loader, node: node.value)  # a bare `=`
 
 
 def read_rule_file(path: pathlib.Path) -> RuleFile:
