@@ -1,3 +1,3 @@
-"""Implements the web UI of `quorate console`: keeps a metadata log's history in memory, serves views of it, and
-applies the changes that a user requests.
+"""Implements the web UI of `quorate console`: follows a metadata log, serves views of its history, and applies the
+changes that a user requests.
 """

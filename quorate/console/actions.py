@@ -18,7 +18,7 @@ import trio
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import assignments_document
 from quorate.admin.text.wording import plural
-from quorate.console.state import min_isr
+from quorate.history.state import min_isr
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import uuid_to_text

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from quorate.console.query import Document, Query
-from quorate.console.state import MIN_ISR
+from quorate.history.state import MIN_ISR
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.configs.effective import (
     ConfigSynonym,

@@ -12,8 +12,8 @@ from quorate.admin.text.guardrails import (
     floor_and_mark_obstacles,
     guardrail_rows,
 )
-from quorate.console.state import MIN_ISR, State, min_isr
-from quorate.console.subjects import Fields
+from quorate.history.state import MIN_ISR, State, min_isr
+from quorate.history.subjects import Fields
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.guardrails import PREFIX, GuardrailKind
 from quorate.metadata.image.image import MetadataImage

@@ -9,10 +9,10 @@ from typing import Final
 import attrs
 
 from quorate.admin.text.wording import plural
-from quorate.console.changes import Change, changes_between, describe
-from quorate.console.history import Step
 from quorate.console.query import Document, Query
-from quorate.console.subjects import FIELDS, acl_covers
+from quorate.history.changes import Change, changes_between, describe
+from quorate.history.replay import Step
+from quorate.history.subjects import FIELDS, acl_covers
 from quorate.metadata.image.configs import BROKER
 
 _STEPS_PER_PAGE: Final = 30

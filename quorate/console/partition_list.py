@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 
 from quorate.console.query import Document, Query
-from quorate.console.state import (
+from quorate.history.state import (
     Health,
     State,
     depends_on_min_isr,
@@ -22,7 +22,7 @@ from quorate.console.state import (
     pattern_health,
     without_min_isr,
 )
-from quorate.console.subjects import FIELDS, partition_fields
+from quorate.history.subjects import FIELDS, partition_fields
 from quorate.metadata.configs.java_values import MAX_INT
 from quorate.metadata.image.patterns import Pattern, Trait
 from quorate.metadata.image.table import NO_ROW, PAGE_ROWS, Page, Table

@@ -9,8 +9,8 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
-from quorate.console.history import Window
-from quorate.console.state import State
+from quorate.history.replay import Window
+from quorate.history.state import State
 from quorate.metadata.command_errors import WrongUsage
 
 Document = dict[str, Any]

@@ -13,7 +13,7 @@ from quorate.console import config_views, history_views, partition_list, state_v
 from quorate.console.actions import Actions
 from quorate.console.query import Document, Query
 from quorate.console.sources import HistorySource
-from quorate.console.subjects import KINDS
+from quorate.history.subjects import KINDS
 from quorate.metadata.command_errors import WrongUsage
 from quorate.web.site import Handler, Site
 

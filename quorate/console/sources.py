@@ -31,10 +31,10 @@ from quorate.admin.error_translation import as_explained
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.cluster.log_leader import find_leader
-from quorate.console.history import History
 from quorate.console.query import Document
-from quorate.console.stored_log import StoredLog
 from quorate.disks.metadata_logs.offline_log import names_of, node_directories
+from quorate.history.replay import History
+from quorate.history.stored_log import StoredLog
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import CannotReplay

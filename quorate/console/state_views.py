@@ -15,8 +15,8 @@ from quorate.console.guardrail_view import LEADER_STATES, guardrails
 from quorate.console.history_views import Filter, newest_steps, step_document
 from quorate.console.partition_list import partitions_of
 from quorate.console.query import Document, Query
-from quorate.console.state import State
-from quorate.console.subjects import (
+from quorate.history.state import State
+from quorate.history.subjects import (
     FIELDS,
     Fields,
     acl_covers,

@@ -9,9 +9,9 @@ import pytest
 
 from quorate.cli.commands.migrate.offline import newer_quorum
 from quorate.cluster.log_identity import LogIdentity
-from quorate.console.history import History
 from quorate.controller.migration.rows import model_of_image
 from quorate.disks.metadata_logs import image_differences
+from quorate.history.replay import History
 from quorate.library.feed.positions import Position
 from quorate.library.feed.replay import Replay
 from quorate.library.feed.updates import has_changes, update_between
@@ -99,13 +99,13 @@ READERS = [
     ),
     Reader("disks/metadata_logs/image_differences.py", _is_named_as_a_difference),
     Reader(
-        "console/subjects.py",
+        "history/subjects.py",
         lambda step: step.offset in _offsets_in_the_console(),
         {
             "the console shows a recovery, but not its steps": ("recovery_state", "former_isrs"),
             "only the migration's driver needs them": ("migration_claims",),
         },
-        hint="A subject needs an entry in FIELDS, and a line in _subjects of console/history.py.",
+        hint="A subject needs an entry in FIELDS, and a line in _subjects of history/replay.py.",
     ),
     Reader(
         "library/feed/updates.py",

@@ -19,7 +19,7 @@ from quorate.zookeeper.kafka_znodes.security import encode_token
 from quorate.zookeeper.tree_dump import Dump, dump_lines
 from quorate.zookeeper.tree_loading import load_tree
 from tests.completeness.sample_log import ADDITIONS
-from tests.console.logs import Log
+from tests.history.logs import Log
 from tests.procedures.offline_migration.hosts import Host
 from tests.procedures.offline_migration.stopped import (
     CLUSTER,

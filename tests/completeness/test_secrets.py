@@ -10,10 +10,10 @@ import attrs
 import pytest
 
 from quorate.cli.entry import main
-from quorate.console.history import History
 from quorate.controller.audit.changes import changes_of
 from quorate.controller.migration.verify import VerifyOptions, verify
 from quorate.disks.metadata_logs.image_differences import image_differences
+from quorate.history.replay import History
 from quorate.library.feed.replay import Replay
 from quorate.metadata import records as r
 from quorate.metadata.image.redaction import image_without_secrets
@@ -21,7 +21,7 @@ from quorate.metadata.records import declare
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
 from quorate.metadata.records.redaction import without_secrets
 from tests.completeness.sample_log import ADDITIONS, RECORDS, batches_of, steps
-from tests.console.logs import Log
+from tests.history.logs import Log
 from tests.metadata.records.building import image_of
 from tests.rigs.planted_secrets import MARK, assert_no_secret, secret
 
@@ -117,7 +117,7 @@ def test_an_image_without_secrets_has_everything_else():
 
 @pytest.mark.parametrize(
     ("file", "make"),
-    [("console/history.py", lambda: History(1 << 30)), ("library/feed/replay.py", Replay)],
+    [("history/replay.py", lambda: History(1 << 30)), ("library/feed/replay.py", Replay)],
 )
 def test_the_console_and_the_feed_keep_no_secret_in_memory(file, make):
     reader = make()

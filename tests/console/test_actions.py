@@ -7,7 +7,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import TopicRecord
-from tests.console.logs import Log, config
+from tests.history.logs import Log, config
 
 
 @pytest.mark.parametrize(

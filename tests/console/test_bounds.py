@@ -14,17 +14,17 @@ import trio.testing
 from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.cluster import log_leader
 from quorate.console import history_views, state_views
-from quorate.console.history import History
 from quorate.console.query import Query
 from quorate.console.site import console_site
 from quorate.console.sources import StoredSource
 from quorate.disks.metadata_logs.new_directory import sealed
+from quorate.history.replay import History
 from quorate.metadata import records as r
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records.nodes import FeatureRange
-from tests.console.logs import Log, config
+from tests.history.logs import Log, config
 
 BUDGET = 1 << 19
 WIDE = "\U0001f600" * 5_000

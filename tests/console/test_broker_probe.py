@@ -9,7 +9,7 @@ from quorate.admin.client import node_state
 from quorate.console import sources
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure, FailureKind
-from tests.console.logs import Log
+from tests.history.logs import Log
 
 _OK = SimpleNamespace(cluster_id="c")
 _REFUSED, _RESET, _DENIED = (

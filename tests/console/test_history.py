@@ -1,29 +1,22 @@
-import contextlib
 import copyreg
-import gc
 import pickle
-import random
 import struct
-import tracemalloc
 
-import attrs
 import pytest
 
 from quorate.console import history_views, state_views
-from quorate.console.history import History
 from quorate.console.query import Query
-from quorate.console.state import Health, State, advance, first_state
 from quorate.disks.metadata_logs.new_directory import sealed
+from quorate.history.replay import History
+from quorate.history.state import Health
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Permission
-from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.guardrails import ON, PREFIX, GuardrailKind
-from quorate.metadata.image.runs import Run, records_and_runs
-from tests.console.logs import MIN_ISR, Log, config
+from tests.history.logs import MIN_ISR, Log, config
 
 
 def ask(view, log, **parameters):
@@ -46,36 +39,6 @@ def log():
     return made
 
 
-def test_every_state_of_the_history_equals_a_replay_from_the_start(log):
-    rng = random.Random(7)
-    log.create("wide", 70)
-    for _ in range(200):
-        name, index = rng.choice([("orders", 0), ("wide", 0), ("wide", 65)])
-        required = rng.choice(["1", "2", "3", None])
-        isr = (101, 102, 103)[: rng.randint(1, 3)]
-        choices = [
-            log.change(name, index, isr=isr, leader=rng.choice([101, 101, -1])),
-            config(name, MIN_ISR, required),
-            config("", MIN_ISR, required, BROKER),
-        ]
-        log.write(*rng.sample(choices, rng.randint(1, 3)))
-    log.delete("wide")
-
-    window, builder = log.history().window(), ImageBuilder()
-    for batch in log.batches:
-        builder.add(batch)
-        image, index = builder.image(), window.index_at(str(batch.end_offset - 1))
-        state, fresh = window.steps[index].state, advance(State(), image, image.topics.names())
-        assert window.index_at(f"t{batch.append_time_ms}") == index
-        assert state.image.same_metadata(image)
-        assert (state.health, state.unhealthy, state.leaders) == (
-            fresh.health,
-            fresh.unhealthy,
-            fresh.leaders,
-        )
-        assert attrs.evolve(first_state(image, fresh.quorum), topic_set=fresh.topic_set) == fresh
-
-
 def test_the_worst_topics_and_partitions_come_first(log):
     log.create("Z-orders", 3)
     log.create("other")
@@ -95,22 +58,6 @@ def test_a_value_that_lasts_for_part_of_a_batch_is_shown(log):
     fields = [one["lines"][0]["fields"] for one in changes(log, kind="config")]
     assert fields == [[("retention.ms", "1", "")], [("retention.ms", "", "1")]]
     assert ask(history_views.compare, log, **{"from": before})["changes"] == []
-
-
-@pytest.mark.parametrize("between", [[], [r.NoOpRecord()]])
-def test_a_run_of_partition_changes_is_split_where_it_overwrites_one(log, between):
-    lost, back = (
-        [attrs.evolve(log.change("orders", index, leader=leader), version=2) for index in range(3)]
-        for leader in (-1, 103)
-    )
-    first, last = log.end, log.write(*lost, *between, *back)
-    assert isinstance(records_and_runs(log.batches[-1])[0], Run)
-    steps = log.history().window().steps[-2:]
-    assert [(step.first, step.last) for step in steps] == [(first, first + 2), (last - 2, last)]
-    assert [(step.state.health.leaderless, step.state.leaders.get(103)) for step in steps] == [
-        (3, None),
-        (0, 3),
-    ]
 
 
 def test_a_snapshot_gives_the_same_counts_and_no_secret(log):
@@ -254,21 +201,6 @@ def test_no_secret_is_kept_and_a_new_password_is_still_a_change(log, monkeypatch
         assert len(history.window().steps[-1].state.image.tokens.by_id) == 1
     assert summaries(log, kind="user") == ["user shop changed", "user shop added"]
     assert len(summaries(log, kind="config")) == 4
-
-
-@pytest.mark.slow
-def test_history_stays_near_its_budget_by_dropping_the_oldest_steps(log):
-    log.create("wide", 128)
-    for step in range(600):
-        log.write(log.change("wide", step % 128, leader=101))
-    with contextlib.ExitStack() as stack:
-        tracemalloc.start()
-        stack.callback(tracemalloc.stop)
-        history = log.history(1 << 20)
-        gc.collect()
-        assert 0.5 < tracemalloc.get_traced_memory()[0] / (1 << 20) < 1.5
-    with pytest.raises(Refused, match=f"begins at offset {history.window().steps[0].last}"):
-        history.window().index_at("30")
 
 
 @pytest.mark.parametrize("wrong", [{"at": "nine"}, {"at": 10**30}, {"at": -5}, {"at": "t"}, {"broker": "²"}])

@@ -10,13 +10,13 @@ from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth
 from quorate.console import config_views, partition_list, state_views
 from quorate.console.query import Query
 from quorate.console.sources import StoredSource
-from quorate.console.state import Health
+from quorate.history.state import Health
 from quorate.metadata import records as r
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.codes import Scope
 from quorate.metadata.configs.releases import KAFKA_3_9, KAFKA_4
 from quorate.metadata.image.configs import BROKER, TOPIC
-from tests.console.logs import MIN_ISR, Log, config
+from tests.history.logs import MIN_ISR, Log, config
 
 
 @pytest.fixture(scope="module")

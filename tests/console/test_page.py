@@ -15,8 +15,8 @@ from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.cli.command import dev_cluster
-from tests.console.logs import Log, busy_day, config
 from tests.e2e.kafka.kraft import kraft_cluster
+from tests.history.logs import Log, busy_day, config
 from tests.rigs.browser import served_command
 from tests.rigs.commands import quorate
 from tests.rigs.sizes import FULL

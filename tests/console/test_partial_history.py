@@ -11,15 +11,15 @@ import trio
 
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.console import history_views, sources, state_views
-from quorate.console.history import History
 from quorate.console.query import Query
 from quorate.disks.metadata_logs.new_directory import sealed
+from quorate.history.replay import History
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.replay import ReplayError
 from quorate.network.cluster_client import NoResponse
 from quorate.raft.log.layout import PREFIX_BYTES, pack_prefix, segment_base, segment_name, snapshot_name
-from tests.console.logs import Log, config
+from tests.history.logs import Log, config
 
 BUDGET = 1 << 24
 

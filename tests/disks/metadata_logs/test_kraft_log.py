@@ -13,12 +13,12 @@ import pytest
 from crc32c import crc32c
 
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.console.stored_log import StoredLog
 from quorate.disks.metadata_logs import kraft_log
 from quorate.disks.metadata_logs.kraft_directory import KraftDirectoryRefused, read_kraft_directory
 from quorate.disks.metadata_logs.kraft_import import read_source
 from quorate.disks.metadata_logs.kraft_log import PARTITION
 from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.history.stored_log import StoredLog
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.writer import digest

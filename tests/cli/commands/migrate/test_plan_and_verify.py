@@ -28,8 +28,8 @@ from quorate.zookeeper.kafka_znodes.writer import writes
 from quorate.zookeeper.tree_dump import Dump, dump_lines
 from tests.cli.command import check_golden, dev_cluster
 from tests.cli.commands.documented_json import EXAMPLES
-from tests.console.logs import Log
 from tests.disks.directories import Disk
+from tests.history.logs import Log
 from tests.rigs.json_examples import members
 from tests.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
 from tests.zookeeper.kafka_znodes.trees import ARTEFACTS, SECRET, entropy, healthy_and, real

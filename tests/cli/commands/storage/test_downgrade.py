@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from quorate.console.history import History
-from quorate.console.stored_log import StoredLog
 from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.history.replay import History
+from quorate.history.stored_log import StoredLog
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
 from quorate.raft.log.layout import snapshot_name
 from tests.disks.directories import Disk

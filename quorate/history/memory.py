@@ -1,4 +1,4 @@
-"""Estimates the bytes that one immutable Python object graph does not share with another, so that the web console
+"""Estimates the bytes that one immutable Python object graph does not share with another, so that a history
 can keep its past metadata images within a memory budget (pure).
 """
 

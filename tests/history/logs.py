@@ -6,7 +6,7 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from quorate.console.history import History
+from quorate.history.replay import History
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
 from quorate.metadata.image.builder import ImageBuilder

@@ -1,5 +1,5 @@
-"""Replays a metadata log for the web console, and keeps the cluster's state after each change, within a memory
-budget. Past states are looked up by offset or time (pure).
+"""Replays a metadata log, and keeps the cluster's state after each change, within a memory budget.
+Past states are looked up by offset or time (pure).
 
 States share all that did not change, so no view of the past needs a replay.
 One thread may add batches while others read a `Window`.
@@ -13,10 +13,10 @@ from typing import Final
 import attrs
 
 from quorate.admin.text.record_text import time_text
-from quorate.console.changes import Change, changes_between, topic_of
-from quorate.console.memory import unshared_bytes
-from quorate.console.state import Quorum, State, advance, first_state
-from quorate.console.subjects import Subject
+from quorate.history.changes import Change, changes_between, topic_of
+from quorate.history.memory import unshared_bytes
+from quorate.history.state import Quorum, State, advance, first_state
+from quorate.history.subjects import Subject
 from quorate.metadata import records as r
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.ids import OffsetAndEpoch

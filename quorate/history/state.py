@@ -1,4 +1,4 @@
-"""Holds the web console's cluster state at one offset: the metadata image, the quorum, and incrementally updated
+"""Holds the cluster's state at one offset: the metadata image, the quorum, and incrementally updated
 counts of unhealthy partitions and of each broker's leaderships (pure).
 """
 

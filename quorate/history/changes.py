@@ -1,15 +1,15 @@
 """Compares the cluster's metadata at two offsets, and describes each changed topic, partition, broker, config or
-other item for the web console, with a severity (pure).
+other item, with a severity (pure).
 
-Each is stored as a small `Change`, and described only when the page shows it.
+Each is stored as a small `Change`, and described only when it is shown.
 """
 
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from quorate.admin.text.broker_state import FENCED, SHUTTING_DOWN, UNFENCED
-from quorate.console.state import HEALTHY, MIN_ISR, State, changed_partitions, min_isr, partition_health
-from quorate.console.subjects import FIELDS, KINDS, Fields, Subject, listed, name_of, partition_fields
+from quorate.history.state import HEALTHY, MIN_ISR, State, changed_partitions, min_isr, partition_health
+from quorate.history.subjects import FIELDS, KINDS, Fields, Subject, listed, name_of, partition_fields
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration

@@ -1,5 +1,4 @@
-"""Gives each kind of metadata (topics, brokers, ACLs and so on) a display name and readable fields for the web
-console (pure).
+"""Gives each kind of metadata (topics, brokers, ACLs and so on) a display name and readable fields (pure).
 
 The tables show these fields, and a change is the difference between the fields at two offsets.
 """
@@ -10,7 +9,7 @@ from typing import Any, Final
 
 from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.record_text import time_text
-from quorate.console.state import State
+from quorate.history.state import State
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import NodeId, uuid_to_text
