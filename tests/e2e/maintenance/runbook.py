@@ -33,6 +33,11 @@ def printed(section: str, command: str) -> list[str]:
     return shlex.split(line, comments=True)
 
 
+def printed_loop() -> str:
+    _, loop = re.findall(r"```sh\n(.*?)```", _section("Rolling restart"), re.DOTALL)
+    return str(loop)
+
+
 class Operator:
     """It adds only the addresses, a timeout for a busy machine, and `--output json` to the printed lines."""
 
@@ -55,8 +60,7 @@ class Operator:
         cluster = self._cluster
         settings = cluster.directory / "client.properties"
         settings.write_text(f"default.api.timeout.ms={self.request_timeout_ms}\n")
-        trial = controllers[0].id if controllers and controllers[0].kind is Kind.QUORATE else ""
-        _, loop = re.findall(r"```sh\n(.*?)```", _section("Rolling restart"), re.DOTALL)
+        trial = "yes" if controllers and controllers[0].kind is Kind.QUORATE else ""
         script = f"""
             export QUORATE_BOOTSTRAP={self._bootstrap}
             controllers=({" ".join(str(node.id) for node in controllers)})
@@ -65,7 +69,7 @@ class Operator:
             exec 3>&1 >loop.log 2>&1
             restart() {{ echo "$2" >&3; read -r; }}
             quorate() {{ {shlex.join(cluster.quorate_launcher)} "$@" --command-config {settings.name} </dev/null; }}
-            {loop}"""
+            {printed_loop()}"""
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         self.restarted = []
         shell = await trio.lowlevel.open_process(
