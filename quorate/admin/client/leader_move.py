@@ -35,8 +35,12 @@ _PRE_VOTE_VERSION: Final = 2
 _SEE_STATUS: Final = "see `quorate quorum status`"
 
 
-class _Obstacle(Refused):
-    """A refusal whose cause may be temporary, so the command checks again before it reports it."""
+class NotYet(Refused):
+    """A refusal whose cause may be temporary."""
+
+
+class _Obstacle(NotYet):
+    """The command checks again before it reports this refusal."""
 
 
 class _Busy(TimedOut):
@@ -99,7 +103,7 @@ def check_voters(view: QuorumView, target_id: int) -> tuple[Replica, Replica]:
     failed = _failed(target_id)
     voters = {voter.id: voter for voter in view.voters}
     if view.leader_id is None or len(view.quorums) > 1:
-        raise Refused(failed, why="\n".join(view.problems()), remedy=view.remedy or _SEE_STATUS)
+        raise NotYet(failed, why="\n".join(view.problems()), remedy=view.remedy or _SEE_STATUS)
     if target_id not in voters:
         ids = ", ".join(map(str, voters))
         raise Refused(failed, why=f"node {target_id} is not a voter", remedy=f"name one of the voters: {ids}")

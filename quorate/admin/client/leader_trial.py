@@ -10,7 +10,7 @@ import trio
 
 from quorate.admin.client.broker_wait import POLL_S
 from quorate.admin.client.brokers import UNFENCED_BROKERS
-from quorate.admin.client.leader_move import Outcome, move_leader
+from quorate.admin.client.leader_move import NotYet, Outcome, move_leader
 from quorate.admin.client.quorum_view import describe_quorum, quorum_view
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
@@ -53,7 +53,7 @@ async def _move(session: Session, target_id: int, deadline: float, report: Calla
             outcome = await move_leader(session, target_id, dry_run=False)
             if outcome.leader_id == target_id or trio.current_time() >= deadline:
                 return outcome
-        except (Refused, TimedOut, NoResponse) as error:
+        except (NotYet, TimedOut, NoResponse) as error:
             if trio.current_time() >= deadline:
                 raise
             if reported != (reported := " ".join((error.why or error.what).split()).rstrip(".")):
