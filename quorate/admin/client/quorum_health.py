@@ -54,6 +54,7 @@ _LOCKOUT: Final = re.compile(
     r"^Controller (\d+) (?:gives|gave) up the leadership, because broker", re.MULTILINE
 )
 """The start of a controller's report of a lockout, in every release."""
+_REFUSAL: Final = re.compile(r"^Controller (\d+) has configuration drift, and refuses to be", re.MULTILINE)
 _KAFKA_LEADS: Final = "A Kafka controller leads, so early fencing, guardrails and the audit log are off."
 _NO_VOTERS: Final = (
     "the controllers that responded know no voters: they were formatted without initial voters, and have not found "
@@ -186,6 +187,11 @@ class QuorumView:
         takes_self=True,
     )
     """The voters that are known to lock brokers out."""
+
+    @property
+    def refusing_to_lead(self) -> frozenset[int]:
+        """The voters that never become the active controller, because they would not enforce the ACLs."""
+        return frozenset(map(int, _REFUSAL.findall("\n".join((*self.remarks, *self.warnings)))))
 
     @property
     def has_no_voters(self) -> bool:

@@ -63,19 +63,22 @@ class Replication:
         return any(leader in self.stuck.get(id, ()) and self.sources.get(id) for id in self.applying)
 
 
-async def read_metadata_lags(session: Session, quorum: QuorumView | None) -> dict[int, MetadataLag]:
-    """Returns each broker's lag, or nothing if the active controller is out of reach or does not report it."""
+async def read_observations(session: Session, quorum: QuorumView | None, key: str) -> dict[int, str]:
+    """Returns the active controller's report on each broker, or nothing if it is out of reach or has no such report."""
     voters = quorum.voters if quorum else ()
     leader = {
         voter.id: parse_server(voter.address)
         for voter in voters
         if voter.leads and voter.kind and voter.address and voter.id is not None
     }
-    responses = await session.call_each(leader, lambda id: node_configs_request(id, OBSERVED_METADATA_LAG))
+    responses = await session.call_each(leader, lambda id: node_configs_request(id, key))
+    return read_observed((described(responses.popitem()[1]) or {}).get(key)) if responses else {}
+
+
+async def read_metadata_lags(session: Session, quorum: QuorumView | None) -> dict[int, MetadataLag]:
     return {
         id: MetadataLag(*map(int, match.groups()))
-        for response in responses.values()
-        for id, text in read_observed((described(response) or {}).get(OBSERVED_METADATA_LAG)).items()
+        for id, text in (await read_observations(session, quorum, OBSERVED_METADATA_LAG)).items()
         if (match := _LAG.fullmatch(text))
     }
 

@@ -118,12 +118,13 @@ def voter_obstacles(quorum: QuorumView, stopping: Set[int], heard: Set[int]) -> 
             behind = staying - in_sync
             text += f"; not in sync: {node_names('voter', behind)}"
             yield Obstacle(text, "start the voters that are down, and wait for them", voters=behind)
-    serving = fetching - quorum.locking_out
-    if (locking_out := quorum.locking_out & staying) and serving and serving <= stopping:
-        names = node_names("voter", locking_out)
+    unfit = quorum.locking_out | quorum.refusing_to_lead
+    serving = fetching - unfit
+    if unfit & staying and serving and serving <= stopping:
+        names = node_names("voter", unfit & staying)
         yield Obstacle(
-            f"only {names} could lead, which the brokers have failed to reach",
+            f"only {names} would be left, which cannot serve the brokers",
             f"first correct and restart {names}. `quorate cluster health` has the cause",
-            is_lasting=staying <= locking_out,
-            voters=locking_out,
+            is_lasting=staying <= unfit,
+            voters=unfit & staying,
         )

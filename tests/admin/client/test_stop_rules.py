@@ -177,6 +177,7 @@ _IN_SYNC = Replica(id=0, role="voter", address=None, fetched_ms_ago=0, caught_up
 _VOTERS = {
     "ok": _IN_SYNC,
     "locks": _IN_SYNC,
+    "refuses": _IN_SYNC,
     "unheard": _IN_SYNC,
     "lags": attrs.evolve(_IN_SYNC, caught_up_ms_ago=60_000),
     "down": attrs.evolve(_IN_SYNC, error="refused"),
@@ -203,6 +204,8 @@ _VOTERS = {
         ("ok down lags", {3}, [({2}, False)]),
         ("locks locks ok", {3}, [({1, 2}, True)]),
         ("locks locks ok", {1}, []),
+        ("refuses locks ok", {3}, [({1, 2}, True)]),
+        ("refuses refuses ok", {1}, []),
         ("locks ok ok", {3}, []),
         ("locks locks locks", {3}, []),
         ("locks locks locks down ok", {5}, [({1, 2, 3}, False)]),
@@ -217,6 +220,11 @@ def test_a_majority_and_a_voter_that_serves_the_brokers_must_stay(voters, stoppi
         high_watermark=1,
         replicas=tuple(attrs.evolve(_VOTERS[state], id=id) for id, state in states.items()),
         locking_out=frozenset(id for id in states if states[id] == "locks"),
+        warnings=tuple(
+            f"Controller {id} has configuration drift, and refuses to be the active controller, because …"
+            for id in states
+            if states[id] == "refuses"
+        ),
     )
     heard = {id for id in states if states[id] != "unheard"} - stopping
 

@@ -263,6 +263,26 @@ async def test_a_lockout_fails_the_checks_until_the_voter_restarts(tmp_path, mon
         assert not (await view_at(3)).locking_out
 
 
+async def test_the_last_voter_that_enforces_the_acls_may_not_stop(tmp_path, monkeypatch):
+    async def ask(id, *options):
+        return await quorum.command("cluster", "ok-to-stop", "--controller", str(id), *options, timeout_s=10)
+
+    async with running(tmp_path, monkeypatch) as quorum:
+        acl = ("--allow-principal", "User:app", "--operation", "Read", "--topic", "orders")
+        (await quorum.command("acls", "add", *acl)).checked()
+        for id in (1, 2):
+            await quorum.restart(id, {"authorizer.class.name": None})
+        await quorum.until_fitness(Fitness.UNFIT, Fitness.UNFIT, FIT)
+
+        (await ask(1, "--wait")).checked()
+        assert "only voters 1, 2 would be left" in (await ask(3, "--wait")).checked(10).transcript
+
+        for id in (1, 3):
+            await quorum.tasks[id].stop(30)
+        (await ask(3, "--wait")).checked()
+        (await ask(2)).checked(1)
+
+
 async def test_all_voters_warn_of_one_without_the_audit_log(tmp_path, monkeypatch):
     async with running(tmp_path, monkeypatch) as quorum:
         for id in (1, 2):

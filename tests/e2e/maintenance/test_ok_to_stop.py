@@ -67,6 +67,7 @@ async def test_only_a_stop_that_makes_something_worse_is_refused(tmp_path, nodes
         for ask in (functools.partial(answer, at) for at in addresses):
             await ask("--rack east --controller 1 --wait", 0)
             assert topics_in(await ask("--broker 102 --wait", 10)) == ["single"]
+            assert topics_in(await ask("--controller 102", 10)) == ["single"]
             await ask("--broker 102 --accept-outage single", 0)
             document = await ask("--rack west --controller 1 --controller 2 --wait", 10)
             check_documented("cluster ok-to-stop", document)

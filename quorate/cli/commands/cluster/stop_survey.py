@@ -13,6 +13,7 @@ from quorate.admin.client import min_isr
 from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.impact import denied_topic_warnings, hidden_topic_warnings
 from quorate.admin.client.node_state import (
+    NodeState,
     Registration,
     heard_by_leader,
     listed_registrations,
@@ -23,6 +24,7 @@ from quorate.admin.client.node_state import (
 from quorate.admin.client.partitions import ALL_TOPICS, has_leader
 from quorate.admin.client.quorum_health import Implementation, QuorumView
 from quorate.admin.client.quorum_view import check_reachable, quorum_view
+from quorate.admin.client.replication import STALLED_MS, read_metadata_lags, read_observations
 from quorate.admin.client.session import Session
 from quorate.admin.client.stop_rules import Obstacle, Partition, partition_obstacles, voter_obstacles
 from quorate.admin.text.wording import first_names, node_names
@@ -31,6 +33,7 @@ from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.protocol.cluster import MetadataResponse
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker
+from quorate.server.shared_ids import OBSERVED_DELAYED_SHUTDOWNS
 
 if TYPE_CHECKING:
     from quorate.metadata.image.image import MetadataImage
@@ -49,7 +52,7 @@ class Stop:
     accepted: Set[str] = frozenset()
 
     def completed(self, racks: Mapping[int, str | None], may_be_combined: Set[int]) -> "Stop":
-        """Adds the brokers of its racks, and the other role of each voter that is also a registered broker."""
+        """Adds the brokers of its racks, and the other role of each controller that is also a registered broker."""
         if unknown := self.racks - {*racks.values()}:
             known = first_names(sorted({*filter(None, racks.values())})) or "none"
             raise Refused(f"No broker is in rack {min(unknown)}.", why=f"the brokers' racks are: {known}")
@@ -74,22 +77,32 @@ async def survey_stop(session: Session, stop: Stop) -> tuple[Stop, list[Obstacle
     check_reachable(quorum)
     voters = {voter.id: voter for voter in quorum.voters if voter.id is not None}
     if quorum.leader_id is None or len(quorum.quorums) > 1:
-        down = {replica.id for replica in quorum.replicas if not replica.can_vote}
-        if stop.controllers <= down and not stop.brokers and not stop.racks:
-            return stop, []
-        return stop, [Obstacle(quorum.problems()[0], "run `quorate quorum status`", is_certain=False)]
+        return stop, await _check_without_leader(session, stop, quorum)
     if unknown := stop.controllers - {replica.id for replica in quorum.replicas}:
         raise Refused(f"The quorum has no {node_names('controller', unknown)}.")
     obstacles: list[Obstacle] = []
     may_be_combined = {id for id, voter in voters.items() if voter.kind is not Implementation.QUORATE}
+    may_be_combined |= stop.controllers - voters.keys()  # the leader lists each broker as an observer too
     if stop.brokers or stop.racks or stop.controllers & may_be_combined:
         brokers = await _read_brokers(session)
         stop = stop.completed(brokers.racks, may_be_combined)
         if stop.brokers:
-            obstacles += await _check_partitions(session, stop, brokers)
+            obstacles += await _check_partitions(session, stop, brokers, quorum)
     if stop.controllers & voters.keys():
         obstacles += await _check_voters(session, stop, quorum)
     return stop, obstacles
+
+
+async def _check_without_leader(session: Session, stop: Stop, quorum: QuorumView) -> list[Obstacle]:
+    """Lets only controllers stop that cannot vote. A leader that only this host cannot reach looks like one."""
+    why = quorum.problems()[0]
+    down = {replica.id for replica in quorum.replicas if not replica.can_vote}
+    if stop.controllers <= down and not stop.brokers and not stop.racks:
+        leader_id = (await session.client.describe(session.timeout_ms)).controller_id
+        if leader_id < 0 or quorum.leader_id is not None:
+            return []
+        why = f"this host cannot reach controller {leader_id}, which another node reports as the leader"
+    return [Obstacle(why, "run `quorate quorum status`", is_certain=False)]
 
 
 async def _check_voters(session: Session, stop: Stop, quorum: QuorumView) -> Iterable[Obstacle]:
@@ -116,8 +129,12 @@ async def _read_log(session: Session) -> "MetadataImage":
     return await committed_image(session)
 
 
-async def _check_partitions(session: Session, stop: Stop, brokers: _Brokers) -> list[Obstacle]:
+async def _check_partitions(
+    session: Session, stop: Stop, brokers: _Brokers, quorum: QuorumView
+) -> list[Obstacle]:
     probes = await probe_brokers(session, brokers.registrations, brokers.registrations)
+    for id in (probes.keys() & await _leaving_brokers(session, quorum)) - stop.brokers:
+        probes[id] = attrs.evolve(probes[id], state=NodeState.DOWN, address=None)
     serving = serving_addresses(probes)
     hidden: list[str] = []
     if brokers.is_from_log:
@@ -141,6 +158,12 @@ async def _check_partitions(session: Session, stop: Stop, brokers: _Brokers) -> 
     )
     remedy = "use a principal with DESCRIBE and DESCRIBE_CONFIGS on all topics"
     return [*obstacles, *(Obstacle(text, remedy, is_certain=False, is_lasting=True) for text in hidden)]
+
+
+async def _leaving_brokers(session: Session, quorum: QuorumView) -> set[int]:
+    """Returns the brokers whose disk hangs, or whose shutdown is delayed. They still respond, and may be in ISRs."""
+    stalled = {id for id, lag in (await read_metadata_lags(session, quorum)).items() if lag.ms >= STALLED_MS}
+    return stalled.union(await read_observations(session, quorum, OBSERVED_DELAYED_SHUTDOWNS))
 
 
 async def read_isrs(session: Session, stop: Stop, brokers: Mapping[int, Address] | None) -> list[Partition]:
