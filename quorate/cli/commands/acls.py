@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import attrs
 import typer
@@ -10,6 +10,7 @@ import typer
 from quorate.admin.client.impact import Impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.acl_text import acl_document, acl_sentence, operation_name
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import first_names, plural, printable
 from quorate.cli.terminal.command import CommandSession, cluster_command
@@ -46,19 +47,19 @@ _TITLES: Final = ("RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "OPERATION
 
 
 @attrs.frozen
-class _Target:
+class Target:
     """A resource that ACLs apply to."""
 
     type: Resource
     name: str
 
-    def trimmed(self) -> "_Target":
+    def trimmed(self) -> "Target":
         """Trims the name as kafka-acls does, which leaves transactional ids as they are."""
-        return self if self.type is Resource.TRANSACTIONAL_ID else _Target(self.type, parsing.trim(self.name))
+        return self if self.type is Resource.TRANSACTIONAL_ID else Target(self.type, parsing.trim(self.name))
 
 
 @attrs.frozen
-class _Resources(OptionGroup):
+class ResourceOptions(OptionGroup):
     """The options that select the resources of ACLs."""
 
     topic: Annotated[
@@ -159,21 +160,21 @@ class _Access(OptionGroup):
 @cluster_command
 async def list_acls(
     session: CommandSession,
-    resources: _Resources,
+    resources: ResourceOptions,
     principal: Annotated[
         list[str] | None,
         typer.Option("--principal", metavar="TYPE:NAME", help="Only ACLs of this principal."),
     ] = None,
 ) -> None:
     """Lists all ACLs, or those that match the options."""
-    targets = _targets(resources)
+    targets = targets_of(resources)
     pattern = _pattern(resources.resource_pattern_type)
     filters = list(_list_filters(targets, pattern, _principals("--principal", principal)))
     stored = await _as_stored(session, filters)
     acls = await _describe_acls(session, dict.fromkeys([*stored, *map(_trimmed_filter, filters)]))
     session.printer.warn(unmatched_host_warnings(acls, at_most=len(acls)))
     session.printer.show(
-        {"acls": [_document(acl) for acl in acls]},
+        {"acls": [acl_document(acl) for acl in acls]},
         _table(acls),
         plural(len(acls), "ACL") if acls else "No ACLs.",
     )
@@ -201,7 +202,7 @@ async def _describe_acls(session: CommandSession, filters: Iterable[DeleteAclsFi
 
 
 def _list_filters(
-    targets: Sequence[_Target], pattern: int, principals: Sequence[str]
+    targets: Sequence[Target], pattern: int, principals: Sequence[str]
 ) -> Iterable[DeleteAclsFilter]:
     for target in targets or (None,):
         for principal in principals or (None,):
@@ -222,7 +223,7 @@ def _list_filters(
 @cluster_command
 async def add_acls(
     session: CommandSession,
-    resources: _Resources,
+    resources: ResourceOptions,
     access: _Access,
     as_typed: Annotated[
         bool, typer.Option("--as-typed", help="Add a DENY even if it seems to match nothing.")
@@ -248,7 +249,7 @@ async def add_acls(
         raise WrongUsage(
             "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
         )
-    named = (new for target in _targets(resources) for new in _new_targets(target.trimmed(), pattern))
+    named = (new for target in targets_of(resources) for new in _new_targets(target.trimmed(), pattern))
     targets = _required(list(dict.fromkeys(named)))
     rights = _resource_operations(targets, access)
     acls = _build_acls(rights, pattern, grantees)
@@ -265,7 +266,9 @@ async def add_acls(
     )
     documents, added, errors = [], [], []
     for acl, result in zip(acls, response.results, strict=True):
-        documents.append(_document(acl) | {"error": error_document(result.error_code, result.error_message)})
+        documents.append(
+            acl_document(acl) | {"error": error_document(result.error_code, result.error_message)}
+        )
         if result.error_code is ErrorCode.none:
             added.append(acl)
         else:
@@ -276,7 +279,7 @@ async def add_acls(
     check_items("added", errors, len(acls))
 
 
-def _new_targets(target: _Target, pattern: int) -> list[_Target]:
+def _new_targets(target: Target, pattern: int) -> list[Target]:
     """Splits a list of topics, and rejects a name or prefix that no topic can have."""
     if target.type is not Resource.TOPIC:
         return [target]
@@ -290,7 +293,7 @@ def _new_targets(target: _Target, pattern: int) -> list[_Target]:
                 remedy="for all topics, use --topic '*' without --resource-pattern-type. For a prefix, give it "
                 "without a *, and add --resource-pattern-type prefixed",
             )
-    return [_Target(target.type, name) for name in names]
+    return [Target(target.type, name) for name in names]
 
 
 # --- remove
@@ -300,7 +303,7 @@ def _new_targets(target: _Target, pattern: int) -> list[_Target]:
 @cluster_command
 async def remove_acls(
     session: CommandSession,
-    resources: _Resources,
+    resources: ResourceOptions,
     access: _Access,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what would be removed; change nothing.")
@@ -312,7 +315,7 @@ async def remove_acls(
     Without a principal, removes all ACLs of the given resources. Names are literal, so repeat --topic for several.
     """
     pattern = _pattern(resources.resource_pattern_type)
-    targets = _required(_targets(resources))
+    targets = _required(targets_of(resources))
     grantees = _grantees(access)
     if grantees:
         rights = _resource_operations(targets, access)
@@ -330,7 +333,7 @@ async def remove_acls(
         acls = await _describe_acls(session, filters)
         session.printer.warn(map(printable, _impact(acls, targets).warnings))
         session.printer.show(
-            {"acls": [_document(acl) for acl in acls]},
+            {"acls": [acl_document(acl) for acl in acls]},
             _table(acls),
             f"Would remove {plural(len(acls), 'ACL')}.",
         )
@@ -355,20 +358,14 @@ async def remove_acls(
     await _remove(session, filters)
 
 
-def _impact(acls: Sequence[Acl], targets: Sequence[_Target]) -> Impact:
+def _impact(acls: Sequence[Acl], targets: Sequence[Target]) -> Impact:
     named = {(int(target.type), name) for target in targets for name in (target.name, target.trimmed().name)}
     warnings = []
-    if wider := [_entry(acl) for acl in acls if (acl.resource_type, acl.resource_name) not in named]:
+    if wider := [acl_sentence(acl) for acl in acls if (acl.resource_type, acl.resource_name) not in named]:
         warnings.append(f"this also removes ACLs of resources that you did not name: {first_names(wider)}")
-    if denials := [_entry(acl) for acl in acls if acl.permission_type == Permission.DENY]:
+    if denials := [acl_sentence(acl) for acl in acls if acl.permission_type == Permission.DENY]:
         warnings.append(f"removing a DENY can grant access: {first_names(denials)}")
-    return Impact(targets=[f"remove {_entry(acl)}" for acl in acls], warnings=warnings)
-
-
-def _entry(acl: Acl) -> str:
-    right = f"{Permission(acl.permission_type).name} {_camel(Operation(acl.operation))}"
-    kind = f"{Pattern(acl.pattern_type).name} {Resource(acl.resource_type).name}".lower()
-    return f"{right} on {kind} {acl.resource_name} for {acl.principal} from host {acl.host}"
+    return Impact(targets=[f"remove {acl_sentence(acl)}" for acl in acls], warnings=warnings)
 
 
 async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]) -> None:
@@ -385,7 +382,7 @@ async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]
     acls = sorted(removed, key=attrs.astuple)
     absent = ["No ACL matched."] if not errors else []
     session.printer.show(
-        {"acls": [_document(acl) for acl in acls]},
+        {"acls": [acl_document(acl) for acl in acls]},
         _table(acls),
         *([f"Removed {plural(len(acls), 'ACL')}."] if acls else absent),
     )
@@ -422,7 +419,7 @@ def _trimmed_filter(exact: DeleteAclsFilter) -> DeleteAclsFilter:
     name, principal, host = exact.resource_name_filter, exact.principal_filter, exact.host_filter
     return attrs.evolve(
         exact,
-        resource_name_filter=name and _Target(Resource(exact.resource_type_filter), name).trimmed().name,
+        resource_name_filter=name and Target(Resource(exact.resource_type_filter), name).trimmed().name,
         principal_filter=principal and parsing.trim(principal),
         host_filter=host and parsing.trim(host),
     )
@@ -443,7 +440,7 @@ def _reject_blank_names(acl_filter: DeleteAclsFilter) -> None:
 # --- options
 
 
-def _targets(resources: _Resources) -> list[_Target]:
+def targets_of(resources: ResourceOptions) -> list[Target]:
     """Returns the resources that the options name. Names are not split, because some kinds may contain commas."""
     named = (
         (Resource.TOPIC, resources.topic),
@@ -453,10 +450,10 @@ def _targets(resources: _Resources) -> list[_Target]:
         (Resource.DELEGATION_TOKEN, resources.delegation_token),
         (Resource.USER, resources.user_principal),
     )
-    return list(dict.fromkeys(_Target(kind, name) for kind, names in named for name in names or ()))
+    return list(dict.fromkeys(Target(kind, name) for kind, names in named for name in names or ()))
 
 
-def _required(targets: list[_Target]) -> list[_Target]:
+def _required(targets: list[Target]) -> list[Target]:
     if not targets:
         raise WrongUsage(
             "No resource given.",
@@ -485,13 +482,9 @@ def _operation(text: str) -> Operation:
         raise WrongUsage(
             "Invalid --operation.",
             why=f"{text!r} is not an operation",
-            remedy=f"use one of {', '.join(_camel(member) for member in Operation)}",
+            remedy=f"use one of {', '.join(operation_name(member) for member in Operation)}",
         )
     return operation
-
-
-def _camel(operation: Operation) -> str:
-    return "".join(part.capitalize() for part in operation.name.split("_"))
 
 
 def _principals(option: str, texts: list[str] | None) -> list[str]:
@@ -524,7 +517,7 @@ def _grantees(access: _Access) -> list[tuple[Permission, str, str]]:
     ]
 
 
-def _resource_operations(targets: Sequence[_Target], access: _Access) -> list[tuple[_Target, Operation]]:
+def _resource_operations(targets: Sequence[Target], access: _Access) -> list[tuple[Target, Operation]]:
     """Returns each (resource, operation) that the options name. The default operation is All, as in Kafka."""
     named = [_operation(text) for text in parsing.names(access.operation or ())]
     producer, consumer = access.producer, access.consumer
@@ -548,7 +541,7 @@ def _resource_operations(targets: Sequence[_Target], access: _Access) -> list[tu
         needed += [(Resource.GROUP, Operation.READ)]
     rights = [(target, operation) for kind, operation in needed for target in targets if target.type is kind]
     if access.idempotent:
-        rights.append((_Target(Resource.CLUSTER, CLUSTER_NAME), Operation.IDEMPOTENT_WRITE))
+        rights.append((Target(Resource.CLUSTER, CLUSTER_NAME), Operation.IDEMPOTENT_WRITE))
     return list(dict.fromkeys(rights))
 
 
@@ -568,7 +561,7 @@ def _check_short_forms(kinds: set[Resource], *, producer: bool, consumer: bool) 
 
 
 def _warnings(
-    rights: Sequence[tuple[_Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
+    rights: Sequence[tuple[Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
 ) -> Iterable[str]:
     for target, operation in rights:
         if target.type is not Resource.CLUSTER:
@@ -581,7 +574,7 @@ def _warnings(
 
 
 def _build_acls(
-    rights: Sequence[tuple[_Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
+    rights: Sequence[tuple[Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
 ) -> list[Acl]:
     return [
         Acl(
@@ -602,7 +595,7 @@ def _build_acls(
 # --- requests and responses
 
 
-def _resource_filter(target: _Target, pattern: int) -> DeleteAclsFilter:
+def _resource_filter(target: Target, pattern: int) -> DeleteAclsFilter:
     return DeleteAclsFilter(
         resource_type_filter=int(target.type),
         resource_name_filter=target.name,
@@ -615,25 +608,8 @@ def _resource_filter(target: _Target, pattern: int) -> DeleteAclsFilter:
 # --- output
 
 
-def _enum_name(kind: type[Resource] | type[Pattern] | type[Operation] | type[Permission], number: int) -> str:
-    """Returns the name of an enum value, or its number if a newer Kafka sent one that is unknown here."""
-    return next((member.name for member in kind if member == number), str(number))
-
-
-def _document(acl: Acl) -> dict[str, Any]:
-    return {
-        "resource_type": _enum_name(Resource, acl.resource_type),
-        "resource_name": acl.resource_name,
-        "pattern_type": _enum_name(Pattern, acl.pattern_type),
-        "principal": acl.principal,
-        "host": acl.host,
-        "operation": _enum_name(Operation, acl.operation),
-        "permission": _enum_name(Permission, acl.permission_type),
-    }
-
-
 def _text(acl: Acl) -> str:
-    fields = _document(acl)
+    fields = acl_document(acl)
     return (
         f"{fields['permission']} {fields['principal']} {fields['operation']} on {fields['resource_type']} "
         f"{fields['resource_name']}"
@@ -641,4 +617,4 @@ def _text(acl: Acl) -> str:
 
 
 def _table(acls: Sequence[Acl]) -> Table:
-    return Table(_TITLES, [tuple(_document(acl).values()) for acl in acls])
+    return Table(_TITLES, [tuple(acl_document(acl).values()) for acl in acls])

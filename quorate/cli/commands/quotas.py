@@ -9,6 +9,7 @@ import typer
 
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.quota_text import entity_document, entity_text, quota_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
@@ -31,7 +32,6 @@ app = command_group("Describe and alter client quotas.")
 _USER: Final = "user"
 _CLIENT: Final = "client-id"
 _IP: Final = "ip"
-_DEFAULT: Final = "<default>"
 _KEYS: Final = (
     "producer_byte_rate",
     "consumer_byte_rate",
@@ -47,7 +47,7 @@ _Parts: TypeAlias = tuple[tuple[str, str | None], ...]
 
 
 @attrs.frozen
-class _EntityOptions(OptionGroup):
+class EntityOptions(OptionGroup):
     """The options that name entities."""
 
     user: Annotated[
@@ -81,12 +81,12 @@ async def list_quotas(session: CommandSession) -> None:
 
 @app.command("describe")
 @cluster_command
-async def describe_quotas(session: CommandSession, named: _EntityOptions) -> None:
+async def describe_quotas(session: CommandSession, named: EntityOptions) -> None:
     """Describes all quotas, or those of the given entities.
 
     A quota of a user and client id is shown only if both are given.
     """
-    await _show(session, _entities(named))
+    await _show(session, entities_of(named))
 
 
 async def _show(session: CommandSession, named: Sequence[_Parts]) -> None:
@@ -110,12 +110,14 @@ async def _show(session: CommandSession, named: Sequence[_Parts]) -> None:
 
 
 def _described(parts: _Parts, entry: DescribedEntry) -> dict[str, Any]:
-    return {"entity": _document(parts), "quotas": {value.key: value.value for value in entry.values}}
+    return {"entity": entity_document(parts), "quotas": {value.key: value.value for value in entry.values}}
 
 
 def _rows(shown: Sequence[tuple[_Parts, DescribedEntry]]) -> list[tuple[str, str, str]]:
     return [
-        (_text(parts), value.key, _number(value.value)) for parts, entry in shown for value in entry.values
+        (entity_text(parts), value.key, quota_text(value.value))
+        for parts, entry in shown
+        for value in entry.values
     ]
 
 
@@ -126,7 +128,7 @@ def _rows(shown: Sequence[tuple[_Parts, DescribedEntry]]) -> list[tuple[str, str
 @cluster_command
 async def alter_quotas(
     session: CommandSession,
-    named: _EntityOptions,
+    named: EntityOptions,
     add_config: Annotated[
         list[str] | None,
         typer.Option(
@@ -141,7 +143,7 @@ async def alter_quotas(
     validate_only: ValidateOnly = False,
 ) -> None:
     """Alters quotas. Other quotas keep their values."""
-    entities = _entities(named)
+    entities = entities_of(named)
     if not entities:
         raise WrongUsage(
             "No entity given.",
@@ -161,11 +163,13 @@ async def alter_quotas(
     for result in response.entries:
         parts = _parts(result.entity)
         error = error_document(result.error_code, result.error_message)
-        documents.append({"entity": _document(parts), "error": error})
+        documents.append({"entity": entity_document(parts), "error": error})
         if result.error_code is ErrorCode.none:
-            lines.append(f"{'Could alter' if validate_only else 'Altered'} the quotas of {_text(parts)}.")
+            lines.append(
+                f"{'Could alter' if validate_only else 'Altered'} the quotas of {entity_text(parts)}."
+            )
         else:
-            item = f"the quotas of {_text(parts)}"
+            item = f"the quotas of {entity_text(parts)}"
             message = result.error_message
             errors.append(ItemError(item=item, code=result.error_code, message=message, many=True))
     session.printer.show({"quotas": documents, "validate_only": validate_only}, *lines)
@@ -213,7 +217,7 @@ def _check_ops(ops: Sequence[OpData]) -> None:
 # --- quota entities
 
 
-def _entities(named: _EntityOptions) -> list[_Parts]:
+def entities_of(named: EntityOptions) -> list[_Parts]:
     """Returns the quota entities that the options name, pairing each user with each client id.
 
     Names are taken literally, because they may contain commas.
@@ -246,15 +250,3 @@ def _parts(entity: Sequence[EntityData]) -> _Parts:
     """Returns an entity's (type, name) pairs in the order of the options: the user before the client id."""
     ordered = sorted(entity, key=lambda part: part.entity_type, reverse=True)
     return tuple((part.entity_type, part.entity_name) for part in ordered)
-
-
-def _document(parts: _Parts) -> list[dict[str, Any]]:
-    return [{"type": kind, "name": name} for kind, name in parts]
-
-
-def _text(parts: _Parts) -> str:
-    return ", ".join(f"{kind} {_DEFAULT if name is None else name}" for kind, name in parts)
-
-
-def _number(value: float) -> str:
-    return str(int(value)) if value.is_integer() else str(value)
