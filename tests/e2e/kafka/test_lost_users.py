@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.e2e.maintenance.runbook import Operator
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.nodes import Kind
 
@@ -33,7 +34,8 @@ async def test_health_reports_lost_users_until_they_are_repaired(tmp_path, kind)
             await cluster.ready()
 
         await users("create --user app --password a", "create --user app2 --password b", "delete --user app")
-        await restart()
+        loop = await Operator(cluster, cluster.bootstrap).run_loop([], [broker])
+        assert "unknown to broker 101: app2." in loop.checked(1).out
         for address in (cluster.bootstrap, cluster.bootstrap_controllers):
             expected = ("users", "SCRAM users of the cluster are unknown to broker 101: app2.")
             assert await problems(address) == (10, [expected])

@@ -32,7 +32,9 @@ class Application:
     of `running`, which can meet that moment, are also repeated if there are too few brokers.
     """
 
-    def __init__(self, bootstrap: str) -> None:
+    def __init__(self, bootstrap: str, *, may_be_forwarded_twice: bool = False) -> None:
+        """A Kafka controller that shuts down can commit a request without responding, and the broker repeats it."""
+        self._may_be_forwarded_twice = may_be_forwarded_twice
         self._settings = {"bootstrap.servers": bootstrap, "log_level": 0}
         self._started = 0
         self.topics: list[str] = []
@@ -74,7 +76,7 @@ class Application:
         may_meet_shutdown: bool,
     ) -> None:
         """`if_done` is the error that a repeated request gets if an earlier one has succeeded."""
-        is_repeated = False
+        is_repeated = self._may_be_forwarded_twice
 
         def attempt() -> bool:
             nonlocal is_repeated

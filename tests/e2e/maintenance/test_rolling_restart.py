@@ -86,7 +86,7 @@ async def test_kafkas_brokers_lose_no_message_and_no_request_in_a_rolling_restar
         tmp_path, Layout(controller_kind=controllers, brokers=3, controller_settings=settings)
     ) as cluster:
         await cluster.start()
-        application = Application(cluster.bootstrap)
+        application = Application(cluster.bootstrap, may_be_forwarded_twice=controllers is Kind.KAFKA)
         # Kafka's controllers describe no topics.
         bootstrap = cluster.bootstrap if controllers is Kind.KAFKA else cluster.bootstrap_controllers
         values, written = [f"{number:02}" for number in range(30)], []
@@ -129,6 +129,7 @@ class BrokersWithCredentials(Cluster):
         module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
         if node.kind.role == "broker":
             return settings | {
+                "offsets.topic.replication.factor": str(REPLICAS),
                 "controller.listener.names": "BROKERS",
                 "controller.quorum.bootstrap.servers": ",".join(self._second.values()),
                 "sasl.mechanism.controller.protocol": "PLAIN",
@@ -185,6 +186,10 @@ async def test_a_typo_stops_the_loop_before_the_last_good_voter_and_its_correcti
                 "Controller 1 does not serve all brokers" in (await roll_out("User:brokers")).checked(1).out
             )
             assert operator.restarted == [1, 2]
+            at = ("--bootstrap", cluster.bootstrap_controllers)
+            (await cluster.try_quorate("quorum", "move-leader", 2, "--wait", *at)).checked(1)
+            question = ("cluster", "ok-to-stop", "--controller", 3, "--wait", "--json", *at)
+            assert (await cluster.try_quorate(*question)).checked(10).json()["voters"] == [1, 2]
 
             # The correction differs from the last good voter's settings too.
             (await roll_out("User:broker;User:ops")).checked()
