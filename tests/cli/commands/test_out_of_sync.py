@@ -22,6 +22,7 @@ from quorate.metadata.protocol.offsets import (
     ListOffsetsTopicResponse,
 )
 from quorate.network.addresses import Address
+from quorate.network.failures import Failure, FailureKind
 from quorate.server.shared_ids import OBSERVED_METADATA_LAG, observed
 
 _COMMITTED = 99
@@ -207,3 +208,18 @@ def test_a_stalled_broker_is_named_although_its_frozen_metadata_shows_full_isrs(
     diagnosis = Diagnosis({1: BrokerProbe(is_fenced, NodeState.RESPONDS)}, {}, lags)
 
     assert [problem.text for problem in report.problems_of(survey.Survey(diagnosis=diagnosis))] == texts
+
+
+def test_a_follower_that_does_not_respond_gets_no_second_remedy_while_its_lag_is_unknown():
+    failure = Failure(kind=FailureKind.TIMED_OUT, written=True, text="b:2 did not respond")
+    silent = BrokerProbe(False, NodeState.UNREACHABLE, failure=failure)
+    result = survey.Survey(diagnosis=Diagnosis({1: BrokerProbe(False, NodeState.RESPONDS), 2: silent}, {}))
+    topic = TopicHealth(name="orders", id=uuid.UUID(int=1), partitions=1)
+    topic.add(Degraded(True, (1, 2), (1,), (), 2, 1))
+    result.diagnosis.add_topic(topic)
+
+    screen = "\n".join(report.lines(result, report.problems_of(result)))
+
+    assert "Broker 2 is unfenced; b:2 did not respond." in screen
+    assert "the disks of broker 2" in screen
+    assert "advertised.listeners" not in screen

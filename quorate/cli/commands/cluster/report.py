@@ -111,8 +111,9 @@ def _problem(survey: Survey, diagnosis: Diagnosis, cause: Cause, damage: Damage)
         remedy = _REJECTED_REMEDY
     kind, command = "brokers", _brokers_command(survey)
     details = [*_consequences(damage)]
-    if cause is Cause.UNDECIDED and not diagnosis.lags:
-        details.append(_NO_LAG)
+    if cause is Cause.UNDECIDED:
+        details += itertools.islice(_evidence(diagnosis, damage), _MAX_BROKER_DETAILS)
+        details += [] if diagnosis.lags else [_NO_LAG]
     if cause is Cause.NO_CANDIDATE or damage.peers:
         worst = next(condition for condition in Condition if damage.counts[condition])
         kind, command = worst.key, related("topics", "describe", _FILTERS[worst])
@@ -155,7 +156,9 @@ def _consequences(damage: Damage) -> Iterator[str]:
 def _unreachable(survey: Survey) -> Iterator[Problem]:
     """Describes the unreachable brokers that cause no known damage. They only make the check incomplete."""
     if diagnosis := survey.diagnosis:
-        ids = {*diagnosis.unreachable} - diagnosis.damage.get(Cause.UNREACHABLE, Damage()).brokers
+        ids = {*diagnosis.unreachable}
+        for cause in (Cause.UNREACHABLE, Cause.UNDECIDED):  # a follower whose disk hangs stops responding too
+            ids -= diagnosis.damage.get(cause, Damage()).brokers
         if ids:
             yield _problem(survey, diagnosis, Cause.UNREACHABLE, Damage(ids))
 
