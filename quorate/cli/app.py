@@ -54,6 +54,7 @@ _SECTIONS: Final = {
     ),
     "Inspect and back up metadata": (
         Entry("console", "Show a cluster and its history in the browser.", "console:console"),
+        _group("history", "List, compare and undo changes of the metadata."),
         _group("log", "Dump, follow, verify, compare and export metadata logs."),
         _group("snapshot", "Back up cluster metadata and verify backups."),
         _group("image", "Browse the metadata as a tree."),

@@ -12,8 +12,8 @@ from quorate.admin.text.wording import plural
 from quorate.console.query import Document, Query
 from quorate.history.changes import Change, changes_between, describe
 from quorate.history.replay import Step
-from quorate.history.subjects import FIELDS, acl_covers
-from quorate.metadata.image.configs import BROKER
+from quorate.history.selection import Selection
+from quorate.history.subjects import FIELDS
 
 _STEPS_PER_PAGE: Final = 30
 _CHANGES_PER_STEP: Final = 4
@@ -23,14 +23,8 @@ _SAME_COMMAND_MS: Final = 5_000
 
 
 @attrs.frozen
-class Filter:
-    """Selects the changes to show, by topic, broker, kind and severity."""
-
-    topic: str = ""
-    exact: bool = True
-    broker: int | None = None
-    kind: str = ""
-    problems: bool = False
+class Filter(Selection):
+    """The selection of a query."""
 
     @classmethod
     def of(cls, query: Query) -> "Filter":
@@ -43,21 +37,6 @@ class Filter:
             step.state.image.topics.by_name(topic) for step in reversed(query.window.steps)
         )
         return cls(topic, exact, query.number("broker"), query.text("kind"), bool(query.text("problems")))
-
-    def accepts(self, change: Change) -> bool:
-        if (self.kind and change.kind != self.kind) or (self.problems and change.tone not in ("bad", "warn")):
-            return False
-        if change.key == (BROKER, ""):
-            return self.exact  # every topic and every broker inherits these configs
-        if self.broker is not None and self.broker not in change.brokers:
-            return False
-        if not self.topic:
-            return True
-        if change.kind == "acl":
-            return acl_covers(change.key, self.topic)
-        return (
-            change.topic == self.topic if self.exact else self.topic.lower() in (change.topic or "").lower()
-        )
 
     def select(self, changes: Sequence[Change]) -> list[Change]:
         """Returns the changes of a batch that match. A topic filter puts the broker changes that explain them

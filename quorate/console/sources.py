@@ -33,17 +33,14 @@ from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.cluster.log_leader import find_leader
 from quorate.console.query import Document
 from quorate.disks.metadata_logs.offline_log import names_of, node_directories
-from quorate.history.replay import History
+from quorate.history.replay import History, explaining_errors
 from quorate.history.stored_log import StoredLog
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.errors import CannotReplay
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.reporting import Warn, ignore
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
@@ -199,22 +196,12 @@ class HistorySource(abc.ABC):
         self._notify_change()
 
     def _replay(self, history: History, pieces: Iterable[LoadedSnapshot | RecordBatch]) -> None:
-        try:
+        with explaining_errors(lambda: history.end_offset):
             for piece in pieces:
                 if isinstance(piece, LoadedSnapshot):
                     history.load_snapshot(piece.id, self._counted(piece.batches))
                 else:
                     history.add(*self._counted([piece]))
-        except (MalformedRecord, ReplayError, CannotReplay) as error:
-            cause = error.__cause__ if isinstance(error, CannotReplay) else error
-            raise Refused(
-                f"The log cannot be read beyond offset {history.end_offset}.",
-                # The text about a malformed record may quote a secret.
-                why=str(cause)
-                if isinstance(cause, ReplayError)
-                else "a record is damaged, or of a newer release",
-                remedy="run `quorate log verify` on a node's directory",
-            ) from error
 
     def _counted(self, batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
         for batch in batches:

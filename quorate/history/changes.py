@@ -54,7 +54,7 @@ def topic_of(kind: str, key: Any) -> str | None:
 def changes_between(before: State, after: State, subjects: Iterable[Subject]) -> list[Change]:
     """Returns a change for each subject that differs between the states, sorted by kind, then the worst first."""
     changes = (
-        _partitions_change(before, after, key) if kind == "partition" else _change(before, after, kind, key)
+        _partitions_change(before, after, key) if kind == "partition" else change_of(before, after, kind, key)
         for kind, key in subjects
     )
     return sorted(
@@ -63,7 +63,7 @@ def changes_between(before: State, after: State, subjects: Iterable[Subject]) ->
     )
 
 
-def _change(before: State, after: State, kind: str, key: Any) -> Change | None:
+def change_of(before: State, after: State, kind: str, key: Any) -> Change | None:
     old, new = FIELDS[kind](before, key), FIELDS[kind](after, key)
     if old == new:
         return None
@@ -153,7 +153,7 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
             key=lambda entry: partition_health(entry[2], required) if entry[2] else HEALTHY, reverse=True
         )
         lines = [
-            {"label": f"{key}-{index}", **_displayed_fields(_partition_differences(old, new), limit)}
+            {"label": f"{key}-{index}", **_displayed_fields(partition_differences(old, new), limit)}
             for index, old, new in changed[:limit]
         ]
         more = len(changed) - len(lines)
@@ -190,7 +190,7 @@ def _differences(old: Fields, new: Fields) -> list[tuple[str, str, str]]:
     return [(name, a, b) for name, a, b in values if a != b]
 
 
-def _partition_differences(
+def partition_differences(
     old: PartitionRegistration | None, new: PartitionRegistration | None
 ) -> list[tuple[str, str, str]]:
     """Returns a partition's changed fields. Epochs and directories are included only if nothing else differs."""

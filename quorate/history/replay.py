@@ -6,7 +6,8 @@ One thread may add batches while others read a `Window`.
 """
 
 import bisect
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+import contextlib
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence, Set
 from functools import cached_property
 from typing import Final
 
@@ -19,14 +20,17 @@ from quorate.history.state import Quorum, State, advance, first_state
 from quorate.history.subjects import Subject
 from quorate.metadata import records as r
 from quorate.metadata.command_errors import Refused, WrongUsage
+from quorate.metadata.errors import CannotReplay
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import Provenance
 from quorate.metadata.image.layout import INDEX, TOPIC_ID
 from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.runs import Run, records_and_runs
 from quorate.metadata.image.transactions import TransactionReader
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.declare import REDACTED
 from quorate.metadata.records.redaction import without_secrets
 
@@ -110,8 +114,20 @@ class Window:
 class History:
     """The states of a metadata log after each change. The oldest are dropped to stay within the memory budget."""
 
-    def __init__(self, budget_bytes: int, *, is_partial: bool = False) -> None:
-        """Creates an empty history. A partial one is shown only until the whole log has been replayed."""
+    def __init__(
+        self,
+        budget_bytes: int,
+        *,
+        is_partial: bool = False,
+        on_step: Callable[[State, Step], None] | None = None,
+        boundaries: Set[int] = frozenset(),
+    ) -> None:
+        """Creates an empty history. A partial one is shown only until the whole log has been replayed.
+
+        With `on_step`, it keeps only the last step, and passes on each step with the state before it. No step has
+        records on both sides of one of the `boundaries`.
+        """
+        self._on_step, self._boundaries = on_step, boundaries
         self.budget_bytes = budget_bytes
         self.is_partial = is_partial
         self._restart(State(), -1, 0)
@@ -177,7 +193,7 @@ class History:
             numbered = list(enumerate(records, batch.base_offset))
             self._append(batch, numbered, attrs.evolve(self._state, quorum=quorum), [("quorum", "")])
         else:
-            for part in _split_at_overwrites(self._visible_records(batch)):
+            for part in _split(self._visible_records(batch), self._boundaries):
                 self._replay(batch, part)
         self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
 
@@ -217,18 +233,39 @@ class History:
             time_ms=time_ms,
             state=state,
             changes=changes,
-            size=_STEP_BYTES + unshared_bytes((previous.state, previous.changes), (state, changes)),
             election=next(
                 (record for _, record in records if isinstance(record, r.LeaderChangeRecord)), None
             ),
             silence_ms=max(0, time_ms - (self._end_ms or time_ms)),
         )
-        self._steps.append(step)
-        self._size += step.size
+        if self._on_step:
+            self._on_step(before, step)
+            self._steps = [step]
+            return
+        size = _STEP_BYTES + unshared_bytes((previous.state, previous.changes), (state, changes))
+        self._steps.append(attrs.evolve(step, size=size))
+        self._size += size
         while self._size > self.budget_bytes:
             del self._steps[0]
             self._size -= self._steps[0].size
             self.trimmed = True
+
+
+@contextlib.contextmanager
+def explaining_errors(end_offset: Callable[[], int]) -> Iterator[None]:
+    """Converts the errors of a replay to `Refused`. `end_offset` returns the last offset that was replayed."""
+    try:
+        yield
+    except (MalformedRecord, ReplayError, CannotReplay) as error:
+        cause = error.__cause__ if isinstance(error, CannotReplay) else error
+        raise Refused(
+            f"The log cannot be read beyond offset {end_offset()}.",
+            # The text about a malformed record may quote a secret.
+            why=str(cause)
+            if isinstance(cause, ReplayError)
+            else "a record is damaged, or of a newer release",
+            remedy="run `quorate log verify` on a node's directory",
+        ) from error
 
 
 def _redacted(records: Sequence[r.AnyRecord | Run]) -> list[r.AnyRecord | Run]:
@@ -266,14 +303,15 @@ def _after_control(quorum: Quorum, record: r.AnyRecord, epoch: int) -> Quorum:
     return quorum
 
 
-def _split_at_overwrites(records: _Records) -> Iterator[_Records]:
-    """Splits a batch where it writes a value for the second time: one step would hide the first value."""
+def _split(records: _Records, boundaries: Set[int]) -> Iterator[_Records]:
+    """Splits a batch at the boundaries, and where it writes a value again: one step would hide the first value."""
     part: list[tuple[int, r.AnyRecord | Run]] = []
     written: set[Hashable] = set()
     for first, item in records:
         if isinstance(item, Run):
             keys = {(flat[TOPIC_ID], flat[INDEX]) for flat in item.flats}
-            if len(keys) == len(item.flats) and written.isdisjoint(keys):
+            offsets = range(first, first + len(item.flats))
+            if len(keys) == len(offsets) and written.isdisjoint(keys) and boundaries.isdisjoint(offsets):
                 part.append((first, item))
                 written.update(keys)
                 continue
@@ -282,7 +320,7 @@ def _split_at_overwrites(records: _Records) -> Iterator[_Records]:
             if isinstance(record, r.NoOpRecord):
                 continue
             key = _written_key(record)
-            if key in written:
+            if key in written or (part and offset in boundaries):
                 yield part
                 part, written = [], set()
             part.append((offset, record))

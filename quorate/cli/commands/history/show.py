@@ -1,0 +1,200 @@
+"""`quorate history show`: lists the changes in the retained metadata log."""
+
+import itertools
+import pathlib
+from collections import deque
+from collections.abc import Iterator
+from typing import Annotated, Any, NamedTuple
+
+import attrs
+import typer
+
+from quorate.admin.text import parsing
+from quorate.admin.text.wording import plural, printable
+from quorate.cli.commands.history.states import OpenLog, reading_command
+from quorate.cli.terminal.make_command import OptionGroup
+from quorate.cli.terminal.output import Printer
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.history.authors import Author, Authors
+from quorate.history.entries import Entry, entry_of
+from quorate.history.moments import Moment, local_time, parse_moment
+from quorate.history.reader import Piece
+from quorate.history.replay import History, Step
+from quorate.history.selection import Selection, is_routine
+from quorate.history.state import State
+from quorate.history.subjects import KINDS
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.command_errors import WrongUsage
+
+
+def _repeatable(name: str, metavar: str, help: str) -> Any:
+    return typer.Option(name, metavar=metavar, help=f"{help} Repeatable.")
+
+
+@attrs.frozen(kw_only=True)
+class _Selectors(OptionGroup):
+    """The options that select changes."""
+
+    topic: Annotated[
+        list[str] | None,
+        _repeatable(
+            "--topic", "NAME", "A current or deleted topic, with the ACLs and defaults that apply to it."
+        ),
+    ] = None
+    principal: Annotated[
+        list[str] | None,
+        _repeatable(
+            "--principal", "User:NAME", "The ACLs, credentials and quotas that apply to a principal."
+        ),
+    ] = None
+    broker: Annotated[
+        list[str] | None, _repeatable("--broker", "ID", "A broker, with its configs and its replicas.")
+    ] = None
+    kind: Annotated[
+        list[str] | None, _repeatable("--kind", "KIND", f"One of {', '.join(sorted(KINDS))}.")
+    ] = None
+    since: Annotated[
+        str | None,
+        typer.Option(
+            "--since",
+            metavar="TIME|OFFSET",
+            help="The start of the period, such as 09:30 or '2026-03-02 09:30'. A time without a zone is local.",
+        ),
+    ] = None
+    until: Annotated[
+        str | None, typer.Option("--until", metavar="TIME|OFFSET", help="The end of the period.")
+    ] = None
+    routine: Annotated[
+        bool, typer.Option("--routine", help="Include the routine changes of leaders, ISRs and producer ids.")
+    ] = False
+
+    def selections(self) -> list[Selection]:
+        kinds, topics = parsing.names(self.kind or ()), parsing.names(self.topic or ())
+        for kind in sorted(set(kinds) - set(KINDS)):
+            raise parsing.unknown("--kind", "kind", kind, sorted(KINDS))
+        brokers = parsing.broker_ids("--broker", self.broker) if self.broker else []
+        principals = [":".join(parsing.principal("--principal", text)) for text in self.principal or ()]
+        return [
+            Selection(topic=topic, broker=broker, kind=kind, principal=principal)
+            for topic, broker, kind, principal in itertools.product(
+                topics or [""], [*brokers] or [None], kinds or [""], principals or [""]
+            )
+        ]
+
+    def period(self) -> tuple[Moment, Moment]:
+        since, until = (
+            Moment() if text is None else parse_moment(option, text, wall_ms())
+            for option, text in (("--since", self.since), ("--until", self.until))
+        )
+        if any(a is not None and b is not None and a > b for a, b in zip(since, until, strict=True)):
+            raise WrongUsage("The period ends before it begins.", why=f"it is from {since} until {until}")
+        return since, until
+
+
+class _Logged(NamedTuple):
+    """A change with its place in the log."""
+
+    offset: int
+    time_ms: int
+    author: Author | None
+    entry: Entry
+
+
+class _Listing:
+    """Replays a log, and keeps only the current state and the last of the selected changes."""
+
+    def __init__(self, selectors: _Selectors, limit: int, authors: Authors) -> None:
+        self._selections, self._with_routine = selectors.selections(), selectors.routine
+        self.since, self.until = selectors.period()
+        self._authors, self._epoch = authors, 0
+        self._history = History(0, on_step=self._add, boundaries=authors.boundaries)
+        self.changes: deque[_Logged] = deque(maxlen=limit)
+        self.earlier = self.routine = 0
+
+    def take(self, piece: Piece) -> bool:
+        if isinstance(piece, LoadedSnapshot):
+            self._history.load_snapshot(piece.id, piece.batches)
+            self.changes.clear()  # the history begins again after a gap
+            self.earlier = self.routine = 0
+        else:
+            self._epoch = piece.epoch
+            self._history.add(piece)
+        return True
+
+    def _add(self, before: State, step: Step) -> None:
+        place = step.first, step.last, step.time_ms
+        if self.since.compare(*place) < 0 or self.until.compare(*place) > 0:
+            return
+        author = self._authors.of(self._epoch, step.last, step.time_ms)
+        for change in step.changes:
+            if not any(selection.accepts(change) for selection in self._selections):
+                continue
+            if not self._with_routine and is_routine(change, before, step.state):
+                self.routine += 1
+                continue
+            self.earlier += len(self.changes) == self.changes.maxlen
+            self.changes.append(
+                _Logged(step.first, step.time_ms, author, entry_of(change, before, step.state))
+            )
+
+    def lines(self, start: Moment, *, with_authors: bool) -> Iterator[str]:
+        yield f"The retained history begins at {start}."
+        period = [
+            f"{word} {moment}"
+            for word, moment in (("from", self.since), ("until", self.until))
+            if str(moment)
+        ]
+        if period:
+            yield f"Changes {' '.join(period)}:"
+        for (offset, time_ms, author), group in itertools.groupby(self.changes, lambda logged: logged[:3]):
+            by = f"  by {author}" if author else "  not in the audit logs" if with_authors else ""
+            yield f"\n{local_time(time_ms)}  offset {offset}{printable(by)}"
+            yield from (f"  {line}" for logged in group for line in logged.entry.lines())
+        yield ""
+        if self.changes:
+            offset = self.changes[-1].offset
+            yield f"The state before a change is at the previous offset: --at {max(0, offset - 1)} for the last."
+        else:
+            yield "No change matches."
+        if self.earlier:
+            yield f"Left out {plural(self.earlier, 'earlier change')}: raise --limit, or select fewer."
+        if self.routine:
+            yield f"Left out {plural(self.routine, 'routine change')}: add --routine."
+        if with_authors and (unknown := sum(logged.author is None for logged in self.changes)):
+            yield f"The audit logs do not tell who made {plural(unknown, 'change')}. Give the files of all"
+            yield "controllers, also rotated ones. They lack what the cluster did by itself."
+
+
+@reading_command
+async def show(
+    printer: Printer,
+    open_log: OpenLog,
+    selectors: _Selectors,
+    audit_log: Annotated[
+        list[pathlib.Path] | None,
+        _repeatable("--audit-log", "FILE", "A controller's audit log, which tells who made each change."),
+    ] = None,
+    limit: Annotated[
+        int, typer.Option("--limit", metavar="N", min=1, max=1_000_000, help="Show the last N changes.")
+    ] = 100,
+) -> None:
+    """Lists changes, with their times and previous values.
+
+    A change is listed if it matches each kind of selector that is given. The history goes back as far as the
+    controllers retain their log. Reading it needs the controllers' listener and CLUSTER_ACTION.
+    """
+    listing = _Listing(selectors, limit, Authors(audit_log or (), printer.warn))
+    async with open_log() as log:
+        await log.read(listing.take)
+    changes = [
+        {"offset": offset, "time_ms": time_ms, **entry.document(), "by": author and author._asdict()}
+        for offset, time_ms, author, entry in listing.changes
+    ]
+    document = {
+        "history_start": log.start.document(),
+        "since": listing.since.document(),
+        "until": listing.until.document(),
+        "changes": changes,
+        "omitted": {"earlier": listing.earlier, "routine": listing.routine},
+    }
+    printer.show(document, *listing.lines(log.start, with_authors=bool(audit_log)))

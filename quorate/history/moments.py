@@ -1,0 +1,64 @@
+"""Parses and formats the moments that name an earlier state: an offset of the metadata log, or a time (pure)."""
+
+import datetime
+import re
+from typing import Any, Final, NamedTuple
+
+from quorate.metadata.command_errors import option_value
+
+_FORMS: Final = "give an offset, or a time such as 09:55 (today), '2026-03-02 09:55' or 2026-03-02T08:55:30Z"
+
+
+class Moment(NamedTuple):
+    """A point in the metadata log. What a user names has only one of the two fields."""
+
+    offset: int | None = None
+    time_ms: int | None = None
+
+    def __str__(self) -> str:
+        offset = None if self.offset is None else f"offset {self.offset}"
+        return ", ".join(filter(None, (offset, self.time_ms and local_time(self.time_ms))))
+
+    def document(self) -> dict[str, Any]:
+        return self._asdict()
+
+    def compare(self, first: int, last: int, time_ms: int) -> int:
+        """Returns -1 if records with these offsets and this time are all before the moment, 1 if after it, else 0."""
+        if self.offset is not None:
+            return (first > self.offset) - (last < self.offset)
+        return 0 if self.time_ms is None else (time_ms > self.time_ms) - (time_ms < self.time_ms)
+
+
+def local_time(time_ms: int) -> str:
+    """Formats a time in this machine's zone, with the offset from UTC. `parse_moment` accepts the result."""
+    time = datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC).astimezone()
+    return time.isoformat(" ", "seconds")
+
+
+def parse_moment(option: str, text: str, now_ms: int) -> Moment:
+    """Parses an offset or an ISO 8601 time. A time without a zone is local, and one without a date is today's.
+
+    Raises:
+        WrongUsage: the text is neither, or the time is impossible, ambiguous or in the future.
+    """
+    text = text.strip()
+    with option_value(option, _FORMS):
+        if re.fullmatch(r"[0-9]{1,19}", text):
+            return Moment(offset=int(text))
+        if clock := re.fullmatch(r"([0-9]{1,2})(:.*)", text):
+            text = f"{local_time(now_ms)[:10]} {clock[1]:0>2}{clock[2]}"
+        if not re.fullmatch(r"[0-9]{4}-[0-9]{2}-[0-9]{2}([ T].+)?", text):
+            raise ValueError(f"{text!r} is neither an offset nor a time")
+        time = datetime.datetime.fromisoformat(text)
+        if not 1970 < time.year < 9999:
+            raise ValueError(f"the year {time.year} is out of range")
+        first, second = time.timestamp(), time.replace(fold=1).timestamp()
+        if first > second:
+            raise ValueError(f"{text} does not exist in the local time zone, because the clocks went forward")
+        moment = Moment(time_ms=round(first * 1000))
+        if first < second:
+            other = local_time(round(second * 1000))
+            raise ValueError(f"{text} occurred twice in the local time zone: write '{moment}' or '{other}'")
+        if first * 1000 > now_ms:
+            raise ValueError(f"{moment} is in the future: it is now {local_time(now_ms)}")
+        return moment

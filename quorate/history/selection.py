@@ -1,0 +1,64 @@
+"""Selects changes by what they are about, and tells the routine ones from the others (pure)."""
+
+import attrs
+
+from quorate.history.changes import Change
+from quorate.history.state import State, changed_partitions
+from quorate.history.subjects import FIELDS, acl_covers
+from quorate.metadata.image.configs import BROKER
+
+
+@attrs.frozen
+class Selection:
+    """Selects the changes that match all given fields. Without `exact`, a topic's name need only contain `topic`."""
+
+    topic: str = ""
+    exact: bool = True
+    broker: int | None = None
+    kind: str = ""
+    problems: bool = False
+    principal: str = ""
+
+    def accepts(self, change: Change) -> bool:
+        if (self.kind and change.kind != self.kind) or (self.problems and change.tone not in ("bad", "warn")):
+            return False
+        if self.principal and not _applies_to(change, self.principal):
+            return False
+        if change.key == (BROKER, ""):
+            return self.exact  # every topic and every broker inherits these configs
+        if self.broker is not None and self.broker not in change.brokers:
+            return False
+        if not self.topic:
+            return True
+        if change.kind == "acl":
+            return acl_covers(change.key, self.topic)
+        return (
+            change.topic == self.topic if self.exact else self.topic.lower() in (change.topic or "").lower()
+        )
+
+
+def _applies_to(change: Change, principal: str) -> bool:
+    """Tells whether a change is of an ACL, a credential or a user's quota that applies to a principal."""
+    kind, _, name = principal.partition(":")
+    if change.kind == "acl":
+        return change.key.principal in (principal, "User:*")
+    if change.kind == "quota":
+        return ("user", name) in change.key or ("user", None) in change.key
+    return change.kind == "user" and (kind, name) == ("User", change.key)
+
+
+def is_routine(change: Change, before: State, after: State) -> bool:
+    """Tells whether a change only moves leaders or ISRs, or allocates producer ids.
+
+    It is not routine if it makes partitions leaderless or puts them below their minimum ISR, or if it ends that.
+    """
+    if change.kind in ("quorum", "cluster"):
+        old, new = FIELDS[change.kind](before, ""), FIELDS[change.kind](after, "")
+        return all(old[name] == new[name] for name in old.keys() - {"leader", "epoch", "next producer id"})
+    if change.kind != "partition":
+        return False
+    name = change.key
+    if change.tone == "bad" or before.health_of(name)[:2] != after.health_of(name)[:2]:
+        return False
+    changed = changed_partitions(before.image.topics.by_name(name), after.image.topics.by_name(name))
+    return all(a and b and a.replicas == b.replicas for _, a, b in changed)
