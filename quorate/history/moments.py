@@ -17,7 +17,7 @@ class Moment(NamedTuple):
 
     def __str__(self) -> str:
         offset = None if self.offset is None else f"offset {self.offset}"
-        return ", ".join(filter(None, (offset, self.time_ms and local_time(self.time_ms))))
+        return ", ".join(filter(None, (offset, local_time(self.time_ms) if self.time_ms else None)))
 
     def document(self) -> dict[str, Any]:
         return self._asdict()

@@ -72,12 +72,12 @@ class _Selectors(OptionGroup):
         kinds, topics = parsing.names(self.kind or ()), parsing.names(self.topic or ())
         for kind in sorted(set(kinds) - set(KINDS)):
             raise parsing.unknown("--kind", "kind", kind, sorted(KINDS))
-        brokers = parsing.broker_ids("--broker", self.broker) if self.broker else []
+        brokers: list[int | None] = [*parsing.broker_ids("--broker", self.broker or ())]
         principals = [":".join(parsing.principal("--principal", text)) for text in self.principal or ()]
         return [
             Selection(topic=topic, broker=broker, kind=kind, principal=principal)
             for topic, broker, kind, principal in itertools.product(
-                topics or [""], [*brokers] or [None], kinds or [""], principals or [""]
+                topics or [""], brokers or [None], kinds or [""], principals or [""]
             )
         ]
 
