@@ -44,6 +44,24 @@ def can_match_a_client(host: str) -> bool:
     return host == WILDCARD or parse_host(host) is not None
 
 
+def hosts_overlap(one: str, other: str) -> bool:
+    """Whether some client can match both hosts."""
+    if one == other or WILDCARD in (one, other):
+        return True
+    first, second = _network(one), _network(other)
+    if first is None or second is None or first[0] != second[0]:
+        return False
+    length = min(first[1], second[1])
+    return first[2] >> first[1] - length == second[2] >> second[1] - length
+
+
+def _network(host: str) -> tuple[int, int, int] | None:
+    parsed = parse_host(host)
+    if parsed is None or isinstance(parsed, tuple):
+        return parsed
+    return parsed.version, parsed.max_prefixlen, int(parsed)
+
+
 def unmatched_host_warnings(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:
     """Yields warnings about ACLs whose host matches no client. `at_most` limits the hosts listed in one warning."""
     hosts: dict[int, set[str]] = {Permission.DENY: set(), Permission.ALLOW: set()}

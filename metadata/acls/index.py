@@ -67,6 +67,12 @@ _ALLOWED_BY: Final = _DENIED_BY | {
 """For each operation, the operations whose ALLOW implies it (KIP-11)."""
 
 
+def decided_operations(acl: Acl) -> set[Operation]:
+    """Returns the operations that an ACL allows or denies, with the implied ones."""
+    decided_by = _DENIED_BY if acl.permission_type == Permission.DENY else _ALLOWED_BY
+    return {operation for operation, bits in decided_by.items() if bits >> acl.operation & 1}
+
+
 @attrs.frozen
 class Decision:
     """The result of an authorization."""

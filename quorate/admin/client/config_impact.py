@@ -144,15 +144,21 @@ def _unread_warnings(topics: Collection[str]) -> list[str]:
 async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
     """Returns the configs of the running brokers that describe them, and whether all did."""
     addresses = await broker_addresses(session)
+    configs = await broker_layers(session, addresses)
+    return configs, bool(configs) and len(configs) == len(addresses)
+
+
+async def broker_layers(session: Session, addresses: Mapping[str, Address], *keys: str) -> dict[str, Layers]:
+    """Returns the defaults of `LOSSES`, and these other configs, of each broker that describes them."""
     configs = {}
     requests = {
-        id: (addresses[id], node_configs_request(id, *broker_keys(), synonyms=True))
+        id: (addresses[id], node_configs_request(id, *broker_keys(), *keys, synonyms=True))
         for id in sorted(addresses)
     }
     for id, response in (await call_nodes(requests, session.request_options)).items():
         if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:
             configs[id] = layers_of(response.results[0])
-    return configs, bool(configs) and len(configs) == len(addresses)
+    return configs
 
 
 async def broker_addresses(session: Session) -> Mapping[str, Address]:

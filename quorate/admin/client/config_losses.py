@@ -3,7 +3,7 @@ messages: those of the configs in `LOSSES` (pure).
 """
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource
@@ -37,13 +37,13 @@ def broker_keys() -> dict[str, str]:
     return {synonym.name: key for key in LOSSES for synonym in TOPIC_KEYS[key].synonyms}
 
 
-def inherited(layers: Layers) -> dict[str, str]:
-    """Returns the values of `LOSSES` that a topic without overrides inherits on this broker."""
+def inherited(layers: Layers, keys: Collection[str] = LOSSES) -> dict[str, str]:
+    """Returns the values that a topic without overrides inherits on this broker."""
     merged = {
         name: text for source in _SOURCES_BY_PRECEDENCE for name, text in layers.get(source, {}).items()
     }
-    values = {key: TOPIC_KEYS[key].default or "" for key in LOSSES}
-    for key in LOSSES:
+    values = {key: TOPIC_KEYS[key].default or "" for key in keys}
+    for key in keys:
         for synonym in reversed(TOPIC_KEYS[key].synonyms):
             text = merged.get(synonym.name)
             if text is None:
