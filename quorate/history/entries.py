@@ -89,7 +89,7 @@ def _fields(state: State, kind: str, key: Any) -> Mapping[str, str]:
     if kind == "acl":
         return acl_fields(key) if key in state.image.acls.ids else {}
     fields = {name: value for name, value in FIELDS[kind](state, key).items() if value}
-    if kind == "topic" and (topic := state.image.topics.by_name(key)):
+    if kind == "topic" and (topic := state.image.topics.by_name(key)) and topic.partition_count:
         fields["replicas"] = _replica_counts(topic)
     return fields
 

@@ -46,7 +46,9 @@ def parse_moment(option: str, text: str, now_ms: int) -> Moment:
         if re.fullmatch(r"[0-9]{1,19}", text):
             return Moment(offset=int(text))
         if clock := re.fullmatch(r"([0-9]{1,2})(:.*)", text):
-            text = f"{local_time(now_ms)[:10]} {clock[1]:0>2}{clock[2]}"
+            text = f"{clock[1]:0>2}{clock[2]}"
+            today = datetime.datetime.fromtimestamp(now_ms / 1000, datetime.time.fromisoformat(text).tzinfo)
+            text = f"{today.date()} {text}"
         if not re.fullmatch(r"[0-9]{4}-[0-9]{2}-[0-9]{2}([ T].+)?", text):
             raise ValueError(f"{text!r} is neither an offset nor a time")
         time = datetime.datetime.fromisoformat(text)

@@ -98,7 +98,8 @@ def _read(operator):
     for output in ("", " --output json"):
         operator.succeed(f"configs describe --broker 101 --all{output}")
         operator.succeed(f"users describe{output}")
-        for line in ("configs describe --broker 1 --all", "log tail --from 0", "image cat /"):
+        of_the_log = ("log tail --from 0", "image cat /", "history show", "history diff --at 1")
+        for line in ("configs describe --broker 1 --all", *of_the_log):
             operator.succeed(line + output, at="bootstrap_controllers")
 
 

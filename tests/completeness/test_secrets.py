@@ -177,6 +177,8 @@ def directories(tmp_path_factory):
         "log tail -n 100 -d emptied",
         "log export emptied",
         "log diff full other",
+        "history show --routine --limit 1000 -d emptied",
+        "history diff --at 1 -d full",
         "image cat / -d full",
         "image tree -d full",
         "image ls /* -d full",

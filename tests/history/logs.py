@@ -2,15 +2,19 @@
 
 import pathlib
 import random
+import time
 import uuid
 from collections.abc import Callable, Mapping
 from typing import Any
+
+import pytest
 
 from quorate.history.replay import History
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
 from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
@@ -136,6 +140,9 @@ class Log:
         entity = (r.QuotaEntity(entity_type="user", entity_name=user),)
         self.write(r.ClientQuotaRecord(entity=entity, key="producer_byte_rate", value=rate, remove=False))
 
+    def image(self) -> MetadataImage:
+        return self._builder.image()
+
     def history(self, budget_bytes: int = 1 << 30) -> History:
         history = History(budget_bytes)
         for batch in self.batches:
@@ -206,3 +213,13 @@ def busy_day(incident: Events = INCIDENT, midnight_ms: int = MIDNIGHT_MS) -> Log
                 log.create(f"smoke-test-{minute}", 2, BROKERS[:3])
                 log.delete(f"smoke-test-{minute}")
     return log
+
+
+@pytest.fixture(autouse=True)
+def central_european_time():
+    """Makes the local time UTC+1, and UTC+2 in summer, in each module that imports it."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+        time.tzset()
+        yield
+    time.tzset()

@@ -35,6 +35,7 @@ ARGUMENTS = {
     "features upgrade": "--feature group.version=1",
     "guardrails remove": "protect.topic.t",
     "guardrails set": "protect.topic.t",
+    "history diff": "--at 1",
     "image cat": "/",
     "migrate verify": "--dump empty",
     "partitions elect-leaders": "--election-type preferred --all-topic-partitions",

@@ -92,7 +92,14 @@ LIVE: Final = (
     Row("image cat /configs", '"retention.ms": "1234567"'),
     Row("image tree /cluster --depth 2", "102"),
     Row("snapshot save {dir}/{name}.backup", "Cluster +{cluster}(?s:.*)confirmed by a majority"),
+    Row("history diff --backup {dir}/{name}.backup --check", "No differences"),
     Row("topics delete --topic {name}", "Deleted topic {name}"),
+    Row(
+        "history show --topic {name}",
+        r"(?s)offset 0, .*ACL removed: ALLOW User:{name} READ.*1234567 -> \(none\)",
+    ),
+    Row("history diff --backup {dir}/{name}.backup --check", "Topic {name} deleted", 10),
+    Row("history diff --at 2", r"Quotas of user {name} added\n +producer_byte_rate: \(none\) -> 123456"),
 )
 ON_DISK: Final = (
     Row("storage info {dir}/kafka-1/data", "Cluster +{cluster}"),
