@@ -6,10 +6,12 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.text.acl_text import acl_document, acl_sentence
+from quorate.admin.text.quota_text import entity_text, quota_text
 from quorate.admin.text.wording import plural, printable
 from quorate.history.changes import Change, change_of, partition_differences
 from quorate.history.state import State, changed_partitions
-from quorate.history.subjects import FIELDS, Subject, acl_fields, name_of
+from quorate.history.subjects import FIELDS, Subject, name_of
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records.declare import REDACTED
@@ -18,7 +20,7 @@ from quorate.metadata.records.redaction import is_secret_config
 Value = tuple[str, str | None, str | None]
 """The name of a field, and its values before and after a change. None stands for no value."""
 
-_TITLES: Final = {"acl": "ACL", "config": "Configs of", "quota": "Quotas of", "partition": "Partitions of"}
+_TITLES: Final = {"config": "Configs of", "quota": "Quotas of", "partition": "Partitions of"}
 _MAX_PARTITIONS: Final = 20
 """The most partitions that are listed for one change of a topic."""
 
@@ -43,12 +45,11 @@ class Entry:
         }
 
     def lines(self) -> list[str]:
-        title, values = _TITLES.get(self.kind, self.kind.capitalize()), self.values
-        heading = " ".join(filter(None, (title, self.name, self.verb)))
         if self.kind == "acl":
-            host = next(old or new for name, old, new in values if name == "host")
-            heading, values = f"ACL {self.verb}: {self.name}{'' if host == '*' else f' from host {host}'}", []
-        lines = [heading, *(f"  {name}: {_shown(old)} -> {_shown(new)}" for name, old, new in values)]
+            return [f"ACL {self.verb}", f"  {printable(self.name)}"]
+        title = _TITLES.get(self.kind, self.kind.capitalize())
+        lines = [" ".join(filter(None, (title, self.name, self.verb)))]
+        lines += (f"  {name}: {_shown(old)} -> {_shown(new)}" for name, old, new in self.values)
         if self.more_partitions:
             lines.append(f"  and {plural(self.more_partitions, 'more partition')}")
         return [printable(line) for line in lines]
@@ -76,7 +77,11 @@ def entry_of(change: Change, before: State, after: State) -> Entry:
             (name, _hidden(a), _hidden(b)) if is_secret_config(key[0], name) else (name, a, b)
             for name, a, b in sorted(values)
         ]
-    return Entry(kind, name_of(kind, key), change.verb, values)
+    return Entry(kind, _name(kind, key), change.verb, values)
+
+
+def _name(kind: str, key: Any) -> str:
+    return acl_sentence(key) if kind == "acl" else entity_text(key) if kind == "quota" else name_of(kind, key)
 
 
 def _hidden(value: str | None) -> str | None:
@@ -87,7 +92,9 @@ def _fields(state: State, kind: str, key: Any) -> Mapping[str, str]:
     if kind == "config":
         return state.image.configs.of(*key)
     if kind == "acl":
-        return acl_fields(key) if key in state.image.acls.ids else {}
+        return acl_document(key) if key in state.image.acls.ids else {}
+    if kind == "quota":
+        return {name: quota_text(value) for name, value in sorted(state.image.quotas.of(key).items())}
     fields = {name: value for name, value in FIELDS[kind](state, key).items() if value}
     if kind == "topic" and (topic := state.image.topics.by_name(key)) and topic.partition_count:
         fields["replicas"] = _replica_counts(topic)
@@ -123,4 +130,4 @@ def _different_subjects(before: State, after: State) -> Iterator[Subject]:
     }
     for kind, candidates in keys.items():
         different = [key for key in candidates if _fields(before, kind, key) != _fields(after, kind, key)]
-        yield from ((kind, key) for key in sorted(different, key=lambda key: (name_of(kind, key), repr(key))))
+        yield from ((kind, key) for key in sorted(different, key=lambda key: _name(kind, key)))

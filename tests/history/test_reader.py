@@ -85,7 +85,7 @@ async def test_one_wrong_clock_hides_no_other_time(log, tmp_path, error_ms):
 async def test_a_moment_outside_the_retained_history_is_an_error(log, tmp_path):
     offset = retain(log, "1")
     whole = reader(log, tmp_path, len(log.batches))
-    truncated = LogReader(StoredLog.at(max(tmp_path.rglob("*.checkpoint"))), CollectedWarnings())
+    truncated = LogReader(StoredLog.at(max(tmp_path.rglob("0*.checkpoint"))), CollectedWarnings())
 
     assert await retentions(truncated, offset=offset) == ["1", "1"]
     for stored, moment, why in [

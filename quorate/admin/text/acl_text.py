@@ -6,13 +6,18 @@ from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permissio
 
 
 def acl_sentence(acl: Acl) -> str:
-    right = f"{Permission(acl.permission_type).name} {operation_name(Operation(acl.operation))}"
-    kind = f"{Pattern(acl.pattern_type).name} {Resource(acl.resource_type).name}".lower()
+    fields = acl_document(acl)
+    right = f"{fields['permission']} {_camel_case(fields['operation'])}"
+    kind = f"{fields['pattern_type']} {fields['resource_type']}".lower()
     return f"{right} on {kind} {acl.resource_name} for {acl.principal} from host {acl.host}"
 
 
 def operation_name(operation: Operation) -> str:
-    return "".join(part.capitalize() for part in operation.name.split("_"))
+    return _camel_case(operation.name)
+
+
+def _camel_case(name: str) -> str:
+    return name.title().replace("_", "")
 
 
 def acl_document(acl: Acl) -> dict[str, Any]:

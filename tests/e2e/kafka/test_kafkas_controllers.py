@@ -96,7 +96,7 @@ LIVE: Final = (
     Row("topics delete --topic {name}", "Deleted topic {name}"),
     Row(
         "history show --topic {name}",
-        r"(?s)offset 0, .*ACL removed: ALLOW User:{name} READ.*1234567 -> \(none\)",
+        r"(?s)offset 0, .*ACL removed\n +ALLOW Read on literal topic {name} .*1234567 -> \(none\)",
     ),
     Row("history diff --backup {dir}/{name}.backup --check", "Topic {name} deleted", 10),
     Row("history diff --at 2", r"Quotas of user {name} added\n +producer_byte_rate: \(none\) -> 123456"),
@@ -206,6 +206,7 @@ def _check_history(walk: Walk) -> None:
     removed = walk.documents("log tail --type REMOVE_TOPIC_RECORD")[0]["base_offset"]
     _snapshots(walk.kraft, lambda offsets: offsets[-1] > removed)
     walk.check(Row(f"image ls /topics/byName --offset {removed - 1}", r"\Abroker/\n\Z"))
+    walk.check(Row(f"history diff --at {removed - 1}", "Topic broker deleted"))
 
 
 def _check_acls_for_the_log(admin: Walk) -> None:
@@ -303,6 +304,9 @@ if full():
             start = walk.documents("log tail --from 0")[0]["offset"]
             assert len(_snapshots(kraft, lambda offsets: offsets[0] == start)) > 1
             walk.check(
-                Row(f"image ls --offset {first}", f"oldest available one is that of snapshot {start}@", 1)
+                Row(f"image ls --offset {first}", f"oldest available one is that of snapshot {start}@", 1),
+                Row(f"history diff --at {first}", f"it begins at offset {start - 1}, ", 1),
+                Row(f"history diff --at {start - 1}", "No differences"),
+                Row("history show", f"begins at offset {start - 1}, "),
             )
         Walk(kraft, "stopped").check(Row("log verify {dir}/kafka-1/data", "agrees with the log"))

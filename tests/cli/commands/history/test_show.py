@@ -67,7 +67,8 @@ def test_a_deleted_topic_has_its_times_offsets_and_previous_values(log, show):
         "    retention.ms: (none) -> 1000",
         "",
         f"2026-03-02 10:00:00+01:00  offset {first + 2}",
-        r"  ACL added: ALLOW User:shop\u001b[2J WRITE on topic prefix ord",
+        "  ACL added",
+        r"    ALLOW Write on prefixed topic ord for User:shop\u001b[2J from host *",
         "",
         f"2026-03-02 10:01:01+01:00  offset {first + 4}",
         "  Topic orders deleted",
@@ -83,7 +84,7 @@ def test_a_deleted_topic_has_its_times_offsets_and_previous_values(log, show):
 
 
 ALICE, BOB, EVERYONE = (
-    f"acl ALLOW User:{name} WRITE on topic prefix {prefix} added"
+    f"acl ALLOW Write on prefixed topic {prefix} for User:{name} from host * added"
     for name, prefix in [("alice", "orders"), ("bob", "orders"), ("*", "pay")]
 )
 
