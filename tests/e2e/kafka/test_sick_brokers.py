@@ -91,7 +91,7 @@ async def test_each_remedy_repairs_its_fault_and_loses_nothing_in_the_others(tmp
 @in_own_namespace
 async def test_both_sides_are_named_under_a_kafka_controller(tmp_path, version):
     async with SickCluster(tmp_path, layout(version, Kind.KAFKA, has_elr=True)) as cluster, cluster.in_use():
-        for fault in (SickCluster.cut_off_leader, SickCluster.cut_off_followers):
+        for fault in _VERDICTS:
             await cluster.follow(await diagnose(cluster, fault, _UNDECIDED + ".*metadata lag is unknown"))
             cluster.repair()
             await cluster.healthy()
