@@ -19,7 +19,7 @@ DESTROYS = named("""
     users alter|delete; tokens expire; features upgrade|downgrade|disable; snapshot rotate; storage recover|restore;
     quorum remove-controller|replace-controller|unregister-controller; migrate run|finalize|rollback;
     migrate offline convert|prepare|repair|revert; partitions reassign execute|cancel; partitions rebalance|recover;
-    guardrails set|remove; profiles delete
+    guardrails set|remove; profiles delete; history restore
 """)
 DESTROYS_NOTHING = {
     "it only reads": """

@@ -13,6 +13,7 @@ from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.acl_text import acl_document, acl_sentence, operation_name
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import first_names, plural, printable
+from quorate.cli.terminal.acl_options import ResourceOptions, Target, targets_of
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.given_values import is_empty, reject_empty
 from quorate.cli.terminal.impact import show_impact
@@ -44,58 +45,6 @@ from quorate.metadata.topic_names import is_topic_name
 app = command_group("List, add and remove ACLs.")
 
 _TITLES: Final = ("RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "OPERATION", "PERMISSION")
-
-
-@attrs.frozen
-class Target:
-    """A resource that ACLs apply to."""
-
-    type: Resource
-    name: str
-
-    def trimmed(self) -> "Target":
-        """Trims the name as kafka-acls does, which leaves transactional ids as they are."""
-        return self if self.type is Resource.TRANSACTIONAL_ID else Target(self.type, parsing.trim(self.name))
-
-
-@attrs.frozen
-class ResourceOptions(OptionGroup):
-    """The options that select the resources of ACLs."""
-
-    topic: Annotated[
-        list[str] | None,
-        typer.Option("--topic", metavar="NAME", help="ACLs of this topic; * means all topics."),
-    ] = None
-    group: Annotated[
-        list[str] | None,
-        typer.Option("--group", metavar="NAME", help="ACLs of this consumer group; * means all groups."),
-    ] = None
-    cluster: Annotated[bool, typer.Option("--cluster", help="ACLs of the cluster itself.")] = False
-    transactional_id: Annotated[
-        list[str] | None,
-        typer.Option("--transactional-id", metavar="ID", help="ACLs of this transactional id."),
-    ] = None
-    delegation_token: Annotated[
-        list[str] | None,
-        typer.Option("--delegation-token", metavar="ID", help="ACLs of this delegation token."),
-    ] = None
-    user_principal: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--user-principal",
-            metavar="USER",
-            help="ACLs of this user as a resource (for delegation tokens).",
-        ),
-    ] = None
-    resource_pattern_type: Annotated[
-        str,
-        typer.Option(
-            "--resource-pattern-type",
-            metavar="TYPE",
-            help="Pattern type: literal or prefixed. `list` and `remove` also accept match (every ACL that "
-            "applies to the name) and any.",
-        ),
-    ] = "literal"
 
 
 @attrs.frozen
@@ -438,19 +387,6 @@ def _reject_blank_names(acl_filter: DeleteAclsFilter) -> None:
 
 
 # --- options
-
-
-def targets_of(resources: ResourceOptions) -> list[Target]:
-    """Returns the resources that the options name. Names are not split, because some kinds may contain commas."""
-    named = (
-        (Resource.TOPIC, resources.topic),
-        (Resource.GROUP, resources.group),
-        (Resource.CLUSTER, [CLUSTER_NAME] if resources.cluster else None),
-        (Resource.TRANSACTIONAL_ID, resources.transactional_id),
-        (Resource.DELEGATION_TOKEN, resources.delegation_token),
-        (Resource.USER, resources.user_principal),
-    )
-    return list(dict.fromkeys(Target(kind, name) for kind, names in named for name in names or ()))
 
 
 def _required(targets: list[Target]) -> list[Target]:

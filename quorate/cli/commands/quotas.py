@@ -1,10 +1,8 @@
 """`quorate quotas`: describe and alter client quotas; the options are those of kafka-configs."""
 
 from collections.abc import Iterable, Sequence
-from itertools import product
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final
 
-import attrs
 import typer
 
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
@@ -13,8 +11,8 @@ from quorate.admin.text.quota_text import entity_document, entity_text, quota_te
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
-from quorate.cli.terminal.make_command import OptionGroup
 from quorate.cli.terminal.options import ValidateOnly, command_group
+from quorate.cli.terminal.quota_options import CLIENT, USER, EntityOptions, Parts, entities_of
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.quotas import (
@@ -29,9 +27,6 @@ from quorate.metadata.protocol.quotas import (
 
 app = command_group("Describe and alter client quotas.")
 
-_USER: Final = "user"
-_CLIENT: Final = "client-id"
-_IP: Final = "ip"
 _KEYS: Final = (
     "producer_byte_rate",
     "consumer_byte_rate",
@@ -41,33 +36,6 @@ _KEYS: Final = (
 )
 _EXACT: Final = 0
 _DEFAULT_MATCH: Final = 1
-
-_Parts: TypeAlias = tuple[tuple[str, str | None], ...]
-"""A quota entity as (type, name) pairs. A name of None means the default entity of that type."""
-
-
-@attrs.frozen
-class EntityOptions(OptionGroup):
-    """The options that name entities."""
-
-    user: Annotated[
-        list[str] | None, typer.Option("--user", metavar="NAME", help="User name without type: alice.")
-    ] = None
-    user_defaults: Annotated[bool, typer.Option("--user-defaults", help="The default for all users.")] = False
-    client: Annotated[
-        list[str] | None,
-        typer.Option("--client", metavar="ID", help="Client id. With --user: only for that user's client."),
-    ] = None
-    client_defaults: Annotated[
-        bool, typer.Option("--client-defaults", help="The default for all client ids.")
-    ] = False
-    ip: Annotated[
-        list[str] | None, typer.Option("--ip", metavar="ADDRESS", help="IP address of the clients.")
-    ] = None
-    ip_defaults: Annotated[bool, typer.Option("--ip-defaults", help="The default for all IP addresses.")] = (
-        False
-    )
-
 
 # --- list, describe
 
@@ -89,8 +57,8 @@ async def describe_quotas(session: CommandSession, named: EntityOptions) -> None
     await _show(session, entities_of(named))
 
 
-async def _show(session: CommandSession, named: Sequence[_Parts]) -> None:
-    entries: dict[_Parts, DescribedEntry] = {}
+async def _show(session: CommandSession, named: Sequence[Parts]) -> None:
+    entries: dict[Parts, DescribedEntry] = {}
     for parts in named or [()]:
         components = tuple(
             ComponentData(entity_type=kind, match_type=_DEFAULT_MATCH if name is None else _EXACT, match=name)
@@ -109,11 +77,11 @@ async def _show(session: CommandSession, named: Sequence[_Parts]) -> None:
     )
 
 
-def _described(parts: _Parts, entry: DescribedEntry) -> dict[str, Any]:
+def _described(parts: Parts, entry: DescribedEntry) -> dict[str, Any]:
     return {"entity": entity_document(parts), "quotas": {value.key: value.value for value in entry.values}}
 
 
-def _rows(shown: Sequence[tuple[_Parts, DescribedEntry]]) -> list[tuple[str, str, str]]:
+def _rows(shown: Sequence[tuple[Parts, DescribedEntry]]) -> list[tuple[str, str, str]]:
     return [
         (entity_text(parts), value.key, quota_text(value.value))
         for parts, entry in shown
@@ -176,8 +144,8 @@ async def alter_quotas(
     check_items("altered", errors, len(entities))
 
 
-def _warnings(entities: Sequence[_Parts]) -> Iterable[str]:
-    options = {_USER: "--user", _CLIENT: "--client"}
+def _warnings(entities: Sequence[Parts]) -> Iterable[str]:
+    options = {USER: "--user", CLIENT: "--client"}
     for kind, name in (part for parts in entities for part in parts):
         if kind in options and name is not None:
             yield from value_warnings.for_user(options[kind], name, defaults=True)
@@ -217,36 +185,11 @@ def _check_ops(ops: Sequence[OpData]) -> None:
 # --- quota entities
 
 
-def entities_of(named: EntityOptions) -> list[_Parts]:
-    """Returns the quota entities that the options name, pairing each user with each client id.
-
-    Names are taken literally, because they may contain commas.
-    """
-    named_users = _named(named.user, named.user_defaults)
-    named_clients = _named(named.client, named.client_defaults)
-    named_ips = _named(named.ip, named.ip_defaults)
-    if named_ips and (named_users or named_clients):
-        raise WrongUsage(
-            "Invalid --ip.", why="a quota applies to an IP address, or to a user, a client id, or both"
-        )
-    groups = (
-        [(_IP, name) for name in named_ips],
-        [(_USER, name) for name in named_users],
-        [(_CLIENT, name) for name in named_clients],
-    )
-    filled = [group for group in groups if group]
-    return list(dict.fromkeys(product(*filled))) if filled else []
-
-
-def _named(names: list[str] | None, default: bool) -> list[str | None]:
-    return [*(names or ()), *([None] if default else ())]
-
-
-def _entity(parts: _Parts) -> tuple[EntityData, ...]:
+def _entity(parts: Parts) -> tuple[EntityData, ...]:
     return tuple(EntityData(entity_type=kind, entity_name=name) for kind, name in parts)
 
 
-def _parts(entity: Sequence[EntityData]) -> _Parts:
+def _parts(entity: Sequence[EntityData]) -> Parts:
     """Returns an entity's (type, name) pairs in the order of the options: the user before the client id."""
     ordered = sorted(entity, key=lambda part: part.entity_type, reverse=True)
     return tuple((part.entity_type, part.entity_name) for part in ordered)

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import groupby
-from typing import Any
+from typing import Any, Final
 
 from quorate.admin.client.config_impact import broker_addresses, broker_layers
 from quorate.admin.client.config_losses import Values, inherited
@@ -26,7 +26,7 @@ from quorate.network.addresses import Address
 from quorate.procedures.undo.acl_order import AclStep
 from quorate.procedures.undo.plan import QuotaStep, Step, TopicStep
 
-_STEPS_PER_REQUEST = 200
+_STEPS_PER_REQUEST: Final = 200
 """Even if every config of each topic changes, a request stays below Kafka's limit of 10,000 records."""
 
 Send = Callable[[Any], Awaitable[Any]]

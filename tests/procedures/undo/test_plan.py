@@ -150,6 +150,18 @@ def test_a_topic_with_an_unknown_value_is_left_out(key, value):
     assert (plan.steps, key in why, value in why) == ([], True, False)
 
 
+def test_a_topic_that_did_not_exist_keeps_its_configs():
+    cluster = SteppedCluster()
+    earlier = cluster.image
+    cluster.create("orders")
+    cluster.configure("orders", {"retention.ms": "-1"})
+    plan = cluster.plan(earlier, Selection(resources=ORDERS, accepts_risks=True))
+    assert (plan.steps, plan.warnings) == (
+        [],
+        ["topic orders did not exist in the earlier state, so its configs stay"],
+    )
+
+
 def test_a_large_restore_takes_several_requests():
     removed = [f"ALLOW user{number} READ orders" for number in range(450)]
     cluster, earlier = changed_acls(removed, removed)

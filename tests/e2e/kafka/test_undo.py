@@ -1,0 +1,83 @@
+"""`history restore` repairs a cluster of Kafka brokers while they run, under Kafka's controllers and Quorate's."""
+
+import pytest
+
+from tests.e2e.java.artifacts import VERSIONS
+from tests.e2e.kafka.kraft import kraft_cluster
+from tests.e2e.kafka.messages import NotDelivered, produce
+from tests.rigs.commands import quorate
+from tests.rigs.nodes import Kind
+from tests.rigs.waiting import wait_until
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+_GUEST = {
+    "security.protocol": "SASL_PLAINTEXT",
+    "sasl.mechanism": "PLAIN",
+    "sasl.username": "guest",
+    "sasl.password": "test",
+    "enable.idempotence": False,  # without any ACL, the request for a producer id would fail first
+    "message.timeout.ms": 20_000,
+}
+
+
+@pytest.mark.parametrize(
+    ("kind", "version"),
+    [
+        (Kind.KAFKA, VERSIONS[-1]),
+        pytest.param(Kind.KAFKA, VERSIONS[0], marks=pytest.mark.full),
+        pytest.param(Kind.QUORATE, VERSIONS[-1], marks=pytest.mark.full),
+    ],
+)
+def test_a_producer_gets_its_acls_back_and_a_topic_its_retention(tmp_path, kind, version):
+    settings = {"log.retention.hours": "72"}
+    with kraft_cluster(
+        tmp_path, version, logins=True, controller_kind=kind, broker_settings=settings
+    ) as cluster:
+
+        def run(line, at=cluster.bootstrap, code=0):
+            return (
+                quorate(*line.split(), "--bootstrap", at, *cluster.login()).noted_in(tmp_path).checked(code)
+            )
+
+        def can_produce():
+            try:
+                produce(cluster.bootstrap, "orders", ["one"], _GUEST)
+            except NotDelivered as error:
+                if "TOPIC_AUTHORIZATION_FAILED" not in str(error):
+                    raise
+                return False
+            return True
+
+        def retentions():
+            described = run("configs describe --topic orders,audit --all --json").json()["resources"]
+            return [
+                one["value"]
+                for topic in described
+                for one in topic["configs"]
+                if one["name"] == "retention.ms"
+            ]
+
+        run("topics create --topic orders --config retention.ms=86400000")
+        run("topics create --topic audit")
+        run("acls add --producer --topic orders --allow-principal User:guest")
+        run("quotas alter --user guest --add-config producer_byte_rate=1000000")
+        wait_until(can_produce, "the producer is allowed")
+        run(f"snapshot save {tmp_path / 'backup'}")
+        offset = run(f"history diff --backup {tmp_path / 'backup'} --json").json()["from"]["offset"]
+
+        run("acls remove --topic orders --yes")
+        run("configs alter --topic orders,audit --add-config retention.ms=60000")
+        run("quotas alter --user guest --add-config consumer_byte_rate=5 --delete-config producer_byte_rate")
+        wait_until(lambda: not can_produce(), "the producer is denied")
+        wait_until(lambda: retentions() == ["60000", "60000"], "the retention is short")
+
+        run(f"history restore --at {offset} --topic orders --yes")
+        wait_until(can_produce, "the producer works again")
+        wait_until(lambda: retentions() == ["86400000", "60000"], "orders has its retention")
+
+        # Through a controller, and from a backup. The topic inherits the broker's static default again.
+        run(f"history restore --backup {tmp_path / 'backup'} --all --yes", cluster.bootstrap_controllers)
+        wait_until(lambda: retentions() == ["86400000", "259200000"], "audit has its retention")
+        run(f"history diff --at {offset} --check")
+        assert run(f"history show --since {offset + 1} --kind broker --json").json()["changes"] == []
