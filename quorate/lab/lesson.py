@@ -33,6 +33,8 @@ class Step:
     title: str
     text: str
     """The explanation. An empty line separates paragraphs."""
+    task: str = ""
+    """What the reader is asked to click or move. An exported page first says how to start the lab."""
     model: Callable[[int, Options], Model]
     script: Callable[[Run[Any]], None]
     """Drives the run. It may read the model, but changes it only through `Run.click`, which the page replays."""
@@ -70,3 +72,5 @@ class Lesson:
     """Something to try on the last step."""
     words: tuple[tuple[str, str], ...] = ()
     """The lesson's glossary: each term with its definition."""
+    command: str = "quorate lab"
+    """The command that serves this lesson."""

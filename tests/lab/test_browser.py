@@ -1,11 +1,15 @@
 """The lab's page in Chromium, served by the real command."""
 
+import shlex
+
 import pytest
 from playwright.sync_api import expect
 
 from quorate.cli import app
 from quorate.lab.lessons.menu import lessons
-from quorate.lab.state import State, from_text
+from quorate.lab.model import Click
+from quorate.lab.page.site import exported_pages
+from quorate.lab.state import MAX_CLICKS, State, from_text
 from tests.rigs.browser import served_command
 from tests.rigs.sizes import size
 
@@ -96,6 +100,7 @@ def test_the_first_page_plays_an_election_by_itself(lab, page):
 
 
 def test_the_tabs_fit_one_line_and_only_a_waiting_lesson_says_continue(lab, page):
+    page.set_viewport_size({"width": 1280, "height": 720})
     page.add_init_script("window.requestAnimationFrame = () => 0")
     page.goto(lab.entry_url())
     controls = page.locator("#next, #player-state, #play")
@@ -229,6 +234,52 @@ def test_a_keyboard_action_in_the_past_drops_later_actions(cluster):
     assert clicks(cluster) == [("pause", "n1")]
 
 
+@pytest.mark.parametrize("action", [None, "pause", "crash", "write"])
+def test_space_plays_and_pauses_after_a_click_with_the_mouse(cluster, action):
+    node(cluster, "n1").click()
+    if action:
+        cluster.click(f"#action-{action}")
+        expect(cluster.locator("#marks .click")).to_have_count(1)
+
+    for label in ("Pause", "Play"):
+        cluster.keyboard.press("Space")
+        assert cluster.text_content("#play") == label
+    assert clicks(cluster) == ([(action, "n1")] if action else [])
+
+
+def test_a_double_click_acts_once(cluster):
+    node(cluster, "n1").click()
+    cluster.evaluate("""() => [1, 2].forEach((detail) =>
+        document.getElementById("action-crash").dispatchEvent(new MouseEvent("click", { detail })))""")
+    expect(node(cluster, "n1")).to_contain_text("down")
+
+    assert (clicks(cluster), cluster.text_content("#problem")) == ([("crash", "n1")], "")
+
+
+def test_a_setting_shows_the_value_that_is_in_force(lab, page):
+    open_paused(
+        page,
+        lab.entry_url(State("cluster", clicks=(Click(100, "heal"),) * (MAX_CLICKS - 1), at_ms=200).text()),
+    )
+    page.select_option("#action-loss", "10")
+    expect(page.locator("#caption")).to_contain_text("loses 10%")
+    page.select_option("#action-loss", "30")
+    expect(page.get_by_role("alert")).to_contain_text("at most 100 clicks")
+
+    assert page.input_value("#action-loss") == "10"
+
+
+def test_a_wide_value_leaves_room_for_its_response(cluster):
+    cluster.set_viewport_size({"width": 1280, "height": 720})
+    cluster.click(".node.leader")
+    cluster.fill("#value", "W" * 24)
+    cluster.keyboard.press("Enter")
+    expect(cluster.locator("#tables")).to_contain_text("waiting")
+    cluster.fill("#time", "6000")
+
+    assert cluster.locator("#tables .table").evaluate("table => table.scrollWidth - table.clientWidth") == 0
+
+
 def test_a_shared_link_reproduces_a_drawn_cut_in_an_independent_window(lab, cluster):
     box = cluster.locator("#stage").bounding_box()
     cluster.mouse.move(box["x"] + 5, box["y"] + box["height"] * 0.62)
@@ -276,3 +327,35 @@ def test_an_exported_page_needs_no_server(page, tmp_path):
 
     expect(page.locator("#caption")).to_have_text(MARKUP)
     expect(page.locator(".node.leader")).to_have_count(1)
+
+
+def test_an_exported_page_says_how_to_start_the_lab_before_it_asks_for_a_change(page, tmp_path):
+    for name, text in exported_pages([one for one in lessons() if one.name in ("paxos", "cluster")]):
+        (tmp_path / name).write_text(text, encoding="utf-8")
+
+    for address, place, words in (
+        ("cluster.html", "#text", "cluster/1. Click a node"),
+        ("paxos.html#paxos/4", "#text", "paxos/4. Give the proposers"),
+        ("paxos.html#paxos/5", "#ending", "paxos/5. Restart the crashed node"),
+    ):
+        page.goto("about:blank")
+        open_paused(page, f"{tmp_path.as_uri()}/{address}")
+        assert f"first start quorate lab --open {words}" in page.text_content(place)
+        assert page.locator("#sliders input").count() == 0
+
+
+def test_the_commands_that_the_pages_of_a_custom_lesson_print_open_it(page, tmp_path):
+    file = tmp_path / "it's mine.py"
+    file.write_text(
+        "import attrs\nfrom quorate.lab.lessons import cluster\nLESSON = attrs.evolve(cluster.LESSON, name='mine')"
+    )
+    app.run(["lab", "export", str(tmp_path), "--scenario", str(file)])
+    open_paused(page, (tmp_path / "index.html").as_uri())
+    _, *printed = shlex.split(page.text_content("#actions code"))
+
+    with served_command(*printed) as served:
+        open_paused(page, served.entry_url(printed[-1]))
+        page.click("#share")
+        expect(page.locator("#share-text")).to_be_visible()
+        _, *shared, text = shlex.split(page.input_value("#share-text"))
+    assert (shared, from_text(text).lesson) == (printed[:-1], "mine")

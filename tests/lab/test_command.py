@@ -51,6 +51,16 @@ def test_the_manuals_scenario_gives_the_same_page_in_every_process(scenario, tmp
     assert (tmp_path / "scenario.html").read_text() == first
 
 
+def test_only_a_task_asks_for_a_click_or_a_slider():
+    texts = [step.text for lesson in lessons() for step in lesson.steps]
+
+    assert [
+        text
+        for text in texts
+        if re.search(r"\b(click|drag|slider|raise|give the|change the|set both)", text, re.I)
+    ] == []
+
+
 def test_an_export_overwrites_no_other_page(scenario, tmp_path):
     (tmp_path / "index.html").write_text("mine")
 

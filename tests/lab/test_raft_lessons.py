@@ -153,6 +153,27 @@ def test_without_a_majority_an_acknowledged_write_is_lost(seed):
     assert (sorted(model.acknowledged), model.lost) == (["A", "X", "Y"], ["Y"])
 
 
+@pytest.mark.parametrize(("value", "lost"), [("A", ["Y", "A"]), ("X", ["Y", "X"])])
+def test_a_write_is_lost_even_if_another_with_its_value_survives(value, lost):
+    run = split_brain.LESSON.steps[3].play()
+    run.click("write", "n3", value=value)
+    assert run.model.lost == []
+    run.click("heal")
+    run.wait(3000)
+    assert f"Acknowledged and then lost: {', '.join(lost)}." in run.model.scene().summary
+
+    run.click("write", "n1", value=value)
+    run.wait(100)
+    assert run.outcome().text == f"Your write {value} at n1: acknowledged."
+
+
+def test_the_summary_of_a_single_voter_that_is_down_names_no_count():
+    run = Run(Raft(1, {"voters": 1}))
+    run.click("crash", "n1")
+
+    assert run.model.scene().summary == "No leader: too few voters are running and connected to elect one."
+
+
 def test_an_acknowledgement_waits_for_two_disks_and_survives_a_power_failure(seed):
     moments = at_captions(kraft_way.LESSON, 1, seed)
     model = next(moments)

@@ -15,8 +15,9 @@ LESSON: Final = Lesson(
     steps=(
         Step(
             title="Your turn",
-            text="Click a node to write a value, or to crash, freeze or restart it. Drag a line through the picture "
-            "to cut the network.\n\nThe lab checks Raft's invariants after every event and stops if one is broken.",
+            text="The lab checks Raft's invariants after every event and stops if one is broken.",
+            task="Click a node to write a value, or to crash, freeze or restart it. Drag a line through the picture "
+            "to cut the network.",
             model=lambda seed, options: Raft(seed, {**options, "calm_elections": 1}),
             script=lambda run: run.wait(8000),
             sliders=(

@@ -155,8 +155,8 @@ LESSON: Final = Lesson(
             title="KRaft: elected and ready",
             text="Three real KRaft controllers hold the same topics. The metadata is their own replicated "
             "log, and every standby applies each change when it is committed. The reading was done "
-            "before the crash.\n\n"
-            "Change the number of partitions, and compare the bytes.",
+            "before the crash.",
+            task="Change the number of partitions, and compare the bytes.",
             model=_kraft,
             script=_kraft_script,
             sliders=_SLIDERS,

@@ -200,8 +200,8 @@ LESSON: Final = Lesson(
             title="An acceptor forgets its promise",
             text="The promise keeps an old, slow ballot from finishing after a newer one. An acceptor "
             "therefore writes each promise and vote to disk before it responds.\n\n"
-            "Here A2 restarts with an empty disk. Afterwards, move the slider and watch the same run "
-            "with the disk intact.",
+            "Here A2 restarts with an empty disk.",
+            task="Move the slider, and watch the same run with the disk intact.",
             model=_Forgetful,
             script=_forgotten_promise,
             sliders=(Slider("forgets", "After its crash, A2", (0, 1), 1, names=("remembers", "forgets")),),
@@ -210,8 +210,8 @@ LESSON: Final = Lesson(
             title="Two proposers starve each other",
             text="Paxos never chooses two values, but it may choose none. Here no node fails and no "
             "message is lost. Each Prepare just arrives before the rival's Accept, and the promises "
-            "climb forever.\n\n"
-            "Give the proposers a random wait after a rejection, and the duel ends.",
+            "climb forever.",
+            task="Give the proposers a random wait after a rejection, and the duel ends.",
             model=_duelling,
             script=_duel,
             sliders=(Slider("backoff_ms", "Random wait, up to", (0, 200, 1000), 0, "ms"),),

@@ -163,8 +163,8 @@ LESSON: Final = Lesson(
             title="Search for an old read",
             text="With W = R = 1 a client waits only for the fastest replica. That often goes well, so the "
             "lab tries many networks and replays the first in which a read misses an acknowledged "
-            "write.\n\n"
-            "Raise W and R one at a time. Old reads become rare, and they stop when R + W > N.",
+            "write.",
+            task="Raise W and R one at a time. Old reads become rare, and they stop when R + W > N.",
             model=_model_with_old_read,
             script=write_then_read,
             sliders=_sliders(1),
@@ -174,8 +174,8 @@ LESSON: Final = Lesson(
             title="An old value or an error",
             text="A cut separates the reader from every replica that has the new value. No protocol can "
             "return that value now. Small quorums return the old value. Overlapping quorums "
-            "return an error.\n\n"
-            "Watch it with W = R = 1, and then set both to 3.",
+            "return an error.",
+            task="Watch it with W = R = 1, and then set both to 3.",
             model=Register,
             script=_cut,
             sliders=_sliders(1),
@@ -183,8 +183,8 @@ LESSON: Final = Lesson(
         Step(
             title="The price is availability",
             text="The replicas crash one after another. Writes work while W replicas are up, and reads "
-            "while R are up. So W = R = 3 survives two crashes, and W = R = 1 survives four.\n\n"
-            "W = 5 with R = 1 overlaps too. See in the table what it costs the writer.",
+            "while R are up. So W = R = 3 survives two crashes, and W = R = 1 survives four.",
+            task="W = 5 with R = 1 overlaps too. See in the table what it costs the writer.",
             model=Register,
             script=_crashes,
             sliders=(*_sliders(3), Slider("down", "Each replica's downtime", (1, 5, 10, 20, 50), 10, "%")),

@@ -278,7 +278,8 @@ LESSON: Final = Lesson(
             title="Elect a leader",
             text="A node is a follower, a candidate or the leader. The leader sends heartbeats. A follower that hears "
             "none starts an election, and with it a new epoch (term).\n\nEvery node here runs the Raft code of a "
-            "real Quorate controller. Click one at any moment to crash it.",
+            "real Quorate controller.",
+            task="Click a node at any moment to crash it.",
             model=search(_election, calm_elections=1, paper_words=1),
             script=_election,
             speed=0.4,

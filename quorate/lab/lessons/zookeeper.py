@@ -132,8 +132,8 @@ LESSON: Final = Lesson(
             title="The herd",
             text="It seems simpler to let every candidate watch the leader's znode. The same candidate "
             "wins. But each change of leader now wakes all of them, and all list the whole queue at "
-            "the same moment.\n\n"
-            "Move the slider to compare both ways.",
+            "the same moment.",
+            task="Move the slider to compare both ways.",
             model=ZooKeeperElection,
             script=_herd,
             sliders=(

@@ -21,7 +21,7 @@ class NoMajority(ReplicatedLog[Server]):
         return Server(node_id, self.ids, disk, self.schedule.now_ms)
 
     def observe(self, host: Host[Server], effects: Effects) -> None:
-        self.acknowledged += map(str, effects.results)
+        self.acknowledged += [value for value in effects.results if isinstance(value, str)]
 
     def leaders(self) -> list[str]:
         return [host.name for host in self.hosts if host.process.leads]

@@ -87,10 +87,7 @@ class RaftViews:
             ]
             return " ".join(parts), "good" if all(map(self._can_commit, leaders)) else "plain"
         if all(len(self._reachable_voters(node)) < self._majority for node in self._voters):
-            return (
-                f"No leader: no {self._majority} voters can reach each other, so none can be elected.",
-                "bad",
-            )
+            return "No leader: too few voters are running and connected to elect one.", "bad"
         return f"No leader. A candidate needs {self._majority} of {len(self._voters)} votes.", "plain"
 
     def _reachable_voters(self, node: SimNode) -> list[SimNode]:

@@ -4,14 +4,21 @@ and detects lost acknowledged writes and conflicting logs.
 
 import abc
 import itertools
-from collections import Counter
 from collections.abc import Callable
+
+import attrs
 
 from quorate.lab.model import FAULTS, WRITE, Click, Options
 from quorate.lab.models.cluster import CALM, DUPLICATE, REORDER, Cluster, Host, P
 from quorate.lab.scene import Outcome, Scene
 from quorate.sim.options import WorldOptions
 from quorate.sim.schedule import Schedule
+
+
+class _Written(str):
+    """The value of one write. Nodes pass on this object, so its identity tells writes with equal values apart."""
+
+    __slots__ = ()
 
 
 class ReplicatedLog(Cluster[P]):
@@ -43,6 +50,9 @@ class ReplicatedLog(Cluster[P]):
     @abc.abstractmethod
     def stored(self, host: Host[P]) -> list[str]: ...
 
+    def apply(self, click: Click) -> None:
+        super().apply(attrs.evolve(click, value=_Written(click.value)))
+
     def follow(self, click: Click) -> Callable[[], Outcome]:
         if click.action != "write":
             return super().follow(click)
@@ -51,14 +61,15 @@ class ReplicatedLog(Cluster[P]):
         def response() -> Outcome:
             if not led:
                 return click.outcome("rejected: not the leader", "bad")
-            if click.value not in self.acknowledged[first:]:
+            own = [value for value in self.acknowledged[first:] if value == click.value]
+            if not own:
                 leads = click.node in self.leaders()
                 return (
                     click.outcome("waiting")
                     if leads
                     else click.outcome("no response: leadership lost", "bad")
                 )
-            if click.value in self.lost:
+            if any(value is own[0] for value in self.lost):
                 return click.outcome("acknowledged, and then lost", "bad")
             return click.outcome("acknowledged", "good")
 
@@ -67,10 +78,8 @@ class ReplicatedLog(Cluster[P]):
     @property
     def lost(self) -> list[str]:
         """The acknowledged values that no disk has."""
-        missing = Counter(self.acknowledged)
-        for host in self.hosts:
-            missing -= Counter(self.stored(host))
-        return list(missing.elements())
+        stored = {id(value) for host in self.hosts for value in self.stored(host)}
+        return [value for value in self.acknowledged if id(value) not in stored]
 
     def conflict(self) -> str:
         """Describes the first conflict between two logs, if any. A log that is only shorter does not conflict."""

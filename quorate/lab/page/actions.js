@@ -11,15 +11,24 @@ export function suggestValue(clicks) {
   valueInput.placeholder = `v${number}`;
 }
 
+/** The second click of a double click would repeat the action, or hit the button that has replaced this one. */
+function button(id, label, onclick) {
+  return el("button", { id, onclick: ({ detail }) => detail < 2 && onclick() }, label);
+}
+
 function control(action, nodes, act, clicks) {
   const id = `action-${action.name}`;
   if (action.choices.length > 0) {
     const last = clicks.findLast((click) => click.action === action.name && click.nodes.join() === nodes.join());
+    const onchange = async ({ target }) => {
+      await act(action.name, nodes, target.value);
+      target.value = last?.value ?? action.choices[0]; // This element is still shown only if the change failed.
+    };
     return el("label", { class: "hint" }, `${action.label} `,
-      el("select", { id, onchange: (event) => act(action.name, nodes, event.target.value) },
+      el("select", { id, onchange },
         action.choices.map((choice) => el("option", { selected: choice === last?.value }, choice))));
   }
-  if (!action.takes_text) return el("button", { id, onclick: () => act(action.name, nodes) }, action.label);
+  if (!action.takes_text) return button(id, action.label, () => act(action.name, nodes));
   const onsubmit = (event) => {
     event.preventDefault();
     act(action.name, nodes, valueInput.value.trim() || valueInput.placeholder);
@@ -40,7 +49,7 @@ export function nodeActions(actions, node, frame, clicks, act) {
   return [
     offered.map((action) => control(action, [node.name], act, clicks)),
     canCut(actions) && frame.nodes.length > 1
-      && el("button", { id: "action-cut", onclick }, frame.cut.length > 0 ? "Change sides" : "Cut off"),
+      && button("action-cut", frame.cut.length > 0 ? "Change sides" : "Cut off", onclick),
   ];
 }
 

@@ -45,12 +45,11 @@ async function load(request, shouldPlay) {
   } else {
     run = new Recording(answer);
     lesson = lessons.find((one) => one.name === run.state.lesson);
-    const step = lesson.steps[run.state.step - 1];
     if (!exported) history.replaceState(null, "", `#${run.text}`);
     report(run.notice && new Error(run.notice));
     document.querySelector("main").hidden = false;
-    runView.load(run, step);
-    player.load(run, run.state.at_ms, step.speed);
+    runView.load(run, lesson);
+    player.load(run, run.state.at_ms, lesson.steps[run.state.step - 1].speed);
     if (!run.scripted) player.release();
     player.setPlaying(shouldPlay(run.state));
   }
@@ -89,6 +88,7 @@ function act(action, nodes = [], value = "") {
     const goOn = player.playing || (autoplay && player.atEnd);
     return load({ ...run.state, clicks, at_ms }, () => goOn).then(() => reveal("player"));
   });
+  return clicksDone;
 }
 
 function isFreePlay() {
@@ -148,7 +148,7 @@ async function share() {
   if (!run) return;
   player.setPlaying(false);
   const text = await post("text", { ...run.state, at_ms: Math.floor(player.time) });
-  byId("share-text").value = `quorate lab ${lesson.name === "scenario" ? "--scenario FILE " : ""}--open ${text}`;
+  byId("share-text").value = `${lesson.command} --open ${text}`;
   setText("copy", "Copy");
   byId("share-dialog").showModal();
   byId("share-text").select();
@@ -156,11 +156,16 @@ async function share() {
 
 function onKey(event) {
   const id = { " ": "play", ArrowLeft: "back", ArrowRight: "forth" }[event.key];
-  const ownKeys = event.key === " " ? "button, summary, [role=button], " : "";
+  const ownKeys = event.key === " " ? "button, summary, [role=button], input:not([type=range])" : "input:not(#time)";
   if (!id || !run || event.altKey || event.ctrlKey || event.metaKey) return;
-  if (event.target.closest(`${ownKeys}input:not(#time), select, dialog`)) return;
+  if (event.target.closest(`${ownKeys}, select, dialog`)) return;
   event.preventDefault();
   byId(id).click();
+}
+
+/** A button that was clicked with the mouse gives up the focus, so that Space pauses instead of pressing it. */
+function dropFocus({ detail, target }) {
+  if (detail > 0 && target.closest("main :is(button, summary, [role=button])")) document.activeElement.blur();
 }
 
 async function start() {
@@ -180,6 +185,7 @@ async function start() {
   byId("time").addEventListener("input", (event) => seek(Number(event.target.value)));
   byId("speed").addEventListener("change", (event) => { player.speed = Number(event.target.value); });
   addEventListener("keydown", onKey);
+  addEventListener("click", dropFocus, { capture: true });
   lessons = exported?.lessons ?? await get("lessons");
   addEventListener("hashchange", openAddress);
   await openAddress();

@@ -6,6 +6,7 @@ import { update, updateList } from "./regions.js";
 
 const MOST_ENTRIES = 12;
 const EPOCH_COLOURS = 5;
+const LONG_WORD = /\S{14}/;
 const SIGNS = { good: "✓", bad: "✗" };
 
 function cell({ text, epoch, state, mark }, names) {
@@ -50,7 +51,8 @@ export function table({ title, columns, rows, note, tones }) {
       el("caption", {}, title),
       el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name))),
       rows.map((row, index) => el("tr", { class: tones[index] },
-        row.map((text, column) => el("td", { "data-sign": column === 0 && SIGNS[tones[index]] }, text))))),
+        row.map((text, column) => el("td",
+          { "data-sign": column === 0 && SIGNS[tones[index]], class: LONG_WORD.test(text) && "long" }, text))))),
     note && el("p", { class: "hint" }, note));
 }
 

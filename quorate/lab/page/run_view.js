@@ -2,6 +2,7 @@
 
 import { canCut, nodeActions, suggestValue, systemActions } from "./actions.js";
 import { el, fill } from "./base.js";
+import { command } from "./lesson.js";
 import { legend, line, logRow, showLog, table } from "./panels.js";
 import { countUntil, seconds } from "./recording.js";
 import { byId, reveal, setText, update, updateList } from "./regions.js";
@@ -23,12 +24,13 @@ export class RunView {
     addEventListener("resize", () => this.run && this.#redraw());
   }
 
-  load(run, step) {
+  load(run, lesson) {
+    const step = lesson.steps[run.state.step - 1];
     if (step !== this.step) {
       this.#selected = null;
       this.roles = new RoleDiagram(byId("roles"), byId("reasons"), step.transitions);
     }
-    Object.assign(this, { run, step });
+    Object.assign(this, { run, lesson, step });
     byId("player").classList.toggle("empty", run.nodes.length === 0);
     byId("details").hidden = run.nodes.length === 0;
     byId("roles-card").hidden = step.transitions.length === 0;
@@ -101,8 +103,7 @@ export class RunView {
     update(byId("actions"), inputs, () => this.live
       ? [systemActions(actions, frame, clicks, this.act), el("span", { class: "spread" }),
         el("button", { onclick: this.reseed, title: `This run has seed ${state.seed}` }, "Another seed")]
-      : el("span", { class: "hint" }, "This page is a recording. To change the run, start ",
-        el("code", {}, `quorate lab --open ${state.lesson}/${state.step}`)));
+      : el("span", { class: "hint" }, "This page is a recording. To change the run, start ", command(this.lesson, state)));
   }
 
   /** From the reader's first click on, the caption is the outcome of the latest click. */

@@ -4,11 +4,15 @@
 
 import contextlib
 import inspect
+import os
 import pathlib
 import re
 import runpy
+import shlex
 import traceback
 from typing import Any
+
+import attrs
 
 from quorate.lab.lesson import Lesson, Step
 from quorate.lab.lessons.raft import GLOSSARY, ROLES
@@ -35,7 +39,7 @@ def load_scenario(path: pathlib.Path) -> Lesson:
             why=str(error) if isinstance(error, LabError) else f"{type(error).__name__}: {error}",
             remedy="correct the file, which is Python in UTF-8; docs/lab.md has an example",
         ) from error
-    return lesson
+    return attrs.evolve(lesson, command=f"{lesson.command} --scenario {shlex.quote(os.path.relpath(path))}")
 
 
 def _lesson(path: pathlib.Path, names: dict[str, Any]) -> Lesson:

@@ -5,6 +5,7 @@ appends copies as they arrive. It promotes itself when it hears no leader. Of tw
 node takes the log of each new leader. All this works while nothing fails.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
@@ -100,7 +101,7 @@ class Server:
         self.deadline_ms = now_ms + HEARTBEAT_MS
 
     def _follow(self, leader: NodeId, log: tuple[str, ...], effects: Effects) -> None:
-        dropped = ", ".join(value for value in self.log if value not in log)
+        dropped = ", ".join((Counter(self.log) - Counter(log)).elements())
         self.leader = leader
         self._store(0, log, effects)
         effects.notes.append(
