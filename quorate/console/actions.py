@@ -7,7 +7,6 @@ Each runs a `quorate` command, so it has the same checks, dry run and messages a
 import json
 import re
 import shlex
-import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
@@ -17,8 +16,6 @@ import trio
 
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import assignments_document
-from quorate.admin.text.wording import plural
-from quorate.history.state import min_isr
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import uuid_to_text
@@ -34,8 +31,6 @@ class Plan:
     """The `quorate` command for a submitted form, and what to show before it runs."""
 
     args: Sequence[str]
-    effect: str = ""
-    """A description of the command's effect. If it is empty, the preview runs --validate-only instead."""
     confirmation: str = ""
     """The text that the user must type to confirm: the topic's name if messages may be lost, and otherwise empty."""
     stdin: str = ""
@@ -83,26 +78,24 @@ def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) 
             )
     match action := form.text("action"):
         case "create" | "alter":
+            form.text("partitions", r"\d+" if action == "alter" else r"\d*")
+            form.text("replication-factor", r"\d*")
             sizes = form.options("partitions", "replication-factor")
             return Plan(["topics", action, f"--topic={form.topic}", *sizes, *_initial_configs(form)])
         case "delete":
-            effect = f"This deletes topic {form.topic} and all its messages."
-            violation = image.configs.guardrails.against_deletion(form.topic)
-            warning = "" if violation is None else violation.message
-            return Plan(["topics", "delete", f"--topic={form.topic}"], effect, form.topic, warning=warning)
+            warning = f"This deletes topic {form.topic} and all its messages."
+            return Plan(["topics", "delete", f"--topic={form.topic}"], form.topic, warning=warning)
         case "config":
             return _config(form)
         case "elect":
             kind = form.text("election-type", "preferred|unclean")
-            args = ["partitions", "elect-leaders", *form.options("election-type", "topic", "partition")]
-            effect = f"This elects the {kind} leader of {form.topic}-{form.partition}."
+            args = ["partitions", "elect-leaders", *form.options("election-type", "topic")]
+            args.append(f"--partition={form.partition}")
             return (
-                Plan(args, f"{effect} Messages may be lost.", form.topic)
-                if kind == "unclean"
-                else Plan(args, effect)
+                Plan(args, form.topic, warning="Messages may be lost.") if kind == "unclean" else Plan(args)
             )
         case "reassign" | "cancel":
-            return _reassignment(form, image, cancel=action == "cancel")
+            return _reassignment(form, cancel=action == "cancel")
         case _:
             raise WrongUsage(f"There is no action named {action!r}.")
 
@@ -145,45 +138,14 @@ def _config(form: _Form) -> Plan:
     )
 
 
-def _reassignment(form: _Form, image: MetadataImage, *, cancel: bool) -> Plan:
+def _reassignment(form: _Form, *, cancel: bool) -> Plan:
     replicas = tuple(
         parsing.broker_ids("replicas", form.text("replicas", r"\d[\d, ]*").replace(",", " ").split())
     )
-    name = f"{form.topic}-{form.partition}"
     verb = ["cancel"] if cancel else ["execute", *["--additional"] * bool(form.text("additional"))]
     return Plan(
         ["partitions", "reassign", *verb, "--reassignment-json-file=/dev/stdin"],
-        f"This cancels the reassignment of {name}."
-        if cancel
-        else f"This moves {name} to brokers {list(replicas)}.",
         stdin=json.dumps(assignments_document({(form.topic, form.partition): replicas})),
-        warning=_cancellation_warning(form, image) if cancel else _dropped_replicas(form, replicas, image),
-    )
-
-
-def _cancellation_warning(form: _Form, image: MetadataImage) -> str:
-    topic = image.topics.by_name(form.topic)
-    partition = None if topic is None else topic.partition(form.partition)
-    if partition is None or not {*partition.isr} <= {*partition.adding_replicas}:
-        return ""
-    return "No original replica is in sync, so this may lose messages. Start the original brokers first."
-
-
-def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage) -> str:
-    """Returns a warning if the reassignment lowers the partition's replication factor, or else an empty string."""
-    topic = image.topics.by_name(form.topic)
-    partition = None if topic is None else topic.partition(form.partition)
-    before = 0 if partition is None else len(partition.replicas) - len(partition.adding_replicas)
-    if partition is None or len(replicas) >= before:
-        return ""
-    if violation := image.configs.guardrails.against_factor(form.topic, len(replicas), before):
-        return violation.message
-    dropped = [str(broker) for broker in partition.replicas if broker not in replicas]
-    required = min_isr(image, form.topic)
-    return (
-        f"This drops {plural(before - len(replicas), 'replica')}: the partition will have {len(replicas)} instead of "
-        f"{before}{f', fewer than its min ISR of {required}' if len(replicas) < required else ''}. "
-        f"Its data is deleted on {'broker' if len(dropped) == 1 else 'brokers'} {', '.join(dropped)}."
     )
 
 
@@ -199,11 +161,11 @@ class Actions:
     async def preview(self, values: dict[str, Any], image: MetadataImage) -> object:
         planned = plan(values, image)
         pipe = f"echo {shlex.quote(planned.stdin)} | " if planned.stdin else ""
+        warnings, output = await self._run(planned, "--dry-run")
         return {
             "command": pipe + shlex.join(["quorate", *planned.args, *self.cluster_options]),
-            "output": planned.effect or await self._run(planned, "--validate-only"),
-            "warning": planned.warning,
-            "validated": not planned.effect,
+            "output": output,
+            "warning": f"{planned.warning}\n{warnings}".strip(),
             "confirmation": planned.confirmation,
         }
 
@@ -211,18 +173,21 @@ class Actions:
         planned = plan(values, image)
         if _Form(values).text("confirmation") != planned.confirmation:
             raise Refused("Nothing was changed.", remedy=f"type {planned.confirmation} to confirm")
-        return {"output": await self._run(planned)}
+        return {"output": "\n".join(await self._run(planned)).strip()}
 
-    async def _run(self, planned: Plan, *more: str) -> str:
+    async def _run(self, planned: Plan, *more: str) -> tuple[str, str]:
+        """Returns the command's warnings and its result."""
         async with self._limiter:
             process = await trio.run_process(
                 [sys.executable, "-P", "-m", "quorate", *planned.args, *self.cluster_options, *more],
                 stdin=planned.stdin.encode(),
                 capture_stdout=True,
-                stderr=subprocess.STDOUT,
+                capture_stderr=True,
                 check=False,
             )
-        output = process.stdout.decode(errors="replace").strip()
+        warnings, output = (
+            data.decode(errors="replace").strip() for data in (process.stderr, process.stdout)
+        )
         if process.returncode != 0:
-            raise Refused(output)
-        return output
+            raise Refused(f"{output}\n{warnings}".strip())
+        return warnings, output

@@ -10,9 +10,11 @@ import attrs
 
 from quorate.admin.text.wording import plural
 from quorate.console.query import Document, Query
+from quorate.console.restore_command import restore_command
 from quorate.history.changes import Change, changes_between, describe
 from quorate.history.replay import Step
 from quorate.history.selection import Selection
+from quorate.history.state import State
 from quorate.history.subjects import FIELDS
 
 _STEPS_PER_PAGE: Final = 30
@@ -49,15 +51,21 @@ class Filter(Selection):
         return [change for change in changes if change.kind == "broker" and change.key in brokers] + selected
 
 
+def _described(change: Change, offset: int, before: State, after: State, limit: int) -> Document:
+    return describe(change, before, after, limit) | {
+        "restore": restore_command(change, offset, before, after)
+    }
+
+
 def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change], count: int = 1) -> Document:
     """Describes the changes of the `count` steps that end at `index`."""
     step, before = steps[index], steps[index - count].state
-    shown = changes[:_CHANGES_PER_STEP]
+    first, shown = steps[index - count + 1].first, changes[:_CHANGES_PER_STEP]
     return {
-        "first": steps[index - count + 1].first,
+        "first": first,
         "last": step.last,
         "time": step.time_ms,
-        "changes": [describe(change, before, step.state, 6 // len(shown)) for change in shown],
+        "changes": [_described(change, first - 1, before, step.state, 6 // len(shown)) for change in shown],
         "more": len(changes) - len(shown),
     }
 
@@ -123,8 +131,12 @@ def compare(query: Query) -> Document:
     return {
         "moments": [{"offset": step.last, "time": step.time_ms} for step in (before, after)],
         "changes": [
-            describe(
-                change, before.state, after.state, 1_000 if change_filter.topic and change_filter.exact else 6
+            _described(
+                change,
+                before.last,
+                before.state,
+                after.state,
+                1_000 if change_filter.topic and change_filter.exact else 6,
             )
             for change in shown
         ],

@@ -3,6 +3,7 @@ allowed, their preview and execution.
 """
 
 import pathlib
+import shlex
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -21,8 +22,13 @@ _MAX_CONCURRENT_VIEWS: Final = 4
 """The most views that are computed at once. Each needs memory and a thread. Replay threads have another limiter."""
 
 
-def console_site(sources: Sequence[HistorySource], actions: Actions | None) -> Site:
-    """Builds the console's site. Without `actions`, it has no route that changes anything."""
+def console_site(
+    sources: Sequence[HistorySource], actions: Actions | None, cluster_options: Sequence[str] = ()
+) -> Site:
+    """Builds the console's site. Without `actions`, it has no route that changes anything.
+
+    `cluster_options` end each command that the page prints. Files have none, so the reader must name the cluster.
+    """
     limiter = trio.CapacityLimiter(_MAX_CONCURRENT_VIEWS)
     by_number = {str(number): source for number, source in enumerate(sources)}
     constants = {
@@ -72,7 +78,10 @@ def console_site(sources: Sequence[HistorySource], actions: Actions | None) -> S
         name="console",
         folder=pathlib.Path(__file__).parent / "page",
         template="console.html",
-        context={"kinds": sorted(KINDS)},
+        context={
+            "kinds": sorted(KINDS),
+            "cluster_options": shlex.join(cluster_options or ["--bootstrap=HOST:PORT"]),
+        },
         reads={
             "status": status,
             "samples": samples,

@@ -79,6 +79,7 @@ class HistorySource(abc.ABC):
         self._history_error: Document | None = None
         """Why the log before the newest snapshot is not shown. The current state is not affected."""
         self._bytes_read = 0
+        self._failed_partial_end = -1
         self._warn = warn
         self._reading_partial = trio.CancelScope()
 
@@ -119,7 +120,7 @@ class HistorySource(abc.ABC):
             await self._read(from_newest=False)
         except Exception as error:  # noqa: BLE001 - the page shows it
             failure = as_explained(error)
-        if self._whole.end_offset >= self.history.end_offset:
+        if self._whole.end_offset >= max(self.history.end_offset, self._failed_partial_end):
             if failure:
                 self._report(failure)
             return True
@@ -150,6 +151,7 @@ class HistorySource(abc.ABC):
                 await self._read_partial(show)
             except Exception:  # noqa: BLE001 - the reader of the whole log either avoids the error, or reports it
                 if self.history.is_partial:
+                    self._failed_partial_end = self.history.end_offset
                     self.history, self.loading = self._whole, True
                     self._notify_change()
         if not is_shown:
@@ -230,7 +232,8 @@ class StoredSource(HistorySource):
 
     def _details(self) -> Document:
         is_unknown = self.loading and self.history.is_partial  # the size is that of the whole history
-        return {**self._facts, "progress": 0 if is_unknown else self._bytes_read / self._size}
+        progress = 0 if is_unknown else self._bytes_read / self._size
+        return {**self._facts, "may_have_uncommitted": self._log.may_have_uncommitted, "progress": progress}
 
 
 def stored_sources(
@@ -267,6 +270,7 @@ class LiveSource(HistorySource):
         self._probes: dict[int, BrokerProbe] = {}
         self._registrations: dict[int, Registration] = {}
         self._reached: dict[int, Address] = {}
+        self._fetchers: set[int] = set()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -397,23 +401,24 @@ class LiveSource(HistorySource):
         self._reached = {id: at for id, at in self._reached.items() if id in known} | serving_addresses(known)
         rejecting = {id: probe for id, probe in known.items() if self._is_rejected(id, probe)}
         reached = {id: Registration(False, [address]) for id, address in self._reached.items()}
-        # A copied cluster also lists the original's brokers, which do not fetch from it.
-        fetching = {node["id"] for node in self._quorum.get("nodes", ())}
-        ids = {id for id, broker in registrations.items() if id in fetching and not broker.is_fenced}
+        # A copied cluster also lists the original's brokers, which never fetch from it.
+        self._fetchers.update(node["id"] for node in self._quorum.get("nodes", ()))
+        self._fetchers.intersection_update(registrations)
+        unfenced = {id for id in self._fetchers if not registrations[id].is_fenced}
         self._probes = rejecting | await probe_brokers(
-            session, registrations | reached, ids - rejecting.keys()
+            session, registrations | reached, self._fetchers - rejecting.keys()
         )
         self._registrations = registrations
         moves = await trio.to_thread.run_sync(
             lambda: dict(itertools.islice(logged_moves(image), _MAX_MEASURED_MOVES))
         )
         measurable = {
-            key: move for key, move in moves.items() if ids.issuperset([move.leader, *move.awaited])
+            key: move for key, move in moves.items() if unfenced.issuperset([move.leader, *move.awaited])
         }
         waits = await read_waits(session, measurable, self._probes)
         return {
             "brokers": {
-                id: {"state": probe.state, "why": probe.failure.text}
+                id: {"state": "not responding" if probe.is_hung else probe.state, "why": probe.failure.text}
                 for id, probe in self._probes.items()
                 if probe.failure
             },

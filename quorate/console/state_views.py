@@ -5,7 +5,7 @@ tables of topics, brokers, configs, ACLs, users, quotas and features (pure).
 import functools
 import itertools
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
 from quorate.admin.text.broker_state import NOT_REGISTERED
@@ -15,7 +15,8 @@ from quorate.console.guardrail_view import LEADER_STATES, guardrails
 from quorate.console.history_views import Filter, newest_steps, step_document
 from quorate.console.partition_list import partitions_of
 from quorate.console.query import Document, Query
-from quorate.history.state import State
+from quorate.history.replay import Step
+from quorate.history.state import State, min_isr, partition_health
 from quorate.history.subjects import (
     FIELDS,
     Fields,
@@ -152,20 +153,37 @@ def topic(query: Query) -> Document:
         "acls": query.sorted_rows(acls, "sort.acls")[:100],
         "acl_count": len(acls),
         "steps": steps,
-        "onsets": list(_onsets(query, name)),
+        "onsets": list(_onsets(query, topic_image)),
     }
 
 
-def _onsets(query: Query, name: str) -> Iterator[Document]:
-    """Yields the batches at which the topic became unavailable or under-replicated, if it still is."""
-    steps, index = query.window.steps, query.index
-    for tone, tones in (("bad", ("bad",)), ("warn", ("bad", "warn"))):
-        if index < 0 or steps[index].state.health_of(name).tone != tone:
-            continue
-        while index >= 0 and steps[index].state.health_of(name).tone in tones:
-            index -= 1
-        changes = Filter(name).select(steps[index + 1].changes)
-        yield {"tone": tone, "step": step_document(steps, index + 1, changes) if index >= 0 else None}
+def _onsets(query: Query, topic: TopicImage) -> Iterator[Document]:
+    """Yields the batches since which partitions have been unavailable, and under-replicated if that is longer."""
+    steps, name, shown = query.window.steps, topic.name, None
+    for tones in (("bad",), ("warn", "bad")):
+        index = _onset(steps, query.index, topic, tones)
+        if index is not None and index != shown:
+            changes, shown = Filter(name).select(steps[index].changes), index
+            yield {"tone": tones[0], "step": step_document(steps, index, changes) if index else None}
+
+
+def _onset(steps: Sequence[Step], last: int, topic: TopicImage, tones: tuple[str, ...]) -> int | None:
+    """Returns the earliest step since which one partition has always had one of these tones, if any has it now."""
+    affected, required = set(range(topic.partition_count)), None
+    for index in range(last, -1, -1):
+        state = steps[index].state
+        earlier = state.image.topics.by_name(topic.name)
+        if earlier is None or state.health_of(topic.name).tone not in tones:
+            return None if index == last else index + 1
+        later_required, required = required, min_isr(state.image, topic.name)
+        for number in earlier.differences(topic) if required == later_required else [*affected]:
+            partition = earlier.partition(number)
+            if partition is None or partition_health(partition, required).tone not in tones:
+                affected.discard(number)
+        if not affected:
+            return index + 1
+        topic = earlier
+    return 0
 
 
 def broker(query: Query) -> Document:

@@ -8,10 +8,10 @@ import attrs
 
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.disks.metadata_logs.backup_file import is_backup
-from quorate.disks.metadata_logs.log_format import UnreadableTail
+from quorate.disks.metadata_logs.log_format import Piece, UnreadableTail
 from quorate.disks.metadata_logs.offline_log import LogFiles, described, is_snapshot
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.ids import LOG_START, OffsetAndEpoch
+from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.procedures.backups.backup import read_backup
 from quorate.raft.log.errors import StorageRefused
@@ -25,6 +25,7 @@ class StoredLog:
     cluster_id: str | None
     node_id: int | None
     is_kafka: bool
+    may_have_uncommitted: bool = True
     size: int
     """The size in bytes of the files that `history` reads."""
     _content: LogFiles | LoadedSnapshot = attrs.field(alias="content")
@@ -36,7 +37,12 @@ class StoredLog:
             backup = read_backup(path)
             content = LoadedSnapshot(backup.snapshot_id, backup.batches)
             return cls(
-                cluster_id=backup.cluster_id, node_id=None, is_kafka=False, size=backup.size, content=content
+                cluster_id=backup.cluster_id,
+                node_id=None,
+                is_kafka=False,
+                may_have_uncommitted=backup.may_have_uncommitted,
+                size=backup.size,
+                content=content,
             )
         files = LogFiles.at(path)
         files.refuse_member()
@@ -76,7 +82,7 @@ class StoredLog:
             if is_snapshot(files.path):
                 return
         end = start.offset
-        for piece in files.pieces(end):
+        for piece in _pieces_after(files, end):
             if isinstance(piece, UnreadableTail):
                 if self.cluster_id is not None:
                     described(files.directory)  # raises unless this is a torn tail
@@ -88,6 +94,19 @@ class StoredLog:
                 yield piece.batch
         if files.snapshots and (newest := files.snapshots[-1]).offset > end:
             yield LoadedSnapshot(newest, tuple(files.snapshot_batches(newest)))
+
+
+def _pieces_after(files: LogFiles, start: Offset) -> Iterator[Piece | UnreadableTail]:
+    """Yields what `files.pieces` does, but passes over damage that lies before `start`."""
+    for piece in files.pieces(start):
+        if isinstance(piece, UnreadableTail):
+            for intact in files.format.surviving_pieces(piece.path):
+                if isinstance(intact, UnreadableTail) or intact.position < piece.position:
+                    continue
+                if intact.batch.base_offset <= start <= intact.batch.end_offset:
+                    yield from files.pieces(start, intact.position)
+                    return
+        yield piece
 
 
 def _newest_state(files: LogFiles) -> OffsetAndEpoch:

@@ -7,7 +7,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import TopicRecord
-from tests.history.logs import Log, config
+from tests.history.logs import Log
 
 
 @pytest.mark.parametrize(
@@ -56,6 +56,7 @@ def test_no_form_acts_on_another_topic_than_the_page_showed(action):
     log.create("orders")
     (row, *_) = partition_list.partitions(Query(log.history().window(), {}))["rows"]
     form = {"action": action, "election-type": "unclean", "key": "retention.ms", "value": "1"} | row
+    form["partitions"] = 2
     assert plan(form, image()).args
 
     log.delete("orders")
@@ -67,33 +68,13 @@ def test_no_form_acts_on_another_topic_than_the_page_showed(action):
 
 
 @pytest.mark.parametrize(
-    ("replicas", "warning"),
+    ("form", "message"),
     [
-        (
-            "102",
-            (
-                "This drops 1 replica: the partition will have 1 instead of 2, fewer than its min ISR of 2. "
-                "Its data is deleted on broker 101."
-            ),
-        ),
-        ("102, 103", ""),
+        ({"action": "alter", "partitions": " "}, "The partitions field is empty."),
+        ({"action": "create", "partitions": "many"}, "The partitions field is not valid."),
+        ({"action": "create", "replication-factor": "3x"}, "The replication-factor field is not valid."),
     ],
 )
-def test_a_reassignment_warns_if_it_drops_replicas(replicas, warning):
-    log = Log()
-    log.create("payments")
-    log.write(log.change("payments", 0, replicas=(101, 102), isr=(101, 102), leader=101))
-    log.write(config("payments", "min.insync.replicas", "2"))
-    form = {"action": "reassign", "topic": "payments", "partition": 0, "replicas": replicas}
-
-    assert plan(form, Query(log.history().window(), {}).state.image).warning == warning
-
-
-@pytest.mark.parametrize(("in_sync", "warns"), [(101, False), (102, True)])
-def test_a_cancellation_warns_if_only_new_replicas_are_in_sync(in_sync, warns):
-    log = Log()
-    log.create("t")
-    log.write(log.change("t", 0, replicas=(101, 102), isr=(in_sync,), leader=in_sync, adding_replicas=(102,)))
-    form = {"action": "cancel", "topic": "t", "partition": 0, "replicas": "101"}
-
-    assert ("lose messages" in plan(form, Query(log.history().window(), {}).state.image).warning) == warns
+def test_a_bad_number_is_reported_in_the_words_of_the_form(form, message):
+    with pytest.raises(ExplainedError, match=message):
+        plan(form | {"topic": "orders"})

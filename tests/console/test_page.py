@@ -13,8 +13,10 @@ from playwright.sync_api import Page, expect
 from quorate.admin.client.quorum_health import DISPLAY_NAMES
 from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
+from quorate.procedures.backups.backup import write_backup
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.cli.command import dev_cluster
+from tests.disks.directories import CLUSTER
 from tests.e2e.kafka.kraft import kraft_cluster
 from tests.history.logs import Log, busy_day, config
 from tests.rigs.browser import served_command
@@ -23,6 +25,7 @@ from tests.rigs.sizes import FULL
 
 SCRIPT = """"'><img src=x onerror=alert(1)><!--<script>alert(1)</script>"""
 SECRET = "hunter2-hunter2"
+LONGEST_NAME = "w" * 249
 KAFKA = pathlib.Path(__file__).parents[1] / "artefacts" / "kafka"
 PATIENT = {"broker.session.timeout.ms": "120000"}
 
@@ -49,6 +52,10 @@ def stopped(tmp_path_factory):
         config("", "quorate.guard.leads.last.104", "true", BROKER),
         config("104", "log.retention.ms", "3600000", BROKER),
     )
+    for name in ("old-events", "old-events-v2", "gone", LONGEST_NAME):
+        day.create(name, brokers=(101, 102, 103))
+    day.delete("old-events")
+    day.delete("gone")
     paths = [day.save(home / "day"), hostile_log().save(home / "hostile"), str(KAFKA / "log-4.3.1")]
     with served_command("console", "-d", *paths) as served:
         yield served
@@ -112,6 +119,63 @@ def test_an_operator_finds_the_change_that_broke_orders(page, stopped):
     page.get_by_role("searchbox", name="Topic").fill("orders")
     page.get_by_label("Only warnings").check()
     expect(page.locator(".step time")).to_contain_text(["08:47", "06:12", "22:05", "21:10"])
+
+
+@pytest.mark.parametrize(
+    ("typed", "title", "text"),
+    [
+        ("old-events", "old-events", "topic old-events deleted"),
+        ("gone", "gone", "topic gone deleted"),
+        ("gon", "History", "topic gone deleted"),
+        ("old-ev", "old-events-v2", "healthy"),
+    ],
+)
+def test_a_search_finds_a_deleted_topic(page, stopped, typed, title, text):
+    page.goto(stopped.entry_url())
+    page.locator("#content .card").first.wait_for()
+    enter(page, "Search", typed)
+
+    expect(page.locator("h1")).not_to_have_text(re.compile("Overview|Topics"))
+    assert page.text_content("h1") == title
+    expect(page.locator("#content")).to_contain_text(text)
+
+
+def test_go_to_rejects_an_impossible_date_and_the_future(page, stopped):
+    page.goto(stopped.entry_url())
+    for typed, words in (
+        ("2026-02-31", "valid time"),
+        ("2026-02-29T09:00Z", "valid time"),
+        ("2999-01-01", "future"),
+    ):
+        enter(page, "Go to", typed)
+        assert words in page.get_by_label("Go to").evaluate("input => input.validationMessage")
+        assert "at=" not in page.url
+
+
+@pytest.mark.parametrize("view", ["topic", "history", "compare", "topics", "partitions"])
+def test_the_longest_topic_name_does_not_widen_the_page(page, stopped, view):
+    page.set_viewport_size({"width": 1280, "height": 720})
+    page.goto(stopped.entry_url(f"view={view}&topic={LONGEST_NAME}&q=www"))
+    for part in ("#content", ".legend"):
+        expect(page.locator(part)).to_contain_text(LONGEST_NAME)
+
+    assert page.evaluate("document.documentElement.scrollWidth") <= 1280
+
+
+def test_only_a_source_that_may_have_uncommitted_records_says_so(page, tmp_path):
+    log = Log()
+    image = log.history().ends().steps[-1].state.image
+    write_backup(tmp_path / "confirmed", CLUSTER, image, None, leader_confirmed=True)
+    write_backup(
+        tmp_path / "salvaged", CLUSTER, image, None, leader_confirmed=False, may_have_uncommitted=True
+    )
+    paths = [str(tmp_path / "confirmed"), str(tmp_path / "salvaged"), log.save(tmp_path / "node")]
+    with served_command("console", "-d", *paths) as served:
+        for source, says_so in enumerate((False, True, True)):
+            page.goto("about:blank")
+            page.goto(served.entry_url(f"source={source}"))
+            expect(page.locator("#reach")).to_contain_text("The history begins")
+            assert ("never have been committed" in page.text_content("#reach")) == says_so
 
 
 def column(page: Page, number: int, table: str = "main"):
@@ -219,6 +283,17 @@ def test_quorate_and_kafka_directories_open_on_a_narrow_screen(page, stopped):
         assert page.evaluate("document.documentElement.scrollWidth") <= 380
 
 
+def test_a_fenced_broker_shows_why_it_does_not_respond(page, stopped):
+    def with_probe(route):
+        probed = {"brokers": {104: {"state": "not responding", "why": "timed out"}}}
+        route.fulfill(json=route.fetch(url=route.request.url.partition("?")[0]).json() | {"probed": probed})
+
+    page.route("**/api/status*", with_probe)
+    page.goto(stopped.entry_url("view=brokers&state=fenced"))
+    expect(page.locator("td[data-title=state] .pill")).to_have_text(["fenced", "not responding"])
+    page.unroute_all(behavior="ignoreErrors")
+
+
 def test_the_directory_of_quorate_dev_opens_with_all_its_nodes(page, tmp_path):
     with dev_cluster(tmp_path / "dev", ClusterSpec(controllers=1, brokers=1, controller_settings=PATIENT)):
         pass
@@ -291,16 +366,28 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     preview(page, "Set config", Key="cleanup.policy", Value="compact,delete")
     apply(page, "orders")
     expect(content).to_contain_text("cleanup.policy → compact,delete")
+    expect(page.locator(".restore").first).to_contain_text(
+        re.compile(r"--topic=orders --only=configs --bootstrap=\S+:\d")
+    )
     preview(page, "Elect leader")
     apply(page, "1 needed no election")
     preview(page, "Reassign", Brokers="102, 101")
     apply(page, "Started reassignment")
     expect(page.locator(".replica")).to_have_text(["102", "101"])
+    for brokers, words in (
+        ("102, 101", "There is nothing to change"),
+        ("102, 999", "broker 999 is not registered"),
+    ):
+        preview(page, "Reassign", Brokers=brokers)
+        expect(page.locator("dialog")).to_contain_text(words)
+        page.get_by_role("button", name="Close").click()
     preview(page, "Add partitions", New="2")
     apply(page, "has 2 partitions")
     expect(page.locator("#facts")).to_contain_text("2 partitions · 2 replicas")
     preview(page, "Reassign", Brokers="101")
-    expect(page.locator("dialog .warn")).to_contain_text("This drops 1 replica")
+    expect(page.locator("dialog .warn")).to_contain_text(
+        "this drops replicas of orders-0: 1 of 2 will remain"
+    )
     apply(page, "warning: this drops replicas of orders-0: 1 of 2 will remain")
     expect(page.locator("#facts")).to_contain_text("2 partitions · 1 to 2 replicas")
     preview(page, "Delete topic")

@@ -148,6 +148,41 @@ async def test_a_lost_old_segment_does_not_hide_the_current_state(log, tmp_path,
     check_without_early_history(source, log)
 
 
+@pytest.mark.parametrize("has_identity", [True, False])
+@pytest.mark.parametrize("batch", [3, -2])
+async def test_damage_in_the_only_segment_does_not_hide_the_current_state(log, tmp_path, batch, has_identity):
+    stored(log, tmp_path)
+    damage(tmp_path / "node", log.batches[batch])
+    if not has_identity:
+        (tmp_path / "node" / "meta.properties").unlink()
+    source = sources.StoredSource(tmp_path / "node", BUDGET)
+    await source.run()
+
+    status = source.status()
+    assert (status["end"]["offset"], status["error"]) == (log.end - 1, None)
+    assert pages(source.history)[1]["configs"] == pages(log.history())[1]["configs"]
+    assert "before the newest snapshot" in status["history_error"]["what"]
+
+
+async def test_damage_on_both_sides_of_the_newest_snapshot_does_not_hide_it(log, tmp_path):
+    log.create("later")
+    stored(log, tmp_path)
+    for batch in (log.batches[3], log.batches[-2]):
+        damage(tmp_path / "node", batch)
+    source = sources.StoredSource(tmp_path / "node", BUDGET)
+    await source.run()
+
+    assert pages(source.history)[0]["partition_count"] == 5
+    assert source.status()["error"]
+
+
+def damage(directory, batch):
+    segment = directory / segment_name(0)
+    segment.write_bytes(
+        segment.read_bytes().replace(batch.data, batch.data[:-1] + bytes([batch.data[-1] ^ 1]))
+    )
+
+
 class Cluster:
     """Serves a log to a live source. The reader from the oldest state gets only the offsets below `released`."""
 

@@ -139,6 +139,12 @@ class BrokerProbe:
     failure: Failure | None = None
 
     @property
+    def is_hung(self) -> bool:
+        """Whether the broker responds neither to this host nor to the cluster, without refusing connections."""
+        has_timed_out = self.failure is not None and self.failure.kind is FailureKind.TIMED_OUT
+        return has_timed_out and self.state is NodeState.DOWN
+
+    @property
     def cannot_connect(self) -> bool:
         """Whether the broker is down or refuses connections, as opposed to rejecting the client's settings."""
         if self.state is NodeState.DOWN:

@@ -68,11 +68,12 @@ def console(
             "The console cannot change a directory.", remedy="omit --allow-changes, or use --bootstrap"
         )
 
-    async def serve(sources: Sequence[HistorySource], actions: Actions | None) -> None:
+    async def serve(sources: Sequence[HistorySource], cluster_options: Sequence[str] = ()) -> None:
+        site = console_site(sources, Actions(cluster_options) if allow_changes else None, cluster_options)
         async with trio.open_nursery() as nursery:
             for source in sources:
                 nursery.start_soon(source.run)
-            await show(console_site(sources, actions), port=port, browser=not no_browser)
+            await show(site, port=port, browser=not no_browser)
             nursery.cancel_scope.cancel()
 
     async def serve_cluster() -> None:
@@ -88,12 +89,12 @@ def console(
             if common["profile"] is not None:
                 common["bootstrap"] = ",".join(map(str, session.servers))
             set_options = {name: value for name, value in common.items() if value is not None}
-            actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in set_options.items()])
+            cluster_options = [f"--{name.replace('_', '-')}={value}" for name, value in set_options.items()]
             with trio.move_on_after(3):  # the console also starts before its cluster
                 await session.refuse_ensemble()
-            await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)
+            await serve([LiveSource(session, history_mb << 20)], cluster_options)
 
     if paths:
-        trio.run(serve, stored_sources(paths, history_mb << 20, warn), None)
+        trio.run(serve, stored_sources(paths, history_mb << 20, warn))
     else:
         trio.run(serve_cluster)

@@ -70,12 +70,12 @@ function openDialog({ action, title, fields }, given) {
 
   async function preview(values) {
     const answer = await post("preview", values);
-    const { output, warning, validated, confirmation } = answer;
+    const { output, warning, confirmation } = answer;
     [previewed, command] = [values, answer.command];
     submit.textContent = "Apply";
-    fill(result, el("pre", {}, command), el("b", {}, output),
+    fill(result, el("pre", {}, command), el("b", { class: "lines" }, output),
       warning !== "" && el("div", { class: "card notice warn" }, warning),
-      hint(validated ? "The controller accepted the dry run." : "This command has no dry run.", " Nothing has changed."),
+      hint("This was a dry run."),
       confirmation !== "" && el("label", {}, `Type “${confirmation}” to confirm`, control("confirmation")));
   }
 

@@ -18,15 +18,15 @@ const ROW_NOUNS = {
 };
 const STATE_TONES = {
   unfenced: "good", active: "good", "shutting down": "warn", cordoned: "warn", unused: "warn",
-  unchecked: "warn",
+  unchecked: "warn", "unreachable from this host": "warn",
 };
 const WORST_FIRST = { initial: "-health" };
 const CELLS = {
   broker: (broker) => brokerLink(broker),
   state: (state, { probe }) => {
     const logged = pill(state, STATE_TONES[state] ?? "bad");
-    if (!probe || state === "fenced") return logged;
-    return el("span", { class: "pills", title: probe.why }, logged, pill(probe.state, probe.state === "down" ? "bad" : "warn"));
+    if (!probe) return logged;
+    return el("span", { class: "pills", title: probe.why }, logged, pill(probe.state, STATE_TONES[probe.state] ?? "bad"));
   },
   probe: () => null,
   marks: (marks) => el("span", { class: "pills" }, marks.split(", ").map((mark) => pill(mark, "warn"))),

@@ -134,7 +134,7 @@ function historyNotice({ start, progress }) {
     el("progress", { value: Math.min(1, progress) || null, "aria-label": "Progress of the history" }));
 }
 
-function reach({ start, trimmed, live, history_mb }) {
+function reach({ start, trimmed, live, history_mb, may_have_uncommitted }) {
   const begins = `The history begins at offset ${Math.max(0, start.offset)}, ${dateTime(start.time)}`;
   let further = ", with the first record of the cluster. ";
   if (trimmed) {
@@ -144,7 +144,7 @@ function reach({ start, trimmed, live, history_mb }) {
       "To see further back, open an older directory or a backup with ", code("quorate console -d"), ". "];
   }
   return [begins, further, `It is limited to about ${history_mb} MB. Times are in ${ZONE}. `,
-    !live && "The last records of a node's log may never have been committed."];
+    may_have_uncommitted && "The last records of a node's log may never have been committed."];
 }
 
 function drawFrame(typedInto) {
@@ -192,20 +192,32 @@ function onFilter({ target }) {
   navigate(target);
 }
 
-/** Opens the only result of a search, or the one with exactly that name. The page may still show earlier results. */
+/**
+ * Opens the topic with exactly that name, even a deleted one, or else the only result, or else searches the history.
+ * The page may still show earlier results.
+ */
 async function onSearchKey({ key, isComposing }) {
   const [query, searched] = [route(), location.hash];
   if (key !== "Enter" || isComposing || !query.q || !status) return;
   const results = el("div", {}, await currentView().draw(query, status).catch(() => null));
   const links = [...results.querySelectorAll("[data-table=main] td:first-child")].map((cell) => cell.querySelector("a"));
   const isSingle = new Set(links.map((result) => result?.hash)).size === 1 && !results.querySelector(".pager");
-  const chosen = isSingle ? links[0] : links.find((result) => result?.textContent === query.q.trim());
-  if (chosen && location.hash === searched) location.hash = chosen.hash;
+  let chosen = (isSingle ? links[0] : links.find((result) => result?.textContent === query.q.trim()))?.hash;
+  if (query.view === "topics") {
+    // A timeline names its topic only if the history has a topic with that name.
+    const { topic } = await get("timeline", { source: query.source, topic: query.q }).catch(() => ({}));
+    if (topic) chosen = address({ view: "topic", topic });
+    else if (links.length === 0) chosen = address({ view: "history", topic: query.q });
+  }
+  if (chosen && location.hash === searched) location.hash = chosen;
 }
 
 function onMoment({ target }) {
-  const moment = parseMoment(target.value, status?.end.time ?? Date.now());
-  target.setCustomValidity(moment === null ? "Enter an offset, 9:00, yesterday 9:00 or 2026-03-01 09:00." : "");
+  const logEndMs = status?.end.time ?? Date.now();
+  const moment = parseMoment(target.value, logEndMs);
+  const isFuture = moment?.startsWith("t") && Number(moment.slice(1)) > Math.max(Date.now(), logEndMs) + 1000;
+  const invalid = "This is not an offset or a valid time. Enter 9:00, yesterday 9:00 or 2026-03-01 09:00.";
+  target.setCustomValidity(moment === null ? invalid : isFuture ? "This time is in the future." : "");
   if (target.reportValidity()) go({ [target.name]: moment, until: null });
 }
 

@@ -1,7 +1,7 @@
 // Changes with their values before and after: the history, two moments compared, and the timeline.
 
 import { el, get } from "./base.js";
-import { brokerLink, card, empty, healthPills, hint, pager, plural, topicLink } from "./parts.js";
+import { brokerLink, card, code, empty, healthPills, hint, pager, plural, topicLink } from "./parts.js";
 import { go, link, route } from "./route.js";
 import { dateTime } from "./time.js";
 import { withUnit } from "./units.js";
@@ -17,8 +17,14 @@ function field([name, before, after]) {
     after ? el("ins", {}, withUnit(name, after)) : el("i", {}, "none"), " ");
 }
 
-/** `span` is the pair of moments between which the change lies. */
-function changeItem({ kind, name, topic, verb, tone, health, lines, more }, span) {
+/** `span` is the pair of moments between which the changes lie. Neighbours with the same command share it. */
+function changeItems(changes, span) {
+  return changes.map((change, index) =>
+    changeItem({ ...change, restore: change.restore !== changes[index + 1]?.restore && change.restore }, span));
+}
+
+function changeItem({ kind, name, topic, verb, tone, health, lines, more, restore }, span) {
+  const { clusterOptions } = document.getElementById("content").dataset;
   const showsAll = route().view === "compare" && route().topic === topic;
   const subject = topic ? topicLink(topic, name) : kind === "broker" ? brokerLink(name) : name;
   return el("div", { class: `change ${tone}` },
@@ -30,6 +36,7 @@ function changeItem({ kind, name, topic, verb, tone, health, lines, more }, span
       lines.map(({ label, fields, more_fields }) =>
         el("div", { class: "fields mono" }, label && el("span", {}, label, " "), fields.map(field),
           more_fields > 0 && el("i", {}, `and ${plural(more_fields, "more value")}`))),
+      restore ? el("div", { class: "hint restore" }, "To undo: ", code(`${restore} ${clusterOptions}`)) : null,
       more > 0 && hint(showsAll
         ? "More partitions changed. The topic's page lists them all."
         : link({ view: "compare", topic, ...span }, `${plural(more, "more partition")}…`))));
@@ -46,7 +53,7 @@ export function stepItem({ first, last, time, changes, more }) {
       el("time", {}, dateTime(time)),
       el("span", { class: "hint" }, first === last ? `offset ${first}` : `offsets ${first}–${last}`)),
     el("div", {},
-      changes.map((change) => changeItem(change, span)),
+      changeItems(changes, span),
       more > 0 && hint(link({ view: "compare", ...span }, `${plural(more, "more change")} in this batch…`))),
     el("div", { class: "hint" },
       "State ", link({ ...place, at: first - 1 }, "before"), " · ", link({ ...place, at: last }, "after")));
@@ -70,7 +77,7 @@ export async function compareView(query) {
   const [from, to] = moments.map(({ offset, time }) =>
     offset < 0 ? "the empty log" : `offset ${offset} (${dateTime(time)})`);
   return card(`${plural(page.total, "difference")} from ${from} to ${to}`, null,
-    changes.map((change) => changeItem(change, { from: query.from })),
+    changeItems(changes, { from: query.from }),
     !changes.length && empty("Choose two moments above, or change the filters."),
     pager(page));
 }

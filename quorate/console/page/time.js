@@ -23,6 +23,8 @@ export function parseMoment(typed, logEndMs) {
   const text = typed.trim().toLowerCase();
   if (text === "" || text === "now") return "";
   if (/^\d[\d,]*$/.test(text)) return text.replaceAll(",", "");
+  const [isoDay] = text.match(/^\d{4}-\d\d-\d\d/) ?? [];
+  if (isoDay && !new Date(isoDay).toJSON()?.startsWith(isoDay)) return null; // Date reads 31 February as 3 March.
   if (/^\d{4}-.*:.*(z|[+-]\d\d:?\d\d)$/.test(text)) return timeMoment(Date.parse(text.toUpperCase()));
   const found = text.match(
     /^(today|yesterday|\d{4}-\d\d-\d\d)?(?:t|\s+at)?\s*(?:(\d\d?)(?::([0-5]\d))?(?::([0-5]\d))?\s*(am|pm)?)?$/);

@@ -237,17 +237,18 @@ class LogFiles:
             if first and not first.wraps_kafka_batch and isinstance(first.records()[0], OpaqueRecord):
                 raise belongs_to_ensemble("This file", self.path)
 
-    def pieces(self, start: Offset = LOG_START.offset) -> Iterator[Piece | UnreadableTail]:
+    def pieces(self, start: Offset = LOG_START.offset, position: int = 0) -> Iterator[Piece | UnreadableTail]:
         """Yields the batches that end after `start`, in order. For a snapshot file, it yields all batches.
 
-        Files that a running node deletes are skipped.
+        Files that a running node deletes are skipped. `position` is where to begin in the segment that has `start`.
         """
         if is_snapshot(self.path):
             yield from self.format.snapshot_pieces(self.path)
         bases = [segment_base(path.name) or 0 for path in self.segments]
         for path in self.segments[max(bisect_right(bases, start) - 1, 0) :]:
             try:
-                for piece in self.format.segment_pieces(path, self.format.position_before(path, start)):
+                begin, position = position or self.format.position_before(path, start), 0
+                for piece in self.format.segment_pieces(path, begin):
                     if isinstance(piece, UnreadableTail):
                         yield piece
                         return

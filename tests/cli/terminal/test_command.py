@@ -71,4 +71,7 @@ def test_console_passes_an_explicit_timeout_to_its_commands(run, monkeypatch, op
 
     monkeypatch.setattr(Actions, "__init__", stop)
 
-    assert run("console", "--bootstrap=a:1", *option).err.split() == ["--bootstrap=a:1", *passed]
+    assert run("console", "--allow-changes", "--bootstrap=a:1", *option).err.split() == [
+        "--bootstrap=a:1",
+        *passed,
+    ]

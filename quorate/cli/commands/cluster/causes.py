@@ -10,7 +10,6 @@ import attrs
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.replication import STALLED_MS, MetadataLag, Replication
 from quorate.admin.client.topic_health import Condition, Gap, TopicHealth
-from quorate.network.failures import FailureKind
 from quorate.procedures.replicas.waits import Moving
 
 _MAX_EXAMPLES: Final = 10
@@ -190,9 +189,7 @@ class Diagnosis:
         if self.is_stalled(id):  # a hung disk can also block all its request handlers
             return Cause.STALLED
         if probe.state is NodeState.DOWN:
-            return (
-                Cause.HUNG if probe.failure and probe.failure.kind is FailureKind.TIMED_OUT else Cause.STOPPED
-            )
+            return Cause.HUNG if probe.is_hung else Cause.STOPPED
         if probe.is_fenced:
             return Cause.FENCED
         # The broker's own report is preferred: a replica is also offline if its broker was fenced after the probe.

@@ -254,6 +254,7 @@ async def _start(
         targets = [
             f"move {move.topic}-{move.partition} from {_ids(move.before)} to {_ids(move.after)}"
             for move in moves
+            if move.before != move.after or move.topic_partition in reading.replicas.ongoing
         ]
         show_dry_run(session.printer, impact.Impact(targets=targets, warnings=warnings))
         return
