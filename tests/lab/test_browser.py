@@ -247,13 +247,13 @@ def test_space_plays_and_pauses_after_a_click_with_the_mouse(cluster, action):
     assert clicks(cluster) == ([(action, "n1")] if action else [])
 
 
-def test_a_double_click_acts_once(cluster):
+@pytest.mark.parametrize("action", ["crash", "write"])
+def test_a_double_click_acts_once(cluster, action):
     node(cluster, "n1").click()
-    cluster.evaluate("""() => [1, 2].forEach((detail) =>
-        document.getElementById("action-crash").dispatchEvent(new MouseEvent("click", { detail })))""")
-    expect(node(cluster, "n1")).to_contain_text("down")
+    cluster.dblclick(f"#action-{action}")
+    expect(cluster.locator("#marks .click").first).to_be_attached()
 
-    assert (clicks(cluster), cluster.text_content("#problem")) == ([("crash", "n1")], "")
+    assert (clicks(cluster), cluster.text_content("#problem")) == ([(action, "n1")], "")
 
 
 def test_a_setting_shows_the_value_that_is_in_force(lab, page):

@@ -13,7 +13,7 @@ export function suggestValue(clicks) {
 
 /** The second click of a double click would repeat the action, or hit the button that has replaced this one. */
 function button(id, label, onclick) {
-  return el("button", { id, onclick: ({ detail }) => detail < 2 && onclick() }, label);
+  return el("button", { id, onclick: (event) => event.detail < 2 ? onclick?.() : event.preventDefault() }, label);
 }
 
 function control(action, nodes, act, clicks) {
@@ -34,7 +34,7 @@ function control(action, nodes, act, clicks) {
     act(action.name, nodes, valueInput.value.trim() || valueInput.placeholder);
     valueInput.value = "";
   };
-  return el("form", { onsubmit }, valueInput, el("button", { id }, action.label));
+  return el("form", { onsubmit }, valueInput, button(id, action.label));
 }
 
 export function canCut(actions) {
