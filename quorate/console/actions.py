@@ -161,11 +161,12 @@ class Actions:
     async def preview(self, values: dict[str, Any], image: MetadataImage) -> object:
         planned = plan(values, image)
         pipe = f"echo {shlex.quote(planned.stdin)} | " if planned.stdin else ""
-        warnings, output = await self._run(planned, "--dry-run")
+        messages, output = await self._run(planned, "--dry-run")
+        notes, label, warnings = messages.partition("warning:")
         return {
             "command": pipe + shlex.join(["quorate", *planned.args, *self.cluster_options]),
-            "output": output,
-            "warning": f"{planned.warning}\n{warnings}".strip(),
+            "output": f"{notes.strip()}\n{output}".strip(),
+            "warning": f"{planned.warning}\n{label}{warnings}".strip(),
             "confirmation": planned.confirmation,
         }
 
@@ -176,7 +177,7 @@ class Actions:
         return {"output": "\n".join(await self._run(planned)).strip()}
 
     async def _run(self, planned: Plan, *more: str) -> tuple[str, str]:
-        """Returns the command's warnings and its result."""
+        """Returns the command's stderr and stdout."""
         async with self._limiter:
             process = await trio.run_process(
                 [sys.executable, "-P", "-m", "quorate", *planned.args, *self.cluster_options, *more],

@@ -7,7 +7,7 @@ from quorate.history.changes import Change
 from quorate.history.state import State
 from quorate.metadata.acls.permissions import Acl, Pattern, Resource
 from quorate.metadata.image.configs import TOPIC
-from quorate.procedures.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS
+from quorate.procedures.undo.plan import THROTTLES
 
 _MAX_CHARACTERS: Final = 1_000
 _RESOURCE_OPTIONS: Final[dict[int, str]] = {
@@ -44,6 +44,11 @@ def _selection(change: Change, before: State, after: State) -> list[str]:
 
 
 def _acl_selection(acl: Acl, *, is_added: bool) -> list[str]:
+    names = acl.resource_name, *acl.principal.split(":", 1)
+    if any(name != name.strip() for name in names) or (
+        acl.resource_type == Resource.TOPIC and "," in names[0]
+    ):
+        return []  # the command would trim or split the name, and select other ACLs
     option = _RESOURCE_OPTIONS.get(acl.resource_type)
     return [
         f"{option}={acl.resource_name}" if option else "--cluster",
@@ -57,5 +62,5 @@ def _acl_selection(acl: Acl, *, is_added: bool) -> list[str]:
 def _can_restore_configs(topic: str, before: State, after: State) -> bool:
     """Tells whether the topic existed before, and more than its replication throttles has changed."""
     old, new = ({*state.image.configs.of(TOPIC, topic).items()} for state in (before, after))
-    changed = {key for key, _ in old ^ new} - {LEADER_REPLICAS, FOLLOWER_REPLICAS}
+    changed = {key for key, _ in old ^ new} - {*THROTTLES}
     return bool(changed) and before.image.topics.by_name(topic) is not None

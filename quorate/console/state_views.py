@@ -169,7 +169,7 @@ def _onsets(query: Query, topic: TopicImage) -> Iterator[Document]:
 
 def _onset(steps: Sequence[Step], last: int, topic: TopicImage, tones: tuple[str, ...]) -> int | None:
     """Returns the earliest step since which one partition has always had one of these tones, if any has it now."""
-    affected, required = set(range(topic.partition_count)), None
+    affected, required = set(range(topic.partition_count)), -1
     for index in range(last, -1, -1):
         state = steps[index].state
         earlier = state.image.topics.by_name(topic.name)

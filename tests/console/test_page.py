@@ -372,6 +372,8 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     preview(page, "Elect leader")
     apply(page, "1 needed no election")
     preview(page, "Reassign", Brokers="102, 101")
+    expect(page.locator("dialog b")).to_contain_text("Would move orders-0")
+    expect(page.locator("dialog .warn")).to_have_count(0)
     apply(page, "Started reassignment")
     expect(page.locator(".replica")).to_have_text(["102", "101"])
     for brokers, words in (
@@ -468,7 +470,7 @@ def test_a_change_says_applying_and_its_result_outlives_the_dialog(page, live, c
 
     page.get_by_role("button", name="Apply").click()
     expect(page.get_by_role("button", name="Applying")).to_be_disabled()
-    expect(page.locator("dialog")).not_to_contain_text("Nothing has changed")
+    expect(page.locator("dialog")).not_to_contain_text("This was a dry run")
     page.keyboard.press("Escape")
     expect(page.locator("#changes")).to_contain_text("Applying")
     follow(page, "Brokers")
