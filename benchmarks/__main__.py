@@ -12,6 +12,8 @@ from typing import Any, Final, NamedTuple
 import trio
 
 from benchmarks import ensemble_backup, failover, handoff, health, move_leader, offline, planner, swap
+from benchmarks.brokers import options as broker_options
+from benchmarks.brokers import report as broker_report
 from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
@@ -69,6 +71,12 @@ BENCHMARKS: Final = {
             directory, plan=controller_options.plan(arguments)
         ),
         lambda results: controller_report.tables(results["medians"]),
+    ),
+    "brokers": Benchmark(
+        "the leader's CPU time for ISR changes, small writes and restarts while all brokers fetch the log",
+        broker_options.add_to,
+        broker_options.run,
+        lambda results: broker_report.tables(results["loads"]),
     ),
     "mixed": Benchmark(
         "a standby, a new broker, a feed and a listing in a large cluster, and commits in a mixed quorum",

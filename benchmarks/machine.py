@@ -1,7 +1,8 @@
-"""What a benchmark reads from the machine: the facts that belong beside its figures, and the memory of a process."""
+"""What a benchmark reads from the machine: the facts that belong beside its figures, and what a process uses."""
 
 import os
 import pathlib
+import resource
 import statistics
 import time
 from typing import Final
@@ -13,6 +14,21 @@ _BYTES: Final = 256
 def describe(directory: pathlib.Path) -> dict[str, float]:
     """Returns the number of cores, their load before the run, and the time of a flush in this directory."""
     return {"cores": os.cpu_count() or 1, "load": os.getloadavg()[0], "flush_ms": _flush_ms(directory)}
+
+
+def allow_sockets(sockets: int) -> None:
+    """Raises the limit of open files as far as possible. The servers inherit it."""
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if most < sockets + 100:
+        raise SystemExit(f"{sockets} sockets need more than {most} open files: raise `ulimit -Hn`")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+
+def cpu_seconds(pid: int, thread: int | None = None) -> float:
+    """Returns the user and system time of a process, or of one of its threads."""
+    task = f"/proc/{pid}" if thread is None else f"/proc/{pid}/task/{thread}"
+    fields = pathlib.Path(task, "stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def resident_mb(pid: int, field: str = "VmRSS") -> float:

@@ -26,11 +26,23 @@ def add_times(parser: argparse.ArgumentParser, *, default: int, what: str) -> No
     parser.add_argument("--times", type=count, default=default, metavar="N", help=f"{what} (%(default)s)")
 
 
-def add_kafka_controllers(parser: argparse.ArgumentParser) -> None:
+def add_settings(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
+    )
+
+
+def parse_settings(option: str, texts: Sequence[str]) -> dict[str, str]:
+    if not all("=" in text for text in texts):
+        raise InvalidOptions(f"{option}: give each setting as KEY=VALUE")
+    return dict(text.split("=", 1) for text in texts)
+
+
+def add_kafka_controllers(parser: argparse.ArgumentParser, *, heap: str = "4g") -> None:
     parser.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
     parser.add_argument(
         "--kafka-heap",
-        default="4g",
+        default=heap,
         metavar="SIZE",
         help="the heap of each Kafka controller (%(default)s)",
     )

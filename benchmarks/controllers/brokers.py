@@ -24,7 +24,7 @@ from quorate.network.ports import LOOPBACK
 
 HEARTBEAT_INTERVAL_S: Final = 2.0
 _FIRST_PORT: Final = 19_000
-"""No broker listens, but any user must be able to bind its registered port."""
+"""For brokers that do not listen. Any user must be able to bind a registered port."""
 _FEATURES: Final = tuple(
     Feature(name=name, min_supported_version=0, max_supported_version=level)
     for name, level in {
@@ -37,14 +37,16 @@ _FEATURES: Final = tuple(
 
 
 def registration(
-    id: int, rack: str | None, cluster_id: str, directory: uuid.UUID
+    id: int, rack: str | None, cluster_id: str, directory: uuid.UUID, port: int | None = None
 ) -> BrokerRegistrationRequest:
     """Returns the request of a new process."""
     return BrokerRegistrationRequest(
         broker_id=id,
         cluster_id=cluster_id,
         incarnation_id=uuid.uuid4(),
-        listeners=(Listener(name="PLAINTEXT", host=LOOPBACK, port=_FIRST_PORT + id, security_protocol=0),),
+        listeners=(
+            Listener(name="PLAINTEXT", host=LOOPBACK, port=port or _FIRST_PORT + id, security_protocol=0),
+        ),
         features=_FEATURES,
         rack=rack,
         log_dirs=(directory,),
@@ -52,18 +54,25 @@ def registration(
 
 
 class Broker:
-    """It reports the offset of the one broker that fetches."""
+    """It reports the offset of a fetcher, which several brokers may share."""
 
     def __init__(
-        self, id: int, rack: str | None, cluster_id: str, controllers: Controllers, fetcher: Fetcher
+        self,
+        id: int,
+        rack: str | None,
+        cluster_id: str,
+        controllers: Controllers,
+        fetcher: Fetcher,
+        port: int | None = None,
     ) -> None:
-        self.id, self.rack = id, rack
+        self.id, self.rack, self._port = id, rack, port
         self.epoch = -1
         self._cluster_id, self._fetcher = cluster_id, fetcher
         self._channel = controllers.channel()
         self.isr_channel = controllers.channel()
         """AlterPartition has a connection of its own."""
-        self._directory = uuid.uuid4()
+        self._directory = uuid.uuid5(uuid.NAMESPACE_OID, str(id))
+        """A broker with the same id has the same disk."""
         self._running = False
         self._want_fence = True
         self._want_shut_down = False
@@ -74,7 +83,7 @@ class Broker:
             # Kafka rejects a new process until the previous session expires, even after a controlled shutdown.
             await self._channel.call(UnregisterBrokerRequest(broker_id=self.id))
         response = await self._channel.call(
-            registration(self.id, self.rack, self._cluster_id, self._directory)
+            registration(self.id, self.rack, self._cluster_id, self._directory, self._port)
         )
         if response.error_code is not ErrorCode.none:
             raise LoadFailed(f"the registration of broker {self.id} was rejected: {response.error_code.name}")

@@ -1,12 +1,11 @@
 """The figures of one phase: time, CPU time, peak memory and the longest wait of another client."""
 
-import os
 import pathlib
 import time
 
 from benchmarks.controllers.quorums import Quorum
 from benchmarks.controllers.writer import Writer
-from benchmarks.machine import resident_mb
+from benchmarks.machine import cpu_seconds, resident_mb
 
 Figures = dict[str, float]
 
@@ -38,9 +37,3 @@ class Clock:
         }
         await self._writer.pause()
         return figures | {"longest_wait_s": self._writer.longest_wait_s}
-
-
-def cpu_seconds(pid: int) -> float:
-    """User and system time of all threads."""
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

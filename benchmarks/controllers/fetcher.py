@@ -66,6 +66,7 @@ class Fetcher:
         """The leader's."""
         self.received: deque[Received] = deque()
         """The reader removes what it has read."""
+        self.fetches = self.failed_fetches = 0
 
     @property
     def offset(self) -> int:
@@ -77,12 +78,25 @@ class Fetcher:
         while not condition():
             await self._progress.wait()
 
+    async def until_received(self, marker: bytes, count: int) -> bool:
+        """Waits for so many records, or for a snapshot, which may replace any number of them. True: a snapshot."""
+        read = 0
+        while count > 0:
+            await self.until(lambda: len(self.received) > read)  # noqa: B023  called before `read` changes
+            if self.received[read].is_snapshot:
+                return True
+            count -= self.received[read].records.count(marker)
+            read += 1
+        return False
+
     async def run(self) -> None:
         began = trio.current_time()
         while True:
             if await self._fetch():
+                self.fetches += 1
                 began = trio.current_time()
             else:
+                self.failed_fetches += 1
                 await back_off(began)
 
     async def _fetch(self) -> bool:

@@ -11,9 +11,11 @@ from benchmarks.controllers.rounds import GUARDED, Plan
 from benchmarks.options import (
     InvalidOptions,
     add_kafka_controllers,
+    add_settings,
     add_sides,
     add_times,
     count,
+    parse_settings,
     side_commands,
 )
 from quorate.local.kafka_distribution import from_maven
@@ -47,9 +49,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--kafka-until", choices=list(PHASES), metavar="PHASE", help="kafka skips the phases after this one"
     )
-    parser.add_argument(
-        "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
-    )
+    add_settings(parser)
     parser.add_argument(
         "--guardrails",
         action="store_true",
@@ -62,8 +62,7 @@ def plan(arguments: argparse.Namespace) -> Plan:
     """Returns the plan that the options describe, or raises InvalidOptions."""
     if arguments.partitions % PARTITIONS_PER_TOPIC:
         raise InvalidOptions(f"--partitions must be a multiple of {PARTITIONS_PER_TOPIC}")
-    if not all("=" in text for text in arguments.set):
-        raise InvalidOptions("--set: give each setting as KEY=VALUE")
+    settings = parse_settings("--set", arguments.set)
     clusters = _clusters(arguments)
     phases = _phases(arguments.phases, clusters)
     sides = chosen_sides(arguments)
@@ -77,7 +76,7 @@ def plan(arguments: argparse.Namespace) -> Plan:
     return Plan(
         sides=sides,
         phases=phases,
-        settings=dict(text.split("=", 1) for text in arguments.set),
+        settings=settings,
         partitions=arguments.partitions,
         warm_up_partitions=min(arguments.partitions, _WARM_UP_PARTITIONS),
         clusters=clusters,

@@ -135,8 +135,8 @@ class Run:
             for id in ids
         ]
         with within(_START_WITHIN_S, "the start of the brokers"):
-            await _together(broker.register for broker in added)
-            await _together(broker.unfence for broker in added)
+            await together(broker.register for broker in added)
+            await together(broker.unfence for broker in added)
         for number, broker in enumerate(added):
             self._brokers[broker.id] = broker
             self._nursery.start_soon(broker.run, HEARTBEAT_INTERVAL_S * number / len(added))
@@ -150,7 +150,7 @@ class Run:
         for phase in possible(_WARM_UP, self._cluster):
             await self.measure(phase)
         with within(_PHASE_WITHIN_S, "the warm-up"):
-            await _together(self._brokers[id].unfence for id in self._down)
+            await together(self._brokers[id].unfence for id in self._down)
         self._down.clear()
 
     def plan_topics(self, label: str, partitions: int) -> None:
@@ -215,7 +215,7 @@ class Run:
         figures = await self._leave({_STOPPING}, Broker.begin_shutdown)
         began = trio.current_time()
         while not await self._brokers[_STOPPING].stop_if_permitted():
-            await _together(broker.heartbeat for broker in self._brokers.values())
+            await together(broker.heartbeat for broker in self._brokers.values())
             await back_off(began)
         return figures
 
@@ -244,7 +244,7 @@ class Run:
         self._down |= ids
 
         async def work() -> None:
-            await _together(functools.partial(leave, self._brokers[id]) for id in ids)
+            await together(functools.partial(leave, self._brokers[id]) for id in ids)
 
         def missing() -> int:
             return sum(
@@ -299,7 +299,7 @@ class Run:
             with waiting:
                 while expected:
                     self._writer.resume()
-                    snapshots += await self._until_received(marker, expected)
+                    snapshots += await self._fetcher.until_received(marker, expected)
                     figures |= await clock.read()
                     if (moved := self._replay(leaving)) is not None:
                         figures["leaders_moved_s"] = moved - clock.began
@@ -308,17 +308,6 @@ class Run:
             raise LoadFailed(f"records are missing; errors in the responses: {self._errors() or 'none'}")
         check_partitions(self._partitions.states(), self._cluster, self._down)
         return figures | {"records": records, "snapshots_fetched": snapshots}
-
-    async def _until_received(self, marker: bytes, count: int) -> bool:
-        """Waits for so many records, or for a snapshot, which may replace any number of them. True: a snapshot."""
-        received, read = self._fetcher.received, 0
-        while count > 0:
-            await self._fetcher.until(lambda: len(received) > read)  # noqa: B023  called before `read` changes
-            if received[read].is_snapshot:
-                return True
-            count -= received[read].records.count(marker)
-            read += 1
-        return False
 
     def _replay(self, leaving: Collection[int] = ()) -> float | None:
         """Applies what the broker has received. Returns the time at which `leaving` lost their last leadership."""
@@ -337,7 +326,7 @@ class Run:
         return {id: broker.epoch for id, broker in self._brokers.items()}
 
     async def _send_as_leaders(self, prepared: Mapping[int, Sequence[Prepared]]) -> None:
-        await _together(
+        await together(
             functools.partial(self._send, self._brokers[id].isr_channel, sent)
             for id, sent in prepared.items()
         )
@@ -386,9 +375,9 @@ class Run:
                 responses.add(await channel.send(prepared.pop()))
 
         decode = prepared[0].decode
-        await _together(functools.partial(write, channel, 1) for channel in channels)  # connects
+        await together(functools.partial(write, channel, 1) for channel in channels)  # connects
         clock = Clock(self.quorum, self._writer)
-        await _together(functools.partial(write, channel, each) for channel in channels)
+        await together(functools.partial(write, channel, each) for channel in channels)
         figures = await clock.read()
         for channel in channels:
             channel.close()
@@ -474,7 +463,7 @@ class Run:
     async def _synchronize(self) -> None:
         """Waits until the running controllers and the fetching broker have the whole log."""
         value = await self.until_current(self.quorum.pids())
-        await self._until_received(b"%d" % value, 1)
+        await self._fetcher.until_received(b"%d" % value, 1)
         self._replay()
 
 
@@ -514,7 +503,7 @@ def check_partitions(states: Iterable[State], cluster: Cluster, down: set[int]) 
             raise LoadFailed(f"a partition has {state}, and the brokers {sorted(down)} are down")
 
 
-async def _together(tasks: Iterable[Callable[[], Awaitable[object]]]) -> None:
+async def together(tasks: Iterable[Callable[[], Awaitable[object]]]) -> None:
     async with trio.open_nursery() as nursery:
         for task in tasks:
             nursery.start_soon(task)

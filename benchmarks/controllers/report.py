@@ -109,6 +109,11 @@ def number(value: float) -> str:
     return f"{value:.1f}" if value >= 1 else f"{value:.2f}"
 
 
+def median_and_range(values: Sequence[float]) -> str:
+    median, lowest, highest = (number(pick(values)) for pick in (statistics.median, min, max))
+    return median if len(values) == 1 else f"{median} ({lowest} to {highest})"
+
+
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [f"| {' | '.join(cells)} |" for cells in (head, *rows)]
     return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]])

@@ -17,7 +17,7 @@ from quorate.metadata.records.features import ELR_VERSION
 REPLICAS: Final = 3
 _PARTITIONS_PER_REQUEST: Final = 5_000
 """Of the topics to create or delete. Kafka delays each batch by 25 ms, so small requests would measure that delay."""
-_ISR_CHANGES_PER_REQUEST: Final = 1_000
+ISR_CHANGES_PER_REQUEST: Final = 1_000
 _ELECTIONS_PER_REQUEST: Final = 5_000
 _CONFIGS_PER_REQUEST: Final = 1_000
 _TIMEOUT_MS: Final = 600_000
@@ -97,6 +97,7 @@ def alter_isrs(
     partitions: Sequence[Partition],
     new_isr: Callable[[tuple[int, ...]], tuple[int, ...]],
     epochs: Mapping[int, int],
+    per_request: int = ISR_CHANGES_PER_REQUEST,
 ) -> dict[int, list[Prepared]]:
     """The AlterPartition requests of each leader. `new_isr`: from the present one. `epochs`: of all brokers."""
     members = {id: brokers.BrokerState(broker_id=id, broker_epoch=epoch) for id, epoch in epochs.items()}
@@ -129,7 +130,7 @@ def alter_isrs(
     for partition in partitions:
         led[partition.state.leader].append(partition)
     return {
-        leader: [request(leader, part) for part in _parts(leader_partitions, _ISR_CHANGES_PER_REQUEST)]
+        leader: [request(leader, part) for part in _parts(leader_partitions, per_request)]
         for leader, leader_partitions in led.items()
     }
 

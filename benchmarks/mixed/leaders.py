@@ -13,12 +13,12 @@ import trio
 
 from benchmarks.controllers import phases
 from benchmarks.controllers.channel import Controllers, back_off
-from benchmarks.controllers.clock import Figures, cpu_seconds
+from benchmarks.controllers.clock import Figures
 from benchmarks.controllers.clusters import Cluster, Topic
 from benchmarks.controllers.quorums import Quorum, Side
 from benchmarks.controllers.writer import Writer
 from benchmarks.kafka_controllers import DATA
-from benchmarks.machine import resident_mb
+from benchmarks.machine import cpu_seconds, resident_mb
 from quorate.disks.metadata_logs.kraft_log import read_identity
 from quorate.disks.metadata_logs.offline_log import LogFiles
 

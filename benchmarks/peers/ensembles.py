@@ -11,7 +11,6 @@ import contextlib
 import itertools
 import pathlib
 import re
-import resource
 import statistics
 import sys
 import time
@@ -50,7 +49,7 @@ async def run(
 
     With `only_loads`, it measures these loads and nothing else.
     """
-    _allow_sockets(loads.MOST_SESSIONS if only_loads else max(sessions, loads.MOST_SESSIONS))
+    machine.allow_sockets(loads.MOST_SESSIONS if only_loads else max(sessions, loads.MOST_SESSIONS))
     generator = loads.build_generator(directory)
     described = machine.describe(directory)
     systems: dict[str, FromZooCfg] = {}
@@ -91,14 +90,6 @@ async def run(
         "sides": list(sides),
         "rows": {title: [column[title] for column in columns] for title in columns[0]},
     }
-
-
-def _allow_sockets(sessions: int) -> None:
-    """The members inherit the limit."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if most < sessions + 100:
-        raise SystemExit(f"{sessions} sessions need more than {most} open files: raise `ulimit -Hn`")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
 async def _await_members(system: FromZooCfg) -> None:

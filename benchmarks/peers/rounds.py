@@ -13,7 +13,6 @@ CPU times advance in clock ticks of 10 ms, so the leader's time for a write is r
 import contextlib
 import functools
 import itertools
-import os
 import pathlib
 import statistics
 import sys
@@ -28,7 +27,15 @@ from benchmarks.peers.generator import Sample, generate
 from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
 from benchmarks.peers.systems import System
-from benchmarks.peers.warm_up import COLD_JIT_SHARE, CpuTime, jit_share, warm_up, warm_up_in_turns, warmth
+from benchmarks.peers.warm_up import (
+    COLD_JIT_SHARE,
+    CpuMeter,
+    CpuTime,
+    jit_share,
+    warm_up,
+    warm_up_in_turns,
+    warmth,
+)
 from quorate.metadata.command_errors import Refused, TimedOut
 
 CLIENTS: Final = (1, 16, 64, 256)
@@ -110,7 +117,7 @@ class Cluster:
         self._values = itertools.count(FIRST_VALUE + 1)
         self._leader = 0
         # A JVM ends idle compiler threads, whose time stays in that of the process. So it is kept here too.
-        self._compilers_s: dict[int, dict[pathlib.Path, float]] = {port: {} for port in system.nodes}
+        self._meter = CpuMeter()
 
     async def start(self, warm_up_s: float) -> None:
         with self.running():
@@ -200,16 +207,7 @@ class Cluster:
         return time.total_s - time.compiling_s
 
     def _node_cpu_time(self, port: int) -> CpuTime:
-        process = pathlib.Path(f"/proc/{self.system.nodes[port].pid}")
-        compilers_s = self._compilers_s[port]
-        for thread in (process / "task").glob("*"):
-            with contextlib.suppress(OSError):  # the thread has ended
-                if "CompilerThre" in (thread / "comm").read_text():
-                    compilers_s[thread] = _cpu_s(thread)
-        return CpuTime(total_s=_cpu_s(process), compiling_s=sum(compilers_s.values()))
-
-
-def _cpu_s(task: pathlib.Path) -> float:
-    """Returns the user and system time of the process or thread with this folder in /proc."""
-    fields = (task / "stat").read_text().rpartition(")")[2].split()
-    return sum(map(int, fields[11:13])) / os.sysconf("SC_CLK_TCK")
+        pid = self.system.nodes[port].pid
+        if pid is None:
+            raise load.LoadFailed(f"{self.system.nodes[port].name} has ended")
+        return self._meter.read(pid)

@@ -1,12 +1,16 @@
 """Decides when the JVMs of a cluster are warm."""
 
 import collections
+import contextlib
+import pathlib
 import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final
 
 import attrs
 import trio
+
+from benchmarks.machine import cpu_seconds
 
 _WARM_JIT_SHARE: Final = 0.03
 COLD_JIT_SHARE: Final = 0.10
@@ -26,6 +30,21 @@ class CpuTime:
         return CpuTime(
             total_s=self.total_s - earlier.total_s, compiling_s=self.compiling_s - earlier.compiling_s
         )
+
+
+class CpuMeter:
+    """Reads the CPU time of processes. It remembers the compiler threads, because a JVM ends idle ones."""
+
+    def __init__(self) -> None:
+        self._compilers_s: dict[int, dict[str, float]] = collections.defaultdict(dict)
+
+    def read(self, pid: int) -> CpuTime:
+        compilers_s = self._compilers_s[pid]
+        for thread in pathlib.Path(f"/proc/{pid}/task").glob("*"):
+            with contextlib.suppress(OSError):  # the thread has ended
+                if "CompilerThre" in (thread / "comm").read_text():
+                    compilers_s[thread.name] = cpu_seconds(pid, int(thread.name))
+        return CpuTime(total_s=cpu_seconds(pid), compiling_s=sum(compilers_s.values()))
 
 
 def jit_share(times: Collection[CpuTime]) -> float:

@@ -1,0 +1,118 @@
+"""The rounds, in which the sides take turns at each load.
+
+The controllers of all sides run throughout, so that JVMs stay warm. Only the brokers of the measured side are active.
+Each cold start has a cluster of its own, so that all sides load the same history.
+"""
+
+import contextlib
+import functools
+import gc
+import pathlib
+import tempfile
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from benchmarks.brokers.loads import COLD_START, LOADS, Sizes
+from benchmarks.brokers.swarm import FIRST_BROKER, Swarm, open_swarm
+from benchmarks.controllers.clock import Figures
+from benchmarks.controllers.phases import within
+from benchmarks.controllers.quorums import Quorum, Side
+from benchmarks.mixed.report import Rounds, add_round, say, turns
+from benchmarks.peers.warm_up import CpuMeter, warm_up
+
+_SETTINGS: Final = {
+    "quorate.early.fencing.enable": "true",
+    # A snapshot would be charged to whichever load happens to run when it is due.
+    "metadata.log.max.record.bytes.between.snapshots": str(2**40),
+}
+_WITHIN_S: Final = 600
+_WARM_UP_SPEED: Final = 5
+"""During the warm-up, small writes come so many times as often."""
+
+
+@attrs.frozen(kw_only=True)
+class Plan:
+    sides: Mapping[str, Side]
+    loads: Sequence[str]
+    sizes: Sizes
+    settings: Mapping[str, str]
+    times: int
+    warm_up_s: float
+
+
+async def run(directory: pathlib.Path, plan: Plan) -> dict[str, Rounds]:
+    """Returns the rounds of each load. Raises: LoadFailed."""
+    measured: dict[str, Rounds] = {load: {} for load in plan.loads}
+    if warm_loads := [load for load in plan.loads if load != COLD_START]:
+        async with contextlib.AsyncExitStack() as stack:
+            swarms = {}
+            for name, side in plan.sides.items():
+                say(f"{name}: starting and warming up")
+                swarms[name] = await stack.enter_async_context(_started(directory, plan, side))
+                await _warm_up(swarms[name], plan, warm_loads)
+            for load in warm_loads:
+                say(load)
+                for name in turns(plan.times, list(swarms)):
+                    add_round(measured[load], name, await measure(swarms[name], load, plan.sizes))
+    if COLD_START in plan.loads:
+        say(COLD_START)
+        for name in turns(plan.times, list(plan.sides)):
+            add_round(measured[COLD_START], name, await _cold_start(directory, plan, plan.sides[name]))
+    return measured
+
+
+@contextlib.asynccontextmanager
+async def _started(directory: pathlib.Path, plan: Plan, side: Side) -> AsyncIterator[Swarm]:
+    """Yields the unfenced brokers of a new cluster with its topics. Kills the controllers at the end."""
+    with tempfile.TemporaryDirectory(dir=directory) as own:
+        quorum = Quorum(side, pathlib.Path(own), {**_SETTINGS, **plan.settings})
+        ids = range(FIRST_BROKER, FIRST_BROKER + plan.sizes.brokers)
+        async with quorum.watched(), open_swarm(quorum, ids) as swarm:
+            with within(_WITHIN_S, "the start"):
+                await quorum.format(quorum.voters)
+                await quorum.start(quorum.voters)
+                async with swarm.active():
+                    await swarm.start_brokers()
+                    await swarm.create_topics(plan.sizes.partitions)
+            yield swarm
+
+
+async def _warm_up(swarm: Swarm, plan: Plan, loads: Sequence[str]) -> None:
+    sizes = attrs.evolve(
+        plan.sizes,
+        restarts=1,
+        seconds=plan.sizes.seconds / _WARM_UP_SPEED,
+        write_interval_s=plan.sizes.write_interval_s / _WARM_UP_SPEED,
+    )
+
+    async def run_round() -> None:
+        for load in loads:
+            await measure(swarm, load, sizes)
+
+    await warm_up(run_round, functools.partial(CpuMeter().read, swarm.leader_pid), limit_s=plan.warm_up_s)
+
+
+async def measure(swarm: Swarm, load: str, sizes: Sizes) -> Figures:
+    gc.disable()  # a collection of the driver's partitions would stall all brokers
+    try:
+        with within(_WITHIN_S, load):
+            async with swarm.active():
+                await swarm.synchronize()
+                figures = await LOADS[load].run(swarm, sizes)
+    finally:
+        gc.enable()
+    return figures
+
+
+async def _cold_start(directory: pathlib.Path, plan: Plan, side: Side) -> Figures:
+    async with _started(directory, plan, side) as earlier:
+        with within(_WITHIN_S, COLD_START):
+            async with earlier.active():
+                await earlier.fence_brokers()
+                await earlier.synchronize()
+            await earlier.quorum.kill(earlier.quorum.voters)
+            async with open_swarm(earlier.quorum, list(earlier.brokers)) as swarm:
+                figures = await LOADS[COLD_START].run(swarm, plan.sizes)
+    return figures
