@@ -137,7 +137,8 @@ class NodeConfig:
 
     connections_max_idle_ms: int = setting("connections.max.idle.ms", unit="ms")
     """The time after which an idle connection is closed. A negative value keeps idle connections open."""
-    listen_backlog: int = setting("socket.listen.backlog.size")
+    listen_backlog: int = setting("socket.listen.backlog.size", default="4096")
+    """With Kafka's 50, most brokers that start at once would wait for seconds until TCP tries again."""
     num_partitions: int = setting("num.partitions")
     default_replication_factor: int = setting("default.replication.factor", allowed=at_least(1, 32767))
 
