@@ -44,11 +44,11 @@ def can_match_a_client(host: str) -> bool:
     return host == WILDCARD or parse_host(host) is not None
 
 
-def hosts_overlap(one: str, other: str) -> bool:
+def hosts_overlap(host: str, other: str) -> bool:
     """Whether some client can match both hosts."""
-    if one == other or WILDCARD in (one, other):
+    if host == other or WILDCARD in (host, other):
         return True
-    first, second = _network(one), _network(other)
+    first, second = _network(host), _network(other)
     if first is None or second is None or first[0] != second[0]:
         return False
     length = min(first[1], second[1])

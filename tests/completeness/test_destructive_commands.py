@@ -28,7 +28,8 @@ DESTROYS_NOTHING = {
         quorum status|check-recovery|describe|watch; brokers list|describe; partitions reassign generate|list;
         configs describe; acls list; quotas list|describe; users list|describe; tokens describe; features describe;
         log dump|tail|verify|diff|export; snapshot verify; image ls|cat|tree; migrate plan|status|verify;
-        migrate offline inspect|verify; zookeeper ls|get; cluster id|health|ok-to-stop; docs; guardrails list
+        migrate offline inspect|verify; zookeeper ls|get; cluster id|health|ok-to-stop; docs; guardrails list;
+        history show|diff
     """,
     "it only adds": """
         storage format|import-kraft|export-kraft; quorum check-controller|add-controller; topics create; acls add;

@@ -67,11 +67,11 @@ class ByScope:
         return min((other for other in shared if _can_meet(acl, other)), key=attrs.astuple, default=None)
 
 
-def _can_meet(one: Acl, other: Acl) -> bool:
+def _can_meet(acl: Acl, other: Acl) -> bool:
     return (
-        (one.principal == other.principal or WILDCARD_PRINCIPAL in (one.principal, other.principal))
-        and hosts_overlap(one.host, other.host)
-        and not decided_operations(one).isdisjoint(decided_operations(other))
+        (acl.principal == other.principal or WILDCARD_PRINCIPAL in (acl.principal, other.principal))
+        and hosts_overlap(acl.host, other.host)
+        and not decided_operations(acl).isdisjoint(decided_operations(other))
     )
 
 

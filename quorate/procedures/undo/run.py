@@ -46,7 +46,7 @@ async def read_defaults(session: Session, image: MetadataImage) -> list[Values]:
     }
     layers = await broker_layers(session, {**registered, **await broker_addresses(session)}, MIN_ISR)
     values = [inherited(layers[id], (*LOSSES, MIN_ISR)) if id in layers else {} for id in sorted(brokers)]
-    return [one for at, one in enumerate(values) if one not in values[:at]]
+    return [defaults for at, defaults in enumerate(values) if defaults not in values[:at]]
 
 
 async def run_steps(send: Send, steps: Sequence[Step], results: list[Any]) -> None:
