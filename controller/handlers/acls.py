@@ -7,7 +7,7 @@ are carried out.
 The request's authorization has already checked that an authorizer is configured.
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container
 from typing import Final
 from uuid import UUID
 
@@ -36,8 +36,6 @@ MAX_COMPARISONS: Final = 10_000_000
 MAX_LISTED: Final = 100_000
 """Both limits apply to all filters of a request together, because other writes wait for it. A request with only one
 filter is exempt."""
-_ACLS_PER_CLIENT: Final = 4
-"""An estimate for one resource: a client mostly has a few operations on it."""
 _NETWORKS_SINCE: Final = 32
 """The metadata.version since which ACLs for networks can be created (KIP-1276); existing ones apply at any version."""
 
@@ -73,25 +71,30 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
     Raises:
         RequestRejected: INVALID_REQUEST, if they exceed the limit of one request.
     """
+    acls = context.image.acls
+    filters = [convert_acl(requested, AclFilter) for requested in request.filters]
+    of_host = _of_hosts(acls, filters)
+    compared = sum(len(of_host[each]) if each in of_host else acls.search_cost(each) for each in filters)
+    if len(filters) > 1 and compared > MAX_COMPARISONS:
+        raise _too_costly(f"would be compared with more than {MAX_COMPARISONS} ACLs")
     deleted_ids: dict[UUID, None] = {}
-    compared = listed = 0
+    listed = 0
     results = []
-    for requested in request.filters:
-        acl_filter = convert_acl(requested, AclFilter)
+    for acl_filter in filters:
         try:
             check_filter(acl_filter)
         except RequestRejected as rejection:
             results.append(DeleteAclsFilterResult(error_code=rejection.code, error_message=rejection.message))
             continue
-        candidates = _candidates(context.image.acls, acl_filter)
-        matches = [(acl_id, acl) for acl_id, acl in candidates.items() if acl_filter.matches(acl)]
-        compared, listed = compared + len(candidates), listed + len(matches)
-        if results and (compared > MAX_COMPARISONS or listed > MAX_LISTED):
-            raise RequestRejected(
-                ErrorCode.invalid_request,
-                f"The filters are compared with more than {MAX_COMPARISONS} ACLs, or match more than {MAX_LISTED} "
-                "in total. Nothing was changed. Split the request.",
-            )
+        found = (
+            filter(acl_filter.matches, of_host[acl_filter])
+            if acl_filter in of_host
+            else acls.matching(acl_filter)
+        )
+        matches = sorted(((acls.ids[acl], acl) for acl in found), key=lambda match: match[0].int)
+        listed += len(matches)
+        if results and listed > MAX_LISTED:
+            raise _too_costly(f"match more than {MAX_LISTED} ACLs")
         deleted_ids.update((acl_id, None) for acl_id, _ in matches)
         try:
             context.check_record_limit((), len(deleted_ids), "this deletion of ACLs")
@@ -108,30 +111,24 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
 
 def deletion_cost(acls: AclsImage, request: DeleteAclsRequest) -> int:
     """Estimates how many ACLs `delete_acls` visits, without visiting them."""
-    cost = 0
-    for requested in request.filters:
-        acl_filter = convert_acl(requested, AclFilter)
-        patterns = acl_filter.exact_patterns()
-        if acl_filter.exact() is not None:
-            cost += 1
-        elif patterns is None:
-            cost += len(acls)
-        else:
-            cost += _ACLS_PER_CLIENT * sum(acls.index.client_count(*pattern) for pattern in patterns)
-    return cost
+    return sum(acls.search_cost(convert_acl(requested, AclFilter)) for requested in request.filters)
 
 
-def _candidates(acls: AclsImage, acl_filter: AclFilter) -> Mapping[UUID, Acl]:
-    """The ACLs that may match. Tools mostly delete single ACLs or those of one resource, and both are looked up."""
-    exact = acl_filter.exact()
-    if exact is not None:
-        return {acls.ids[exact]: exact} if exact in acls.ids else {}
-    patterns = acl_filter.exact_patterns()
-    if patterns is None:
-        return acls.by_id
-    indexed = [acl for pattern in patterns for acl in acls.index.acls_of(*pattern)]
-    by_id = {acls.ids[acl]: acl for acl in indexed if acl in acls.ids}
-    return dict(sorted(by_id.items()))  # the order of the index differs between processes
+def _of_hosts(acls: AclsImage, filters: list[AclFilter]) -> dict[AclFilter, list[Acl]]:
+    """The candidates of each filter that names only a host. Hosts have no index, so one pass finds them all."""
+    unindexed = [
+        each for each in filters if each.host and each.principal is None and each.resource_name is None
+    ]
+    by_host: dict[str | None, list[Acl]] = {each.host: [] for each in unindexed}
+    for acl in acls.by_id.values() if by_host else ():
+        if acl.host in by_host:
+            by_host[acl.host].append(acl)
+    return {each: by_host[each.host] for each in unindexed}
+
+
+def _too_costly(what: str) -> RequestRejected:
+    message = f"The filters {what} in total. Nothing was changed. Split the request."
+    return RequestRejected(ErrorCode.invalid_request, message)
 
 
 def _fresh_id(context: Context, taken: Container[UUID]) -> UUID:

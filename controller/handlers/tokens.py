@@ -10,6 +10,7 @@ import attrs
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, reject
+from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
 from quorate.metadata.acls.spellings import RespelledPrincipal
 from quorate.metadata.errors import ErrorCode
@@ -155,9 +156,8 @@ def _secret(context: Context) -> str:
 def _check_no_former_deny(context: Context) -> None:
     """Rejects a caller whose token would escape a DENY ACL: a token has only Kafka's spelling of its owner."""
     principal = context.principal
-    if isinstance(principal, RespelledPrincipal) and any(
-        acl.principal == principal.former and acl.permission_type == Permission.DENY
-        for acl in context.image.acls.by_id.values()
+    if isinstance(principal, RespelledPrincipal) and (
+        context.image.acls.matching(AclFilter(principal=principal.former, permission_type=Permission.DENY))
     ):
         reject(
             ErrorCode.delegation_token_authorization_failed,

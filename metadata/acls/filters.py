@@ -67,18 +67,6 @@ class AclFilter:
             return None
         return convert_acl(self, Acl)
 
-    def exact_patterns(self) -> list[tuple[Resource, Pattern, str]] | None:
-        """Returns the only patterns whose ACLs can match; None if ACLs with other resource names can match too."""
-        if self.resource_name is None or self.pattern_type == Pattern.MATCH:
-            return None
-        return [
-            (resource, pattern, self.resource_name)
-            for resource in Resource
-            if self.resource_type in (ANY, resource)
-            for pattern in (Pattern.LITERAL, Pattern.PREFIXED)
-            if self.pattern_type in (ANY, pattern)
-        ]
-
     def _matches_pattern(self, acl: Acl) -> bool:
         if self.pattern_type not in (ANY, Pattern.MATCH, acl.pattern_type):
             return False

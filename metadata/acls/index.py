@@ -24,6 +24,7 @@ from immutables import Map
 
 from quorate.metadata.acls.hosts import HostIndex
 from quorate.metadata.acls.permissions import (
+    ANY,
     WILDCARD,
     WILDCARD_PRINCIPAL,
     Acl,
@@ -149,6 +150,21 @@ class AclIndex:
     def names(self, resource_type: int, pattern: Pattern) -> Collection[str]:
         """The names or prefixes that have ACLs, in no order."""
         return self._patterns(resource_type, pattern)
+
+    def patterns_for(
+        self, resource_type: int, pattern_type: int, name: str
+    ) -> list[tuple[int, Pattern, str]]:
+        """The patterns that a filter with this name can select. Both types may be ANY, and the second MATCH."""
+        patterns: list[tuple[int, Pattern, str]] = []
+        for resource in self.types if resource_type == ANY else (resource_type,):
+            if pattern_type == Pattern.MATCH:
+                lengths = self.types.get(resource, _NO_TYPE_RULES).sorted_lengths
+                patterns += [(resource, Pattern.LITERAL, literal) for literal in {name, WILDCARD}]
+                patterns += [(resource, Pattern.PREFIXED, name[:end]) for end in lengths if end <= len(name)]
+            else:
+                kinds = (Pattern.LITERAL, Pattern.PREFIXED)
+                patterns += [(resource, kind, name) for kind in kinds if pattern_type in (ANY, kind)]
+        return patterns
 
     def acls_of(self, resource_type: int, pattern: Pattern, name: str) -> Iterator[Acl]:
         """The ACLs of exactly this pattern, in no order."""

@@ -1,12 +1,13 @@
 """Applies a dict of changes to a persistent map."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TypeVar
 
 from immutables import Map
 
 K = TypeVar("K")
 V = TypeVar("V")
+_Group = TypeVar("_Group")
 
 
 def patched(base: Map[K, V], changes: Mapping[K, V | None]) -> Map[K, V]:
@@ -24,3 +25,14 @@ def patched(base: Map[K, V], changes: Mapping[K, V | None]) -> Map[K, V]:
         elif key in after:
             del after[key]
     return after.finish()
+
+
+def regrouped(
+    groups: Map[_Group, Map[K, V]], changes: Iterable[tuple[_Group, K, V | None]]
+) -> Map[_Group, Map[K, V]]:
+    """Applies changes to an index of entries by group. None removes an entry, and an empty group is removed."""
+    by_group: dict[_Group, dict[K, V | None]] = {}
+    for group, key, value in changes:
+        by_group.setdefault(group, {})[key] = value
+    after = {group: patched(groups.get(group, Map()), entries) or None for group, entries in by_group.items()}
+    return patched(groups, after)

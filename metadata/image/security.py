@@ -2,16 +2,17 @@
 
 import hmac
 import uuid
-from collections.abc import Iterator
-from typing import ClassVar, TypeAlias
+from collections.abc import Iterable, Iterator
+from typing import ClassVar, Final, TypeAlias
 
 import attrs
 from immutables import Map
 
 from quorate.metadata.acls.conversion import convert_acl
+from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.acls.index import AclIndex
 from quorate.metadata.acls.permissions import Acl
-from quorate.metadata.image.patch import patched
+from quorate.metadata.image.patch import patched, regrouped
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records import (
     AccessControlEntryRecord,
@@ -22,6 +23,9 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
 )
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
+
+_ACLS_PER_CLIENT: Final = 4
+"""An estimate for one resource: a client mostly has a few operations on it."""
 
 
 @attrs.frozen
@@ -34,12 +38,35 @@ class AclsImage:
     ids: Map[Acl, uuid.UUID] = attrs.field(repr=False, eq=False)
     index: AclIndex = attrs.field(repr=False, eq=False)
     """The same ACLs, indexed for authorization."""
+    by_principal: Map[str, Map[uuid.UUID, Acl]] = attrs.field(repr=False, eq=False)
 
     def __len__(self) -> int:
         return len(self.by_id)
 
+    def matching(self, acl_filter: AclFilter) -> list[Acl]:
+        """Returns the ACLs that match a filter, in an order that differs between processes."""
+        return [acl for acl in self._candidates(acl_filter)[1] if acl_filter.matches(acl)]
 
-AclsImage.EMPTY = AclsImage(Map(), Map(), AclIndex.EMPTY)
+    def search_cost(self, acl_filter: AclFilter) -> int:
+        """Estimates how many ACLs `matching` visits, without visiting them."""
+        return self._candidates(acl_filter)[0]
+
+    def _candidates(self, acl_filter: AclFilter) -> tuple[int, Iterable[Acl]]:
+        """The ACLs of the filter's principal or those of its resource, whichever are fewer, and their number."""
+        if (exact := acl_filter.exact()) is not None:
+            return 1, [exact] if exact in self.ids else []
+        principal, name = acl_filter.principal, acl_filter.resource_name
+        acls = self.by_id if principal is None else self.by_principal.get(principal, Map())
+        if name is not None:
+            patterns = self.index.patterns_for(acl_filter.resource_type, acl_filter.pattern_type, name)
+            count = _ACLS_PER_CLIENT * sum(self.index.client_count(*pattern) for pattern in patterns)
+            if count < len(acls):
+                indexed = (acl for pattern in patterns for acl in self.index.acls_of(*pattern))
+                return count, filter(self.ids.__contains__, indexed)
+        return len(acls), acls.values()
+
+
+AclsImage.EMPTY = AclsImage(Map(), Map(), AclIndex.EMPTY, Map())
 
 
 class AclsDelta:
@@ -78,10 +105,13 @@ class AclsDelta:
         before = self._base.ids
         removed = [acl for acl, acl_id in self._ids.items() if acl_id is None and acl in before]
         added = [acl for acl, acl_id in self._ids.items() if acl_id is not None and acl not in before]
+        left = [(old.principal, id, None) for id in self.changed if (old := self._base.by_id.get(id))]
+        joined = [(acl.principal, id, acl) for id, acl in self.changed.items() if acl is not None]
         return AclsImage(
             patched(self._base.by_id, self.changed),
             patched(before, self._ids),
             self._base.index.changed(removed, added),
+            regrouped(self._base.by_principal, [*left, *joined]),
         )
 
 

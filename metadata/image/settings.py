@@ -1,12 +1,12 @@
 """Holds the feature levels, client quotas and next producer id of the metadata image, and replays their records."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
 from immutables import Map
 
-from quorate.metadata.image.patch import patched
+from quorate.metadata.image.patch import patched, regrouped
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records import ClientQuotaRecord, FeatureLevelRecord, ProducerIdsRecord, QuotaEntity
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -77,6 +77,7 @@ class QuotasImage:
     EMPTY: ClassVar["QuotasImage"]
 
     _entities: Map[QuotaKey, Map[str, float]] = attrs.field(repr=False)
+    _by_part: Map[tuple[str, str | None], Map[QuotaKey, bool]] = attrs.field(repr=False, eq=False)
 
     def of(self, entity: QuotaKey) -> Map[str, float]:
         """Returns the quotas of one entity."""
@@ -86,15 +87,20 @@ class QuotasImage:
         """Yields all entities, in an order that differs between processes."""
         return iter(self._entities)
 
-    def entities(self) -> Iterator[tuple[QuotaKey, Map[str, float]]]:
-        """Yields each entity with its quotas, sorted."""
-        return ((entity, self._entities[entity]) for entity in sorted(self._entities, key=_by_name))
+    def candidates(self, parts: Iterable[tuple[str, str | None]]) -> Collection[QuotaKey]:
+        """Returns the entities that have the rarest of these parts, or all if there is no part."""
+        return min((self._by_part.get(part, Map()) for part in parts), key=len, default=self._entities)
+
+    def entities(self, among: Iterable[QuotaKey] | None = None) -> Iterator[tuple[QuotaKey, Map[str, float]]]:
+        """Yields all entities, or the given ones, with their quotas, sorted."""
+        chosen = self._entities if among is None else among
+        return ((entity, self._entities[entity]) for entity in sorted(chosen, key=_by_name))
 
     def __len__(self) -> int:
         return len(self._entities)
 
 
-QuotasImage.EMPTY = QuotasImage(Map())
+QuotasImage.EMPTY = QuotasImage(Map(), Map())
 
 
 class QuotasDelta:
@@ -115,7 +121,8 @@ class QuotasDelta:
         for entity, changes in self.changed.items():
             quotas = patched(self._base.of(entity), changes)
             after[entity] = quotas if quotas else None  # None removes the entity
-        return QuotasImage(patched(self._base._entities, after))
+        parts = ((part, entity, True if kept else None) for entity, kept in after.items() for part in entity)
+        return QuotasImage(patched(self._base._entities, after), regrouped(self._base._by_part, parts))
 
 
 @attrs.frozen

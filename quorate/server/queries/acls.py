@@ -21,16 +21,15 @@ def describe_acls_response(image: MetadataImage, request: DescribeAclsRequest) -
     acl_filter = convert_acl(request, AclFilter)
     check_filter(acl_filter)
     by_resource: defaultdict[tuple[int, str, int], list[AclDescription]] = defaultdict(list)
-    for acl in image.acls.by_id.values():
-        if acl_filter.matches(acl):
-            by_resource[acl.resource_type, acl.resource_name, acl.pattern_type].append(
-                AclDescription(
-                    principal=acl.principal,
-                    host=acl.host,
-                    operation=acl.operation,
-                    permission_type=acl.permission_type,
-                )
+    for acl in image.acls.matching(acl_filter):
+        by_resource[acl.resource_type, acl.resource_name, acl.pattern_type].append(
+            AclDescription(
+                principal=acl.principal,
+                host=acl.host,
+                operation=acl.operation,
+                permission_type=acl.permission_type,
             )
+        )
     return DescribeAclsResponse(
         resources=tuple(
             DescribeAclsResource(

@@ -8,6 +8,8 @@ little time for any request.
 
 from typing import Any, Final
 
+from quorate.metadata.acls.conversion import convert_acl
+from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.acls import DescribeAclsRequest
@@ -23,6 +25,7 @@ from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
 from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest
+from quorate.server.queries.quotas import quota_candidates
 from quorate.server.queries.topic_partitions import MAX_PARTITIONS_PER_PAGE
 
 SLOW_READ_COST: Final = 2_000
@@ -83,9 +86,9 @@ def _listing_cost(request: Any, image: MetadataImage) -> int:
             # It lists up to 10,000 observers, and reads the node's state, which a thread may not do.
             return SLOW_READ_COST
         case DescribeAclsRequest():
-            return len(image.acls) * _PER_ENTRY
+            return image.acls.search_cost(convert_acl(request, AclFilter)) * _PER_ENTRY
         case DescribeClientQuotasRequest():
-            return len(image.quotas) * _PER_ENTRY
+            return len(quota_candidates(image, request)) * _PER_ENTRY
         case DescribeUserScramCredentialsRequest():
             return len(request.users or image.credentials.by_user) * _PER_ENTRY
         case DescribeDelegationTokenRequest():

@@ -1,6 +1,7 @@
 """The response to DescribeClientQuotas (pure; KIP-546)."""
 
 import enum
+from collections.abc import Collection
 from typing import Final
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -34,15 +35,22 @@ def client_quotas_response(
         RequestRejected: INVALID_REQUEST, UNSUPPORTED_VERSION (Kafka's code for an entity type that it does not know).
     """
     components = _checked(request.components)
+    candidates = quota_candidates(image, request)
+    matching = (entity for entity in candidates if _satisfies(entity, components, strict=request.strict))
     entries = tuple(
         DescribedEntry(
             entity=tuple(EntityData(entity_type=kind, entity_name=name) for kind, name in entity),
             values=tuple(ValueData(key=key, value=quotas[key]) for key in sorted(quotas)),
         )
-        for entity, quotas in image.quotas.entities()
-        if _satisfies(entity, components, strict=request.strict)
+        for entity, quotas in image.quotas.entities(matching)
     )
     return DescribeClientQuotasResponse(entries=entries)
+
+
+def quota_candidates(image: MetadataImage, request: DescribeClientQuotasRequest) -> Collection[QuotaKey]:
+    """Returns the entities that the response visits, without visiting them."""
+    named = (part for part in request.components[: len(_TYPES)] if part.match_type != _Match.SPECIFIED)
+    return image.quotas.candidates((part.entity_type, part.match) for part in named)
 
 
 def _checked(components: tuple[ComponentData, ...]) -> dict[str, ComponentData]:

@@ -3,15 +3,21 @@
 from typing import Any
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from quorate.controller.handlers import acls
 from quorate.controller.handlers.acls import create_acls, delete_acls
 from quorate.controller.handlers.cost import cost_of
-from quorate.metadata.acls.permissions import CLUSTER_NAME, Acl, Operation, Permission
+from quorate.controller.handlers.producer_ids import init_producer_id
+from quorate.metadata.acls.conversion import convert_acl
+from quorate.metadata.acls.filters import AclFilter
+from quorate.metadata.acls.permissions import CLUSTER_NAME, Acl, Operation, Permission, Resource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest
+from quorate.metadata.protocol.coordinators import InitProducerIdRequest
 from quorate.metadata.records.features import format_records
-from tests.controller.cluster_state import ClusterState, config, rejection_code
+from tests.controller.cluster_state import ClusterState, config, permit_only, rejection_code
 from tests.network.security.rights import acl_records, on_topic
 
 TOPIC, GROUP, CLUSTER = 2, 3, 4
@@ -263,7 +269,7 @@ def test_a_filter_that_names_its_resource_visits_only_the_acls_of_that_name(
         wanted(resource_name_filter="orders", resource_type_filter=TOPIC, pattern_type_filter=LITERAL),
     )
     request = DeleteAclsRequest(filters=filters)
-    monkeypatch.setattr(acls, "MAX_COMPARISONS", 4)
+    monkeypatch.setattr(acls, "MAX_COMPARISONS", 16)
 
     assert cost_of(request, 0, cluster.image, config()) < 100
     assert cost_of(DeleteAclsRequest(filters=(wanted(),)), 0, cluster.image, config()) == 103
@@ -271,3 +277,121 @@ def test_a_filter_that_names_its_resource_visits_only_the_acls_of_that_name(
 
     assert [len(result.matching_acls) for result in response.filter_results] == [3, 1]
     assert len(cluster.image.acls) == 100
+
+
+@pytest.fixture
+def compared(monkeypatch: pytest.MonkeyPatch) -> list[Acl]:
+    """Collects each ACL that is compared with a filter."""
+    seen: list[Acl] = []
+    matches = AclFilter.matches
+    monkeypatch.setattr(AclFilter, "matches", lambda self, acl: seen.append(acl) or matches(self, acl))
+    return seen
+
+
+@pytest.fixture
+def crowded() -> ClusterState:
+    """Each of 200 principals has its own host, and may write to one topic and to one prefix."""
+    cluster = ClusterState()
+    for pattern in (LITERAL, PREFIXED):
+        each = (
+            {"resource_name": f"t{n}.", "principal": f"User:{n}", "host": f"10.0.0.{n}"} for n in range(200)
+        )
+        create(cluster, *(creation(resource_pattern_type=pattern, operation=WRITE, **own) for own in each))
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("field", "text", "pattern"),
+    [
+        ("principal_filter", "User:{}", ANY),
+        ("host_filter", "10.0.0.{}", ANY),
+        ("resource_name_filter", "t{}.", MATCH),
+    ],
+)
+def test_many_filters_visit_only_the_acls_that_they_remove(
+    crowded: ClusterState,
+    compared: list[Acl],
+    monkeypatch: pytest.MonkeyPatch,
+    field: str,
+    text: str,
+    pattern: int,
+) -> None:
+    monkeypatch.setattr(acls, "MAX_COMPARISONS", 400)
+    filters = tuple(wanted(pattern_type_filter=pattern, **{field: text.format(n)}) for n in range(50))
+
+    crowded.run(delete_acls, DeleteAclsRequest(filters=filters))
+
+    assert len(compared) == 100
+    assert names(crowded) == sorted([f"t{n}." for n in range(50, 200)] * 2)
+
+
+def test_filters_that_cost_too_much_are_refused_before_any_comparison(
+    crowded: ClusterState, compared: list[Acl], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(acls, "MAX_COMPARISONS", 799)
+    request = DeleteAclsRequest(filters=(wanted(operation=READ), wanted(operation=DESCRIBE)))
+
+    assert rejection_code(crowded, delete_acls, request) is ErrorCode.invalid_request
+    assert compared == []
+
+
+@pytest.mark.parametrize("grantee", ["User:alice", "User:*"])
+def test_a_producer_id_is_authorized_from_the_acls_of_its_principal(
+    crowded: ClusterState, compared: list[Acl], grantee: str
+) -> None:
+    create(crowded, creation(principal=grantee, operation=WRITE))
+    context = crowded.context(
+        principal="User:alice", permits=permit_only((Operation.WRITE, Resource.TOPIC, "orders"))
+    )
+
+    assert init_producer_id(context, InitProducerIdRequest()).response.producer_id == 0
+    assert len(compared) == 1
+
+
+NAMES, PRINCIPALS, HOSTS = ["a", "ab", "abc", "b", "*"], ["User:a", "User:b", "User:*"], ["*", "10.0.0.1"]
+CREATIONS = st.builds(
+    creation,
+    resource_type=st.sampled_from([TOPIC, GROUP]),
+    resource_name=st.sampled_from(NAMES),
+    resource_pattern_type=st.sampled_from([LITERAL, PREFIXED]),
+    principal=st.sampled_from(PRINCIPALS),
+    host=st.sampled_from(HOSTS),
+    operation=st.sampled_from([ALL, READ]),
+    permission_type=st.sampled_from([ALLOW, DENY]),
+)
+FILTERS = st.builds(
+    wanted,
+    resource_type_filter=st.sampled_from([ANY, TOPIC, GROUP]),
+    resource_name_filter=st.sampled_from([*NAMES, "abcd", "", None]),
+    pattern_type_filter=st.sampled_from([MATCH, ANY, LITERAL, PREFIXED]),
+    principal_filter=st.none() | st.sampled_from(PRINCIPALS),
+    host_filter=st.none() | st.sampled_from(HOSTS),
+    operation=st.sampled_from([ANY, READ]),
+    permission_type=st.sampled_from([ANY, ALLOW]),
+)
+
+
+@given(
+    st.lists(
+        st.tuples(st.lists(CREATIONS, min_size=10), st.lists(FILTERS, min_size=1)), min_size=1, max_size=3
+    )
+)
+def test_the_indexes_find_what_a_scan_finds(
+    rounds: list[tuple[list[AclCreation], list[DeleteAclsFilter]]],
+) -> None:
+    cluster = ClusterState()
+    # With these, the index of resources is mostly the cheaper one.
+    create(cluster, *(creation(resource_name=f"other-{n}", principal="User:a") for n in range(100)))
+    for creations, filters in rounds:
+        create(cluster, *creations)
+        before = [*cluster.image.acls.ids]
+        expected = [{*filter(convert_acl(each, AclFilter).matches, before)} for each in filters]
+
+        results = cluster.run(delete_acls, DeleteAclsRequest(filters=tuple(filters))).filter_results
+
+        for result, scanned in zip(results, expected, strict=True):
+            assert len(result.matching_acls) == len(scanned)
+            assert {convert_acl(match, Acl) for match in result.matching_acls} == scanned
+        left = {*before}.difference(*expected)
+        assert {*cluster.image.acls.ids} == left
+        assert {*cluster.image.acls.by_principal} == {acl.principal for acl in left}

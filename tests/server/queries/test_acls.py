@@ -2,12 +2,14 @@
 
 import pytest
 
+from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.server.queries.acls import describe_acls_response
+from quorate.server.queries.cost import SLOW_READ_COST, cost_of
 from tests.network.security.rights import acl_records, on_cluster, on_topic
 
 
@@ -57,3 +59,24 @@ def test_describe_acls_rejects_an_unknown_enum_value(image: MetadataImage) -> No
         describe_acls_response(image, asked(operation=77))
 
     assert raised.value.code is ErrorCode.invalid_request
+
+
+@pytest.mark.parametrize(
+    "conditions",
+    [
+        {"resource_name_filter": "t7"},
+        {"resource_name_filter": "t7", "pattern_type_filter": 2},
+        {"principal_filter": "User:7"},
+    ],
+)
+def test_the_acls_of_one_resource_or_principal_are_a_quick_read(
+    monkeypatch: pytest.MonkeyPatch, conditions: dict[str, object]
+) -> None:
+    delta = MetadataDelta(MetadataImage.EMPTY)
+    for n in range(600):
+        delta.replay_all([*acl_records([on_topic(Operation.READ, f"t{n}")], principal=f"User:{n}")])
+    image = delta.apply(Provenance(offset=600, epoch=1, append_time_ms=0))
+    monkeypatch.setattr(AclFilter, "matches", lambda *_: True)  # so the response lists each visited ACL
+
+    assert described(image, **conditions) == [("t7", [("User:7", Operation.READ, Permission.ALLOW)])]
+    assert cost_of(asked(**conditions), image) < SLOW_READ_COST < cost_of(asked(), image)

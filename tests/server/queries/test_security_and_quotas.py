@@ -9,6 +9,7 @@ from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRe
 from quorate.metadata.protocol.quotas import ComponentData, DescribeClientQuotasRequest
 from quorate.metadata.records import ClientQuotaRecord, QuotaEntity, UserScramCredentialRecord
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_512
+from quorate.server.queries import quotas
 from quorate.server.queries.credentials import user_scram_credentials_response
 from quorate.server.queries.quotas import client_quotas_response
 
@@ -82,6 +83,22 @@ def test_a_quota_filter_matches_the_entities_that_have_its_component(
 ) -> None:
     assert asked(image, component) == in_order(*(ENTITIES[n] for n in loose))
     assert asked(image, component, strict=True) == in_order(*(ENTITIES[n] for n in strict))
+
+
+def test_a_quota_filter_with_a_name_visits_only_the_entities_that_have_it(
+    image: MetadataImage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        quotas, "_satisfies", lambda *_, strict: True
+    )  # so the response lists each visited entity
+    assert asked(image, ("user", EXACT, "alice")) == in_order(ENTITIES[0], ENTITIES[3])
+    assert asked(image, ("user", EXACT, "alice"), ("client-id", DEFAULT, None)) == in_order(ENTITIES[4])
+
+    delta = MetadataDelta(image)
+    alice = (QuotaEntity(entity_type="user", entity_name="alice"),)
+    delta.replay(ClientQuotaRecord(entity=alice, key="producer_byte_rate", value=0.0, remove=True), 100)
+    after = delta.apply(Provenance(offset=100, epoch=1, append_time_ms=0))
+    assert asked(after, ("user", EXACT, "alice")) == in_order(ENTITIES[3])
 
 
 def test_a_quota_filter_needs_all_components_to_match(image: MetadataImage) -> None:
