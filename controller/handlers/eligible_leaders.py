@@ -51,8 +51,8 @@ def enablement_records(image: MetadataImage, config: ControllerConfig) -> Iterat
     """The records before the feature is enabled: one value for the cluster, none for single brokers."""
     if MIN_ISR not in image.configs.of(ResourceType.BROKER, CLUSTER):
         yield _min_isr(CLUSTER, str(parse_min_isr(config.static.get(MIN_ISR))))
-    for (type_, name), values in image.configs.resources():
-        if type_ == ResourceType.BROKER and name != CLUSTER and MIN_ISR in values:
+    for name in image.configs.names(ResourceType.BROKER):
+        if name != CLUSTER and MIN_ISR in image.configs.of(ResourceType.BROKER, name):
             yield _min_isr(name, None)
 
 
@@ -67,8 +67,8 @@ def min_isr_decrease(context: Context) -> MinIsrDecrease:
     before: dict[str, int | None] = {}
     if cluster_value is None:
         before = dict.fromkeys(map(str, sorted(image.cluster.brokers)))
-    for (type_, name), values in image.configs.resources():
-        if type_ == ResourceType.BROKER and name != CLUSTER and MIN_ISR in values:
+    for name in image.configs.names(ResourceType.BROKER):
+        if name != CLUSTER and MIN_ISR in (values := image.configs.of(ResourceType.BROKER, name)):
             before[name] = parse_min_isr(values[MIN_ISR])
     higher = {name: value for name, value in before.items() if value is not None and value > after}
     unknown = [name for name, value in before.items() if value is None]

@@ -180,7 +180,7 @@ def members_with_logs(
 def held_partitions(image: MetadataImage) -> dict[tuple[str, int], tuple[int, ...]]:
     """Returns the brokers whose logs a comparison must include, by topic name and partition index."""
     members_by_partition: dict[tuple[str, int], tuple[int, ...]] = {}
-    for topic in image.topics:
+    for topic in image.topics.with_trait(Trait.LEADERLESS):
         for index in topic.indexes_with(Trait.LEADERLESS):
             partition = topic.partition(index)
             if partition is not None and is_held(image, topic.id, index, partition):

@@ -5,6 +5,7 @@ Keys and values are not validated here.
 """
 
 from collections.abc import Iterator
+from itertools import takewhile
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
@@ -46,6 +47,11 @@ class ConfigsImage:
     def resources(self) -> Iterator[tuple[Resource, Map[str, str]]]:
         """Yields each resource with its configs, sorted by type and name."""
         return ((resource, self._resources[resource]) for resource in self._order)
+
+    def names(self, resource_type: int) -> Iterator[str]:
+        """Yields the sorted names of the resources of one type."""
+        following = self._order.starting_at((resource_type, ""))
+        return (name for _, name in takewhile(lambda resource: resource[0] == resource_type, following))
 
     def unordered(self) -> Iterator[tuple[Resource, Map[str, str]]]:
         """Yields the same as `resources`, in an order that differs between processes. No decision may depend on it."""

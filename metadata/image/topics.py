@@ -304,6 +304,14 @@ class TopicsImage:
         """Returns all topics, by name, without making a view of each."""
         return [self.by_key[key] for _, key in self._names]
 
+    def with_trait(self, trait: Trait) -> list[TopicImage]:
+        """Returns the topics of which a partition has this trait, by name, without visiting the others."""
+        pages = self.table.pages if self.table.count(trait) else ()
+        keys = {page.topic_ids[slot] for page in pages for slot in page.slots_with(trait)}
+        return sorted(
+            (TopicImage(self.by_key[key], self.table) for key in keys), key=lambda topic: topic.name
+        )
+
     def brokers_with_replicas(self) -> list[int]:
         """Returns the ids of all brokers that hold a replica, ascending, whether they are registered or not."""
         return sorted(broker_id for trait, broker_id in self.table.counts if trait is Trait.REPLICA)

@@ -47,6 +47,6 @@ def _names(image: MetadataImage, kind: int) -> Iterable[str]:
             brokers = image.cluster.brokers
             return [str(broker_id) for broker_id in sorted(brokers) if not brokers[broker_id].fenced]
         case ResourceType.GROUP | ResourceType.CLIENT_METRICS:
-            return [name for (owner_kind, name), _ in image.configs.resources() if owner_kind == kind]
+            return image.configs.names(kind)
         case _:  # checked before
             return ()

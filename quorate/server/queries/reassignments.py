@@ -34,7 +34,7 @@ def partition_reassignments_response(
 def _all_reassigning_partitions(
     image: MetadataImage,
 ) -> Iterator[tuple[str, Iterable[tuple[int, PartitionRegistration]]]]:
-    for topic in image.topics if image.topics.table.count(Trait.REASSIGNING) else ():
+    for topic in image.topics.with_trait(Trait.REASSIGNING):
         indexes = topic.indexes_with(Trait.REASSIGNING)
         yield topic.name, [(index, partition) for index in indexes if (partition := topic.partition(index))]
 
