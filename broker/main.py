@@ -35,7 +35,7 @@ from quorate.raft.log.directory import OpenDirectory
 from quorate.server.bootstrap_check import check_bootstrap_servers
 from quorate.server.image_machine import SNAPSHOT_FORMATS
 from quorate.server.node_certificates import NodeCertificates
-from quorate.server.old_objects import freeze_as_topics_change
+from quorate.server.old_objects import freeze_as_image_changes
 from quorate.server.queries.read_scheduler import ReadScheduler
 from quorate.server.reported_quorums import SEVERAL_QUORUMS_REMEDY
 from quorate.server.service_manager import check_writable
@@ -196,7 +196,7 @@ class _Broker:
         nursery.start_soon(self._forwarder.run)
         nursery.start_soon(self._scheduler.run)
         nursery.start_soon(self._lifecycle.run)
-        supervise(nursery, "collecting garbage", freeze_as_topics_change, self._machine.complete_image)
+        supervise(nursery, "collecting garbage", freeze_as_image_changes, self._machine.complete_image)
         if self._metrics is not None:
             from quorate.server.metrics.serving import serve_metrics  # slow, so only for a node with metrics
 

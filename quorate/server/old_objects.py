@@ -1,7 +1,7 @@
 """Excludes a large metadata image or znode tree from garbage collections, with `gc.freeze` (shell).
 
 A collection visits every object that is not frozen: with 100,000 new or changed topics it stops the event loop for
-hundreds of milliseconds. So objects are frozen while topics change. An image has no cycles, and its frozen objects are
+hundreds of milliseconds. So objects are frozen while the image changes. It has no cycles, and its frozen objects are
 still freed. Other frozen objects leak if they later become cyclic garbage; a rare collection of everything frees them.
 
 Without freezing, the longest write beside a million partitions takes 1.4 times as long. With a third of them, freezing
@@ -18,10 +18,11 @@ from quorate.metadata.image.image import MetadataImage
 
 _LARGE_TOPICS: Final = 2_000
 _LARGE_PARTITIONS: Final = 100_000
+_LARGE_SETTINGS: Final = 5_000
 _MIN_RECORDS_BETWEEN_FREEZES: Final = 5_000
 """The minimum number of records between two freezes."""
 _RECORDS_WITHOUT_GROWTH: Final = 200_000
-"""The minimum number of records between two freezes if no partitions were added.
+"""The minimum number of records between two freezes if no partitions or settings were added.
 
 Elections and deletions add few objects, but copy many pages of the image, which a freeze visits.
 """
@@ -40,24 +41,19 @@ _ALL: Final = 2
 """Generations of the collector."""
 
 
-async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -> None:
-    """Freezes live objects periodically while the topics of a large image change. Runs until cancelled."""
-    last_topics_id, partitions = id(MetadataImage.EMPTY.topics), 0
+async def freeze_as_image_changes(current: Callable[[], MetadataImage | None]) -> None:
+    """Freezes live objects periodically while a large image grows or its topics change. Runs until cancelled."""
+    last_topics_id, partitions, settings = id(MetadataImage.EMPTY.topics), 0, 0
     frozen_offset, freezes, has_just_frozen = 0, 0, False
     while True:
         await trio.sleep(_CHECK_S)
         image = current() or MetadataImage.EMPTY
-        records = (
-            _MIN_RECORDS_BETWEEN_FREEZES
-            if image.topics.partition_count > partitions
-            else _RECORDS_WITHOUT_GROWTH
-        )
-        is_due = (
-            id(image.topics) != last_topics_id
-            and _is_large(image)
-            and image.offset >= frozen_offset + records
-        )
-        last_topics_id, partitions, offset = id(image.topics), image.topics.partition_count, image.offset
+        has_grown = image.topics.partition_count > partitions or _settings(image) > settings
+        records = _MIN_RECORDS_BETWEEN_FREEZES if has_grown else _RECORDS_WITHOUT_GROWTH
+        has_changed = has_grown or id(image.topics) != last_topics_id
+        is_due = has_changed and _is_large(image) and image.offset >= frozen_offset + records
+        last_topics_id, offset = id(image.topics), image.offset
+        partitions, settings = image.topics.partition_count, _settings(image)
         del image  # it would keep every page alive that changes before the next check
         if is_due:
             frozen_offset, freezes = offset, freezes + 1
@@ -70,7 +66,17 @@ async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -
 
 
 def _is_large(image: MetadataImage) -> bool:
-    return image.topics.topic_count >= _LARGE_TOPICS or image.topics.partition_count >= _LARGE_PARTITIONS
+    return (
+        image.topics.topic_count >= _LARGE_TOPICS
+        or image.topics.partition_count >= _LARGE_PARTITIONS
+        or _settings(image) >= _LARGE_SETTINGS
+    )
+
+
+def _settings(image: MetadataImage) -> int:
+    """Counts the entries that can grow without any new partition."""
+    security = len(image.acls) + len(image.credentials.by_user) + len(image.tokens.by_id)
+    return security + len(image.quotas) + len(image.configs)
 
 
 class ChangingState(NamedTuple):

@@ -76,7 +76,7 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
         "controller.main.keep_registered",
         "controller.main.warn_of_other_quorums",
         "server.kafka_brokers.snapshots.KafkaSnapshots.run",
-        "controller.main.freeze_as_topics_change",
+        "controller.main.freeze_as_image_changes",
     ]
     planted = [plant(monkeypatch, name) for name in names]
 

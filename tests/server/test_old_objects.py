@@ -1,4 +1,4 @@
-"""Objects are frozen while the topics of a large image change, and now and then all are collected."""
+"""Objects are frozen while a large image changes, and now and then all are collected."""
 
 import contextlib
 import gc
@@ -48,8 +48,39 @@ async def test_objects_are_frozen_only_after_many_records_that_change_topics(
             gc, name, lambda *args, name=name: calls[-1].append(" ".join([name, *map(str, args)]))
         )
     with contextlib.suppress(IndexError):
-        await old_objects.freeze_as_topics_change(current)
+        await old_objects.freeze_as_image_changes(current)
     assert calls == [expected for _, _, expected in steps]
+
+
+@pytest.mark.parametrize(
+    ("part", "field"),
+    [
+        ("acls", "by_id"),
+        ("credentials", "by_user"),
+        ("quotas", "entities"),
+        ("configs", "resources"),
+        ("tokens", "by_id"),
+    ],
+)
+async def test_objects_are_frozen_as_settings_grow(
+    autojump_clock: trio.abc.Clock, monkeypatch: pytest.MonkeyPatch, part: str, field: str
+) -> None:
+    counts, frozen_at = [4_999, 5_000, 9_999, 10_000, 10_000], []
+    seen: list[int] = []
+
+    def current() -> MetadataImage:
+        seen.append(counts[len(seen)])
+        grown = attrs.evolve(
+            getattr(MetadataImage.EMPTY, part), **{field: Map(dict.fromkeys(range(seen[-1])))}
+        )
+        provenance = attrs.evolve(EMPTY_PROVENANCE, offset=seen[-1])
+        return attrs.evolve(MetadataImage.EMPTY, provenance=provenance, **{part: grown})
+
+    monkeypatch.setattr(gc, "collect", lambda _: None)
+    monkeypatch.setattr(gc, "freeze", lambda: frozen_at.append(seen[-1]))
+    with contextlib.suppress(IndexError):
+        await old_objects.freeze_as_image_changes(current)
+    assert frozen_at == [5_000, 10_000]
 
 
 async def test_a_changing_state_is_frozen_and_a_large_leader_never_collects_everything(
