@@ -1,9 +1,9 @@
 """`quorate configs`: describe and alter dynamic configs; the options are those of kafka-configs."""
 
 import pathlib
-from collections.abc import Sequence
-from functools import partial
-from typing import Annotated, Any, Final
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
+from typing import Annotated, Any, Final, TypeVar
 
 import attrs
 import typer
@@ -37,6 +37,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
     DescribeConfigsResourceResult,
+    DescribeConfigsResponse,
     DescribeConfigsResult,
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
@@ -84,6 +85,8 @@ _SOURCES: Final = {
     ConfigSource.GROUP: "DYNAMIC_GROUP_CONFIG",
 }
 """The names that Kafka's tools print for config sources."""
+_Row = tuple[str | None, ...]
+_Kept = TypeVar("_Kept")
 
 
 @attrs.frozen
@@ -178,28 +181,53 @@ async def describe_configs(
     """Describes configs. A type without a name means all its entities."""
     entities = await _all_of_type(session, _entities(named))
     await _reject_patterns(session, named)
-    results = await _describe(session, entities, documentation=documentation)
-    documents, parts, errors = [], [], []
-    for entity, result in zip(entities, results, strict=True):
-        shown = [config for config in result.configs if all or _is_set(entity, config)]
-        documents.append(_described_document(entity, result, shown))
+    errors: dict[_Entity, ItemError] = {}
+
+    def keep(entity: _Entity, result: DescribeConfigsResult) -> tuple[dict[str, Any], list[str | Table]]:
+        shown = [
+            _shown(config, documentation=documentation)
+            for config in result.configs
+            if all or _is_set(entity, config)
+        ]
+        document = _described_document(entity, result, [document for document, _ in shown])
         if result.error_code is ErrorCode.none:
-            parts += _described_parts(entity, shown, documentation=documentation)
-        else:
-            errors.append(ItemError(item=f"{entity}", code=result.error_code, message=result.error_message))
-    session.printer.show({"resources": documents}, *parts)
-    check_items("described", errors, len(entities))
+            return document, _described_parts(entity, [row for _, row in shown], documentation=documentation)
+        errors[entity] = ItemError(item=f"{entity}", code=result.error_code, message=result.error_message)
+        return document, []
+
+    kept = await _describe(session, entities, keep, documentation=documentation)
+    session.printer.show(
+        {"resources": [document for document, _ in kept]}, *(part for _, parts in kept for part in parts)
+    )
+    check_items("described", [errors[entity] for entity in entities if entity in errors], len(entities))
 
 
 async def _describe(
-    session: CommandSession, entities: Sequence[_Entity], *, documentation: bool
-) -> list[DescribeConfigsResult]:
-    """Describes the entities' configs. Each broker is asked for its own, because only it knows its static configs."""
+    session: CommandSession,
+    entities: Sequence[_Entity],
+    keep: Callable[[_Entity, DescribeConfigsResult], _Kept],
+    *,
+    documentation: bool,
+) -> list[_Kept]:
+    """Describes the entities' configs. Each broker is asked for its own, because only it knows its static configs.
+
+    `keep` reduces each result as it arrives, since the defaults and synonyms of all topics would fill the memory.
+    """
+
+    def request(part: Sequence[_Entity]) -> DescribeConfigsRequest:
+        resources = ((entity.type, entity.name) for entity in part)
+        return resources_request(resources, synonyms=not session.printer.is_text, documentation=documentation)
+
+    def take(response: DescribeConfigsResponse) -> None:
+        for result in response.results:
+            entity = _Entity(ResourceType(result.resource_type), result.resource_name)
+            results[entity] = keep(entity, result)
+
     brokers = {}
     if any(entity.type is ResourceType.BROKER and entity.name for entity in entities):
         view = await session.client.describe(session.timeout_ms)
         brokers = {str(node.id): node.address for node in view.nodes}
-    results: dict[_Entity, DescribeConfigsResult] = {}
+    results: dict[_Entity, _Kept] = {}
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
     if any(entity.type is ResourceType.BROKER and entity.name for entity in elsewhere):
         # A Kafka controller lists only controllers. This request finds a broker, or reports that one is needed.
@@ -207,28 +235,16 @@ async def _describe(
         brokers |= {str(broker.node_id): Address(broker.host, broker.port) for broker in listed.brokers}
         elsewhere = [entity for entity in elsewhere if _address_of(entity, brokers) is None]
     for part in in_parts(elsewhere):
-        response = await session.read(_describe_request(part, documentation=documentation))
-        results.update(_by_entity(response.results))
+        take(await session.read(request(part)))
     for entity in entities:
         address = _address_of(entity, brokers)
         if address is not None:
-            request = _describe_request([entity], documentation=documentation)
-            response = await session.client.call_at(address, request, session.timeout_ms)
-            results.update(_by_entity(response.results))
+            take(await session.client.call_at(address, request([entity]), session.timeout_ms))
     return [results[entity] for entity in entities]
 
 
 def _address_of(entity: _Entity, brokers: dict[str, Any]) -> Any | None:
     return brokers.get(entity.name) if entity.type is ResourceType.BROKER else None
-
-
-def _describe_request(entities: Sequence[_Entity], *, documentation: bool) -> DescribeConfigsRequest:
-    resources = ((entity.type, entity.name) for entity in entities)
-    return resources_request(resources, synonyms=True, documentation=documentation)
-
-
-def _by_entity(results: Sequence[DescribeConfigsResult]) -> dict[_Entity, DescribeConfigsResult]:
-    return {_Entity(ResourceType(result.resource_type), result.resource_name): result for result in results}
 
 
 def _is_set(entity: _Entity, config: DescribeConfigsResourceResult) -> bool:
@@ -242,48 +258,43 @@ def _is_set(entity: _Entity, config: DescribeConfigsResourceResult) -> bool:
     return config.config_source in dynamic[entity.type]
 
 
+@lru_cache(maxsize=1_000)
+def _shown(config: DescribeConfigsResourceResult, *, documentation: bool) -> tuple[dict[str, Any], _Row]:
+    """Returns a config's document and table row. The cache lets all topics share those of a default."""
+    document = {
+        "name": config.name,
+        "value": config.value,
+        "source": _source(config.config_source),
+        "type": ConfigType(config.config_type).name,
+        "sensitive": config.is_sensitive,
+        "read_only": config.read_only,
+        "documentation": config.documentation,
+        "synonyms": [
+            {"name": synonym.name, "value": synonym.value, "source": _source(synonym.source)}
+            for synonym in config.synonyms
+        ],
+    }
+    value = "[hidden]" if config.is_sensitive else config.value
+    meaning = (config.documentation and without_html(config.documentation),) if documentation else ()
+    return document, (config.name, value, _source(config.config_source), *meaning)
+
+
 def _described_document(
-    entity: _Entity, result: DescribeConfigsResult, shown: Sequence[DescribeConfigsResourceResult]
+    entity: _Entity, result: DescribeConfigsResult, configs: list[dict[str, Any]]
 ) -> dict[str, Any]:
     return {
         "type": _TYPE_NAMES[entity.type],
         "name": entity.name or None,
-        "configs": [
-            {
-                "name": config.name,
-                "value": config.value,
-                "source": _source(config.config_source),
-                "type": ConfigType(config.config_type).name,
-                "sensitive": config.is_sensitive,
-                "read_only": config.read_only,
-                "documentation": config.documentation,
-                "synonyms": [
-                    {"name": synonym.name, "value": synonym.value, "source": _source(synonym.source)}
-                    for synonym in config.synonyms
-                ],
-            }
-            for config in shown
-        ],
+        "configs": configs,
         "error": error_document(result.error_code, result.error_message),
     }
 
 
-def _described_parts(
-    entity: _Entity, shown: Sequence[DescribeConfigsResourceResult], *, documentation: bool
-) -> list[str | Table]:
-    if not shown:
+def _described_parts(entity: _Entity, rows: Sequence[_Row], *, documentation: bool) -> list[str | Table]:
+    if not rows:
         return [f"No dynamic configs for {entity}."]
     titles = ("KEY", "VALUE", "SOURCE", *(("MEANING",) if documentation else ()))
-    rows = [
-        (
-            config.name,
-            "[hidden]" if config.is_sensitive else config.value,
-            _source(config.config_source),
-            *((config.documentation and without_html(config.documentation),) if documentation else ()),
-        )
-        for config in sorted(shown, key=lambda config: config.name)
-    ]
-    return [f"Configs of {entity}:", Table(titles, rows)]
+    return [f"Configs of {entity}:", Table(titles, sorted(rows, key=lambda row: str(row[0])))]
 
 
 def _source(number: int) -> str:
@@ -425,10 +436,15 @@ async def _check_deletions(
     unknown = [name for name in names if key_for(type, name) is None]
     if not unknown:
         return
-    results = await _describe(session, entities, documentation=False)
-    if any(result.error_code is not ErrorCode.none for result in results):
+
+    def keep(_: _Entity, result: DescribeConfigsResult) -> set[str] | None:
+        is_described = result.error_code is ErrorCode.none
+        return {config.name for config in result.configs if config.name in unknown} if is_described else None
+
+    results = await _describe(session, entities, keep, documentation=False)
+    if None in results:
         return  # missing rights and missing entities are reported by the response to the change
-    present = {config.name for result in results for config in result.configs}
+    present = {name for names in results for name in names or ()}
     for name in unknown:
         if name not in present:
             closest = suggest_key(_KEYS[type], name)

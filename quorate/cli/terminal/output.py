@@ -10,6 +10,7 @@ import enum
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Any, Final
 
 import attrs
@@ -20,7 +21,10 @@ from quorate.cli.terminal.command_line import with_target
 Document = Mapping[str, Any]
 
 _MAX_STYLED_ROWS: Final = 1_000
-"""A longer table is plain text in a terminal too, because rich needs about a millisecond for each row."""
+"""A longer result is plain text in a terminal too, because rich needs about a millisecond for each row."""
+_ROWS_PER_TABLE: Final = 3
+"""Styling a table costs as much as this many further rows."""
+_JSON_TOKENS_PER_WRITE: Final = 10_000
 
 
 class OutputFormat(enum.StrEnum):
@@ -45,7 +49,10 @@ class Printer:
         """Prints the whole result: the JSON document, or the parts in order."""
         self.printed = True
         if self.form is OutputFormat.JSON:
-            sys.stdout.write(json.dumps(_with_targets(document), indent=2) + "\n")
+            tokens = json.JSONEncoder(indent=2).iterencode(_with_targets(document))
+            while text := "".join(islice(tokens, _JSON_TOKENS_PER_WRITE)):
+                sys.stdout.write(text)
+            sys.stdout.write("\n")
         else:
             _print_parts(parts)
         sys.stdout.flush()
@@ -89,18 +96,20 @@ def _with_targets(document: Document) -> Document:
 
 
 def _print_parts(parts: Sequence[str | Table]) -> None:
+    rows = sum(_ROWS_PER_TABLE + len(part.rows) for part in parts if isinstance(part, Table))
+    is_styled = sys.stdout.isatty() and rows <= _MAX_STYLED_ROWS
     for part in parts:
         match part:
             case str():
                 sys.stdout.write(part + "\n")
             case Table():
-                _print_table(part)
+                _print_table(part, is_styled=is_styled)
 
 
-def _print_table(table: Table) -> None:
+def _print_table(table: Table, *, is_styled: bool) -> None:
     if not table.rows:
         return
-    if not sys.stdout.isatty() or len(table.rows) > _MAX_STYLED_ROWS:
+    if not is_styled:
         sys.stdout.writelines(line + "\n" for line in table.lines())
         return
     from rich import box

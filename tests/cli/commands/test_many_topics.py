@@ -4,6 +4,7 @@ import pytest
 
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import ITEMS_PER_READ
+from quorate.cli.terminal.output import Printer
 from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest
 
@@ -34,3 +35,13 @@ def test_all_topics_are_described_in_parts(ask, settled, monkeypatch):
     assert of_partitions == [0, 0, ITEMS_PER_READ, 1]
     assert ask("configs describe --entity-type topics")[0] == 0
     assert of_configs == [ITEMS_PER_READ, 1] * 2
+
+    shown, show = [], Printer.show
+
+    def noting(printer, document, *parts):
+        shown.extend(config for resource in document["resources"] for config in resource["configs"])
+        show(printer, document, *parts)
+
+    monkeypatch.setattr(Printer, "show", noting)
+    assert ask("configs describe --entity-type topics --all")[0] == 0
+    assert len({*map(id, shown)}) == len(shown) / len(names)  # equal configs are kept once

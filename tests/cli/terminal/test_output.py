@@ -37,6 +37,29 @@ def test_table_output_prints_only_text_and_tables(monkeypatch):
     assert out.getvalue() == "first\nB\n[x]\n"
 
 
+def test_a_terminal_styles_few_tables_but_not_many(monkeypatch):
+    def shown(tables: int) -> str:
+        monkeypatch.setattr(sys, "stdout", out := io.StringIO())
+        monkeypatch.setattr(out, "isatty", lambda: True)
+        Printer(OutputFormat.TABLE).show({}, *[Table(("A",), [("b",)])] * tables)
+        return out.getvalue()
+
+    assert "─" in shown(2)
+    assert shown(300) == "A\nb\n" * 300
+
+
+def test_a_long_document_is_written_in_pieces(monkeypatch):
+    monkeypatch.setattr(sys, "stdout", out := io.StringIO())
+    pieces = []
+    monkeypatch.setattr(out, "write", pieces.append)
+    document = {"numbers": [*range(50_000)]}
+
+    Printer(OutputFormat.JSON).show(document)
+
+    assert "".join(pieces) == json.dumps(document, indent=2) + "\n"
+    assert max(map(len, pieces)) < sum(map(len, pieces)) / 4
+
+
 def test_json_line_output_prints_one_document_per_line(monkeypatch):
     monkeypatch.setattr(sys, "stdout", out := io.StringIO())
     printer = Printer(OutputFormat.JSON)
