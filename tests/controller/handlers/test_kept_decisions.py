@@ -7,9 +7,12 @@ from unittest.mock import patch
 
 import pytest
 
+from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.handlers import decisions
 from quorate.controller.handlers.alter_partition import alter_partition
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.guardrails import GuardrailKind
+from quorate.metadata.image.table import Page
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
     AlterPartitionRequestPartitionData,
@@ -18,7 +21,8 @@ from quorate.metadata.protocol.brokers import (
 )
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord
 from quorate.metadata.records.features import ELR_VERSION
-from tests.controller.cluster_state import ClusterState
+from quorate.metadata.records.recovery import RecoveryStateRecord
+from tests.controller.cluster_state import ClusterState, directory
 
 BROKERS = (1, 2, 3, 4)
 
@@ -102,3 +106,79 @@ def test_results_equal_those_of_a_new_leader_after_any_change(cluster: ClusterSt
                     alter_partition(cluster.context(kept={}), asked),
                 )
                 assert (kept.response, [*kept.records]) == (fresh.response, [*fresh.records])
+
+
+@pytest.mark.parametrize(
+    ("epoch_is_known", "state"), [(True, {}), (False, {"fenced": True}), (False, {"shutting_down": True})]
+)
+def test_an_admitted_member_is_checked_again_after_its_broker_changes(
+    cluster: ClusterState, epoch_is_known: bool, state: dict[str, Any]
+) -> None:
+    cluster.add_topic("t", (1, 2, 3), isr=(1,))
+    asked = request(cluster, "t", {1: -1, 2: cluster.broker(2).epoch if epoch_is_known else -1})
+    assert len(cluster.decide(alter_partition, asked).records) == 1
+
+    cluster.add_broker(2, **state)
+
+    assert (
+        cluster.run(alter_partition, asked).topics[0].partitions[0].error_code is ErrorCode.ineligible_replica
+    )
+
+
+def test_only_the_first_of_equal_cases_makes_an_object_of_its_row(cluster: ClusterState) -> None:
+    with patch.object(Page, "partition", autospec=True, side_effect=Page.partition) as counted:
+        for name in "abcde":
+            cluster.add_topic(name, (1, 2, 3))
+            assert len(cluster.decide(alter_partition, request(cluster, name, {1: -1})).records) == 1
+    assert counted.call_count == 1
+
+
+def decide_without_leaders_directory(cluster: ClusterState, isr: tuple[int, ...]) -> list[Any]:
+    """Returns the records for a partition whose leader lacks its directory, so that the request needs an election."""
+    if cluster.image.topics.by_name("t") is None:
+        cluster.add_topic("t", (1, 2, 3), isr=isr, directories=(directory(1, 9), directory(2), directory(3)))
+    return [*cluster.decide(alter_partition, request(cluster, "t", dict.fromkeys(isr, -1))).records]
+
+
+def test_a_delayed_shutdown_counts_although_it_writes_no_record(cluster: ClusterState) -> None:
+    cluster.replay(config(4, "", GuardrailKind.SHUTDOWN_DELAY_MS.key(), "60000"))
+    assert decide_without_leaders_directory(cluster, (1, 2, 3))[0].leader == 2
+
+    cluster.sessions.asking_to_stop = frozenset([2])
+
+    assert decide_without_leaders_directory(cluster, (1, 2, 3))[0].leader == 3
+
+
+def test_a_recovery_ends_unclean_elections_at_once(cluster: ClusterState) -> None:
+    cluster.replay(config(4, "", "unclean.leader.election.enable", "true"))
+    assert decide_without_leaders_directory(cluster, (1,))[0].leader == 2
+
+    cluster.replay(
+        [
+            RecoveryStateRecord(
+                first_offset=0,
+                former_voters=3,
+                known_at_ms=0,
+                highest_epoch=0,
+                awaited_brokers=(4,),
+                highest_producer_id=0,
+                highest_broker_epoch=0,
+                first_epoch=1,
+                is_raised=True,
+            )
+        ]
+    )
+
+    assert decide_without_leaders_directory(cluster, (1,))[0].leader == -1
+
+
+def test_the_sessions_are_asked_again_about_a_replica_that_may_not_lead(cluster: ClusterState) -> None:
+    cluster.replay(
+        [FeatureLevelRecord(name=ELR_VERSION, feature_level=1), *config(4, "", "min.insync.replicas", "3")]
+    )
+    before = decide_without_leaders_directory(cluster, (1, 2, 3))
+
+    with patch.object(BrokerSessions, "has_started_without", return_value=True):
+        after = decide_without_leaders_directory(cluster, (1, 2, 3))
+        cluster.kept.clear()
+        assert before != after == decide_without_leaders_directory(cluster, (1, 2, 3))
