@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from typing import Any, Final
+from unittest.mock import patch
 
 import attrs
 import pytest
@@ -266,3 +267,22 @@ def test_a_kafka_brokers_fetch_decodes_like_the_general_codec(version: int) -> N
             frame = encode_request(request, version, number, "broker-1")[4:]
             assert decoded(reader, frame) == decode_request(frame)
             assert decoded(reader, frame + b"behind") == decode_request(frame + b"behind")
+
+
+@pytest.mark.parametrize("version", range(APIS[FETCH].first, NEWEST + 1))
+@pytest.mark.parametrize(("behind", "general_decodings"), [(b"", 2), (b"behind", 20)])
+def test_fetches_without_a_high_watermark_get_one_attempt_at_a_template(
+    version: int, behind: bytes, general_decodings: int
+) -> None:
+    reader = RequestReader()
+    with (
+        patch.object(fetch_codec, "decode_request", wraps=decode_request) as decodings,
+        patch.object(fetch_codec, "encode_request", wraps=encode_request) as attempts,
+    ):
+        for number in range(20):
+            partition = wire.FetchPartition(partition=0, fetch_offset=number, partition_max_bytes=1 << 20)
+            topic = wire.FetchTopic(topic_id=QUORATE_TOPIC_ID, partitions=(partition,))
+            request = wire.FetchRequest(max_wait_ms=500 - number, min_bytes=1, topics=(topic,))
+            frame = encode_request(request, version, number, "broker-1")[4:] + behind
+            assert decoded(reader, frame) == decode_request(frame)
+    assert (decodings.call_count, attempts.call_count) == (general_decodings, 1)
