@@ -10,7 +10,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
-from quorate.metadata.ids import QUORATE_TOPIC_ID, Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
+from quorate.metadata.ids import (
+    METADATA_TOPIC_ID,
+    QUORATE_TOPIC_ID,
+    Endpoint,
+    Epoch,
+    NodeId,
+    Offset,
+    OffsetAndEpoch,
+)
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.protocol.table import (
     APIS,
@@ -26,10 +34,17 @@ from quorate.raft import fetch_codec
 from quorate.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
 from quorate.raft.fetch_codec import FETCH, FetchCodec, RequestReader, ResponseWriter
 from quorate.raft.messages_codec import (
+    fetched_to_wire,
     request_from_wire,
     request_to_wire,
     response_from_wire,
     response_to_wire,
+)
+from quorate.server.kafka_brokers.fetch import (
+    KafkaBatches,
+    fetch_from_kafka,
+    fetched_to_kafka,
+    response_for_kafka,
 )
 from tests.paper.rig import KEYS
 
@@ -286,3 +301,49 @@ def test_fetches_without_a_high_watermark_get_one_attempt_at_a_template(
             frame = encode_request(request, version, number, "broker-1")[4:] + behind
             assert decoded(reader, frame) == decode_request(frame)
     assert (decodings.call_count, attempts.call_count) == (general_decodings, 1)
+
+
+@pytest.mark.parametrize("version", range(APIS[FETCH].first, NEWEST + 1))
+@pytest.mark.parametrize("serves_kafka", [True, False])
+def test_a_fetch_in_kafkas_format_gets_a_message_only_where_it_is_served(
+    version: int, serves_kafka: bool
+) -> None:
+    reader = RequestReader(serves_kafka=serves_kafka)
+    for number in range(5):
+        partition = wire.FetchPartition(partition=0, fetch_offset=number, partition_max_bytes=1 << 20)
+        topic = wire.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=(partition,))
+        frame = encode_request(
+            wire.FetchRequest(max_wait_ms=500, min_bytes=1, topics=(topic,)), version, number, "b"
+        )[4:]
+        found = reader.decode(frame)
+        assert found == decode_request(frame)
+        assert found.raft_message == (fetch_from_kafka(found.body) if serves_kafka and number > 1 else None)
+
+
+@given(
+    requests(),
+    st.lists(st.tuples(answers(), st.integers(APIS[FETCH].first, NEWEST)), min_size=1, max_size=12),
+)
+def test_responses_for_kafka_encode_like_the_general_codec(
+    request: FetchRequest, answered: list[tuple[FetchResponse, int]]
+) -> None:
+    writer = ResponseWriter(is_for_kafka=True)
+    for number, (answer, version) in enumerate(answered):
+        asked = attrs.evolve(request, offset=answer.batches[0].base_offset) if answer.batches else request
+        sent, records = response_for_kafka(answer, asked, answer.leader, answer.batches, KafkaBatches())
+        frame = writer.write(sent, version, number, records)
+        general = fetched_to_kafka(answer, asked, KafkaBatches())
+        assert frame is None or frame == encode_response(FETCH, version, number, general)
+
+
+def test_brokers_of_two_releases_need_one_template_each() -> None:
+    writer = ResponseWriter(is_for_kafka=True)
+    with patch.object(fetch_codec, "fetched_to_wire", wraps=fetched_to_wire) as templates:
+        for number in range(20):
+            answer = FetchResponse(leader=attrs.evolve(LEADER), high_watermark=Offset(number))
+            version, records = NEWEST - number % 2, b"r" * 20 * number
+            general = encode_response(
+                FETCH, version, number, fetched_to_wire(answer, METADATA_TOPIC_ID, records)
+            )
+            assert writer.write(answer, version, number, records) == general
+    assert templates.call_count == 2
