@@ -549,3 +549,11 @@ def test_formatting_is_not_suggested_for_a_cluster_that_may_have_been_used(past:
         cluster.run(unregister_broker, UnregisterBrokerRequest(broker_id=1))
 
     assert "format" not in advice_for_a_broker_of_3_9(cluster)
+
+
+def test_a_usual_registration_does_not_visit_the_observers(cluster: ClusterState) -> None:
+    def visit() -> None:
+        pytest.fail("a thousand brokers that register at once would each visit all others")
+
+    result = register_broker(cluster.context(observers=visit, fetchers=visit), registration())
+    assert result.response.error_code is ErrorCode.none
