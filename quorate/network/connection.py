@@ -63,6 +63,10 @@ LEAST_BYTES: Final = 4096
 MAX_CORRELATION_ID: Final = 2**31 - 1
 _HEALTH_CHECK_S: Final = 1.0
 CLIENT_ID: Final = "quorate"
+_FULL: Final = (
+    "may have too many connections (quorate.max.connections, max.connections.per.ip, its limit of open files). "
+    "Check its log"
+)
 _SASL_HANDSHAKE: Final = 17
 """The API key of SaslHandshake. A client without SASL need not import its messages."""
 _SASL_API_KEYS: Final = (_SASL_HANDSHAKE, 36)
@@ -240,7 +244,7 @@ async def negotiate(
         raise ConnectFailed(
             FailureKind.RESET,
             f"{address} closed the connection before it responded. The listener may require TLS or SASL "
-            "(security.protocol), or the node may have too many connections. Check its log",
+            f"(security.protocol), or the node {_FULL}",
         ) from None
     except BaseException:
         await trio.aclose_forcefully(stream)
@@ -306,10 +310,10 @@ class Connection:
         # Requests that wait for a reauthentication.
         self._deferred: list[tuple[_Request, bytes]] | None = None
         offers_sasl = any(api.api_key == _SASL_HANDSHAKE for api in peer.api_keys)
-        self._sasl_hint = (
-            ". The listener may require SASL authentication (security.protocol, sasl.mechanism)"
+        self._refusal_hint = (
+            f". The listener may require SASL authentication (security.protocol, sasl.mechanism), or the node {_FULL}"
             if offers_sasl and not secured.is_authenticated
-            else ""
+            else f". The node {_FULL}"
         )
         self._stream = secured.stream
         self._direct = DirectSocket(secured.stream)
@@ -560,7 +564,7 @@ class Connection:
         try:
             self._on_data(b"")  # what arrived with the end of authentication
             await self._direct.feed(self._on_data)
-            self._close_with(FailureKind.RESET, f"{self.address} closed the connection{self._sasl_hint}")
+            self._close_with(FailureKind.RESET, f"{self.address} closed the connection{self._refusal_hint}")
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             self._fail_on(error)
         except RemoteProtocolError as error:
@@ -611,8 +615,8 @@ class Connection:
             response = codec.read(entry.version, frame)
         del self._in_flight[correlation_id]
         if entry.api_key != API_VERSIONS:
-            # The peer responds, so a later disconnect is not caused by missing authentication.
-            self._sasl_hint = ""
+            # The peer responds, so a later disconnect is not caused by missing authentication or a limit.
+            self._refusal_hint = ""
         entry.on_response(response)
         self._close_if_drained()
 
@@ -675,7 +679,9 @@ class Connection:
     def _fail_on(self, error: Exception) -> None:
         cause = error.__cause__
         why = cause.strerror if isinstance(cause, OSError) and cause.strerror else "the stream was closed"
-        self._close_with(FailureKind.RESET, f"the connection to {self.address} was lost: {why}")
+        self._close_with(
+            FailureKind.RESET, f"the connection to {self.address} was lost: {why}{self._refusal_hint}"
+        )
 
     def _close_with(self, kind: FailureKind, text: str) -> Failure:
         """Fails all requests in flight; only the first reason counts, and is returned."""

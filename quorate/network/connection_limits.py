@@ -9,11 +9,14 @@ limit therefore accepts a few spare connections, and decides at the first reques
 authentication. A peer evicts the least important connection. A client can evict only a connection that has never
 sent such a request, and is otherwise refused. The per-address limit works in the same way among the connections
 from that address, except that a peer never evicts another peer.
+
+Peers cannot lock out an operator: a few clients (`reserved_for_clients`) have room above the limit, and no peer
+evicts them.
 """
 
 import enum
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, Protocol
 
 import attrs
@@ -29,6 +32,10 @@ One Fetch response may exceed the lowest limit for clients, and its replica woul
 """
 _FIRST_REQUEST_MS: Final = 3_000
 """After this time, a node at its connection limit may evict a connection that has sent no request."""
+_MAX_SILENT: Final = 3_000
+"""With this many connections that have sent no request, a node counts as full. They may be unauthenticated, so a
+higher limit of connections must not let them take more memory.
+"""
 _FULL_PAUSE_MS: Final = 2
 """The pause between two accepts while all spare connections are taken, so that each can send its first request."""
 TOO_MANY: Final = "too many connections; new ones are closed"
@@ -46,6 +53,8 @@ class Limits:
     """The most connections of all listeners together."""
     spare_connections: int = 0
     """How many connections are accepted above that limit, until their first request."""
+    reserved_for_clients: int = 0
+    """How many clients can connect, however many peers there are. They need `spare_connections`."""
     connections_per_address: int = 2**31 - 1
     """The most connections from one client address (max.connections.per.ip)."""
     per_address_overrides: Mapping[str, int] = attrs.field(factory=dict)
@@ -121,6 +130,8 @@ class ConnectionLimiter:
         """The number of admitted connections from each address."""
         self._connections: dict[LimitedConnection, str] = {}
         self._admitted: dict[LimitedConnection, ConnectionKind] = {}
+        self._clients: set[LimitedConnection] = set()
+        """The admitted ones of the kind CLIENT."""
         self._silent: dict[LimitedConnection, int] = {}
         """The admitted ones without a request, and when they were accepted; the oldest first."""
         self._spare: dict[LimitedConnection, int] = {}
@@ -167,16 +178,21 @@ class ConnectionLimiter:
     def identify(self, connection: LimitedConnection, kind: ConnectionKind, now_ms: int) -> bool:
         """Records whether a connection is a client's or a peer's. Returns False if it is closed for lack of room."""
         if connection in self._spare:
-            idle = self._displaced_by(connection, kind, now_ms)
-            if idle is None:
-                self._refuse(connection)
-                return False
-            self._close(idle, DISPLACED, self._reached_limit(connection)[1])
+            if not self._has_room(connection, kind):
+                idle = self._displaced_by(connection, kind, now_ms)
+                if idle is None:
+                    self._refuse(connection)
+                    return False
+                self._close(idle, DISPLACED, self._reached_limit(connection)[1])
             self._admit(connection)
         elif connection not in self._admitted:
             return False
         self._silent.pop(connection, None)
         self._admitted[connection] = kind
+        if kind is ConnectionKind.CLIENT:
+            self._clients.add(connection)
+        else:
+            self._clients.discard(connection)
         return True
 
     def expire_spare(self, now_ms: int) -> None:
@@ -186,7 +202,20 @@ class ConnectionLimiter:
                 self._refuse(connection)
 
     def _is_full(self) -> bool:
-        return len(self._admitted) >= self.limits.connections
+        return len(self._admitted) >= self.limits.connections or len(self._silent) >= _MAX_SILENT
+
+    def _has_room(self, connection: LimitedConnection, kind: ConnectionKind) -> bool:
+        """Whether a spare connection of this kind can be admitted without evicting another."""
+        if self._is_address_full(self._connections[connection]):
+            return False
+        if kind is ConnectionKind.CLIENT and len(self._clients) < self.limits.reserved_for_clients:
+            return True
+        uncounted = len(self._protected()) if kind is ConnectionKind.PEER else 0
+        return len(self._admitted) - uncounted < self.limits.connections
+
+    def _protected(self) -> Collection[LimitedConnection]:
+        """Returns the clients, if they are so few that peers must leave them alone."""
+        return self._clients if len(self._clients) <= self.limits.reserved_for_clients else ()
 
     def _is_address_full(self, address: str) -> bool:
         return self._by_address[address] >= self._limit_of(address)
@@ -218,6 +247,8 @@ class ConnectionLimiter:
                 for candidate in candidates
                 if self._connections[candidate] == address and admitted[candidate] is not ConnectionKind.PEER
             )
+        elif protected := self._protected():
+            candidates = (candidate for candidate in candidates if candidate not in protected)
         if kind is ConnectionKind.PEER:
             return min(
                 candidates,
@@ -235,7 +266,8 @@ class ConnectionLimiter:
         """Returns the warning and the limit that keep a spare connection from being admitted."""
         if self._is_address_full(self._connections[connection]):
             return TOO_MANY_FROM_ADDRESS, self._limit_of(self._connections[connection])
-        return TOO_MANY, self.limits.connections
+        is_at_limit = len(self._admitted) >= self.limits.connections
+        return TOO_MANY, self.limits.connections if is_at_limit else _MAX_SILENT
 
     def _refuse(self, connection: LimitedConnection) -> None:
         self._close(connection, *self._reached_limit(connection))
@@ -250,6 +282,7 @@ class ConnectionLimiter:
             self._by_address[address] -= 1
             if not self._by_address[address]:
                 del self._by_address[address]
+        self._clients.discard(connection)
         self._silent.pop(connection, None)
         self._spare.pop(connection, None)
 

@@ -71,6 +71,9 @@ _REJOIN: Final = (
     "and start the node; if it was a voter, run `quorate quorum replace-controller`"
 )
 
+_FEW_CONNECTIONS: Final = 2_000
+"""A node warns if its limit of open files lowers the default limit of connections below this."""
+
 _log = structlog.get_logger("node")
 
 
@@ -366,18 +369,22 @@ def _address_limits(config: NodeConfig) -> dict[str, int]:
 def connection_limiter(config: NodeConfig) -> ConnectionLimiter:
     """The limits that the node's listeners share: as configured, and within the limit of open files."""
     budget = connection_budget()
-    if budget.connections < config.max_connections:
+    reserved = min(budget.spare, config.max_connections)
+    connections = max(1, min(config.max_connections, budget.connections - reserved))
+    is_configured = "quorate.max.connections" in config.static
+    if connections < (config.max_connections if is_configured else _FEW_CONNECTIONS):
         _log.warning(
             "the limit of open files allows fewer connections than quorate.max.connections",
             open_files=budget.open_files,
-            connections=budget.connections,
+            connections=connections,
             what_to_do="raise the hard limit (ulimit -Hn, LimitNOFILE), or lower quorate.max.connections",
         )
     return ConnectionLimiter(
         Limits(
             frame_bytes=config.max_frame_bytes,
-            connections=min(config.max_connections, budget.connections),
+            connections=connections,
             spare_connections=budget.spare,
+            reserved_for_clients=reserved,
             connections_per_address=config.max_connections_per_ip,
             per_address_overrides=_address_limits(config),
             connections_per_second=config.max_connection_creation_rate,

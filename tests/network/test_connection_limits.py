@@ -241,3 +241,39 @@ def test_only_listed_addresses_are_accepted_if_the_limit_is_zero() -> None:
 
     assert limiter.refusal("10.0.0.1") is None
     assert limiter.refusal("10.0.0.2") is not None
+
+
+def test_peers_neither_lock_out_nor_evict_the_first_clients() -> None:
+    limiter = ConnectionLimiter(Limits(connections=4, spare_connections=2, reserved_for_clients=2))
+
+    def arrive(kind: ConnectionKind) -> Client:
+        limiter.identify(connection := entering(limiter, "a"), kind, 0)
+        return connection
+
+    peers = [arrive(ConnectionKind.PEER) for _ in range(4)]
+    clients = [arrive(ConnectionKind.CLIENT) for _ in range(3)]
+    assert [one.why for one in peers + clients] == [None] * 6 + [TOO_MANY]
+
+    peers += [arrive(ConnectionKind.PEER) for _ in range(10)]
+    assert [one.why for one in peers + clients] == [DISPLACED] * 10 + [None] * 6 + [TOO_MANY]
+
+    limiter.remove(clients[0])
+    assert arrive(ConnectionKind.CLIENT).why is None
+
+
+def test_protected_clients_leave_the_whole_limit_to_peers() -> None:
+    limiter = ConnectionLimiter(Limits(connections=2, spare_connections=2, reserved_for_clients=2))
+    connections = []
+    for kind in [ConnectionKind.CLIENT] * 3 + [ConnectionKind.PEER] * 3:
+        connections.append(entering(limiter, "a"))
+        limiter.identify(connections[-1], kind, 0)
+    assert [one.why for one in connections] == [None, None, TOO_MANY, DISPLACED, None, None]
+
+
+def test_a_high_limit_does_not_admit_more_silent_connections() -> None:
+    limiter = ConnectionLimiter(Limits(connections=20_000, spare_connections=2))
+    silent = [entering(limiter, "a") for _ in range(3_100)]
+    assert sum(one.why is None for one in silent) == 3_002
+
+    assert limiter.identify(entering(limiter, "b"), ConnectionKind.CLIENT, 0)
+    assert not any(one.why for one in silent[:3_000])

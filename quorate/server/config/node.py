@@ -145,9 +145,9 @@ class NodeConfig:
     max_connections: int = own_setting(
         "max.connections",
         ConfigType.INT,
-        "2000",
-        "How many connections this node accepts at once, all listeners together. "
-        "Further clients are refused (docs/limits.md#open-files).",
+        "20000",
+        "How many connections this node accepts at once, all listeners together, "
+        "if its limit of open files allows that many (docs/limits.md#open-files).",
         allowed=at_least(1),
     )
     max_connections_per_ip: int = setting("max.connections.per.ip")

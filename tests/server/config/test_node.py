@@ -189,7 +189,7 @@ def test_quorates_own_keys_are_described_like_kafkas(kind: type[NodeConfig]) -> 
     ours = {line.name: line for line in described if line.name.startswith("quorate.")}
 
     assert ours["quorate.log.format"].value == "json"
-    assert ours["quorate.max.connections"].value == "2000"
+    assert ours["quorate.max.connections"].value == "20000"
     assert all(line.documentation and line.read_only for line in ours.values())
     assert all(line.sensitive == kind.own_keys()[name].sensitive for name, line in ours.items())
 
