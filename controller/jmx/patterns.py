@@ -26,12 +26,16 @@ _REFERENCE: Final = regex.compile(r"(?s)\$([0-9]+)|\$\{(\w+)\}|\\(.)|([^$\\]+)|.
 _PROPERTY: Final = regex.compile(r'([^,=:]+)=("(?:[^"\\]|\\.)*"|[^,=:]*)(?:,|$)')
 
 
-def compile_pattern(java: str) -> regex.Pattern[str]:
-    """Compiles a rule's pattern with the exporter's greedy prefix, which decides what the groups capture."""
-    # Estimate the pattern's size with its repetitions unrolled. Only repeated groups can nest, so only they multiply.
+def unrolled_length(java: str) -> int:
+    """Estimates a pattern's size with its repetitions unrolled. Only repeated groups nest, so only they multiply."""
     of_groups = [max(1, int(count)) for count in regex.findall(r"(?<![\w.\]])\{\s*([0-9]+)", java)]
     of_characters = [int(count) for count in regex.findall(r"(?<=[\w.\]])(?<!\\x)\{\s*([0-9]+)", java)]
-    if len(java) * math.prod(of_groups) * max([1, *of_characters]) > _MAX_UNROLLED_LENGTH:
+    return len(java) * math.prod(of_groups) * max([1, *of_characters])
+
+
+def compile_pattern(java: str) -> regex.Pattern[str]:
+    """Compiles a rule's pattern with the exporter's greedy prefix, which decides what the groups capture."""
+    if unrolled_length(java) > _MAX_UNROLLED_LENGTH:
         raise ValueError("its pattern has too many counted repetitions")
     try:
         return regex.compile(f"^.*(?:{_TOKEN.sub(_translate, java)}).*$", regex.VERSION1)

@@ -11,13 +11,23 @@ import regex
 import yaml
 
 from quorate.controller.config import JMX_RULES_KEY
-from quorate.controller.jmx.patterns import ObjectName, Template, compile_pattern, compile_template
+from quorate.controller.jmx.patterns import (
+    ObjectName,
+    Template,
+    compile_pattern,
+    compile_template,
+    unrolled_length,
+)
 from quorate.server.config.files import read_text
 from quorate.server.config.settings import InvalidSettings, SettingProblem
 
 T = TypeVar("T")
 
 _MAX_CHARACTERS: Final = 1_000_000
+_MAX_EXPANDED_SIZE: Final = 300_000
+"""The limit on all keys and values, with each alias counted as what it repeats. Every copy is compiled."""
+_NODE_SIZE: Final = 5
+_MAX_UNROLLED_PATTERNS: Final = 3_000_000
 _MAX_ENTRIES: Final = 2_000
 _MAX_TEXT: Final = 10_000
 _TYPE_NAMES: Final[dict[type, str]] = {bool: "true or false", list: "a list", dict: "a mapping"}
@@ -70,15 +80,32 @@ class RuleFile:
 
 
 class _Loader(yaml.SafeLoader):
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        self._expanded_size = 0
+        self._sizes: dict[yaml.Node | None, int] = {}
+
     def compose_node(self, parent: yaml.Node | None, index: Any) -> Any:
-        """Lets an anchor be defined again, as YAML and the exporter do."""
+        """Lets an anchor be defined again, as YAML and the exporter do, and limits the size with aliases expanded."""
         event: Any = self.peek_event()  # type: ignore[no-untyped-call]
         if not isinstance(event, yaml.AliasEvent):
             self.anchors.pop(event.anchor, None)
-        return super().compose_node(parent, index)
+        before = self._expanded_size
+        node = super().compose_node(parent, index)
+        self._expanded_size += self._sizes.get(node) or _NODE_SIZE + len(getattr(event, "value", ""))
+        if not isinstance(event, yaml.AliasEvent):
+            self._sizes[node] = self._expanded_size - before
+        elif node not in self._sizes:
+            raise yaml.MarkedYAMLError(problem="an anchor contains itself", problem_mark=event.start_mark)
+        if self._expanded_size > _MAX_EXPANDED_SIZE:
+            problem = (
+                f"it is too large: more than {_MAX_EXPANDED_SIZE:,} characters, counting what aliases repeat"
+            )
+            raise yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
+        return node
 
     def flatten_mapping(self, node: yaml.MappingNode) -> None:
-        """Rejects a mapping that YAML's merge keys make too large. Each line of them can double its size."""
+        """Rejects a mapping that is too large, also through YAML's merge keys."""
         super().flatten_mapping(node)
         if len(node.value) > _MAX_ENTRIES:
             raise yaml.MarkedYAMLError(problem="a mapping is too large", problem_mark=node.start_mark)
@@ -136,13 +163,16 @@ def _rule_file(path: pathlib.Path, document: dict[Any, Any], lines: list[int]) -
         by_name: dict[Any, Any] = _get(document, key, {})
         return [(ObjectName.parse(_text(name, key)), _get(by_name, name, [])) for name in by_name]
 
-    rules, warnings = [], []
+    rules, warnings, unrolled = [], [], 0
     entries: list[Any] = _get(document, "rules", [{}])
     for entry, line in zip(entries, lines or [1], strict=False):
         try:
             rules.append(_rule(entry, f"{path}:{line}"))
+            unrolled += unrolled_length(str(entry.get("pattern", "")))
         except ValueError as error:
             warnings.append(f"{path}:{line}: this rule is skipped, because {error}")
+        if unrolled > _MAX_UNROLLED_PATTERNS:
+            raise ValueError("its patterns together have too many counted repetitions")
     if document.get("metricCustomizers"):
         warnings.append(f"{path}: metricCustomizers is ignored, so its labels and metrics are missing")
     server: dict[Any, Any] = _get(document, "httpServer", {})

@@ -13,6 +13,9 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.reporting import Warn
 
 _MAX_LINE_BYTES: Final = 1 << 20
+_MAX_SKIPPED_BYTES: Final = 32 << 20
+"""With more in damaged or blank lines, a file is no audit log. A short line counts as `_USUAL_LINE_BYTES`."""
+_USUAL_LINE_BYTES: Final = 256
 _MAX_COMMIT_MS: Final = 600_000
 """A line whose time is further from a record's is about another log, which had the same epoch and offset."""
 
@@ -40,10 +43,14 @@ class Authors:
         for path in paths:
             with path.open("rb") as file:
                 lines = iter(functools.partial(file.readline, _MAX_LINE_BYTES), b"")
-                valid = damaged = 0
-                for is_valid in map(self._add, filter(bytes.strip, lines)):
-                    valid, damaged = valid + is_valid, damaged + (not is_valid)
-            if damaged and not valid:
+                valid = damaged = skipped_bytes = 0
+                while skipped_bytes <= _MAX_SKIPPED_BYTES and (line := next(lines, None)):
+                    if self._add(line):
+                        valid += 1
+                    else:
+                        damaged += bool(line.strip())
+                        skipped_bytes += max(len(line), _USUAL_LINE_BYTES)
+            if (damaged and not valid) or skipped_bytes > _MAX_SKIPPED_BYTES:
                 remedy = "name a controller's audit log, uncompressed and in UTF-8"
                 raise Refused("This file is not an audit log.", where=str(path), remedy=remedy)
             if damaged:

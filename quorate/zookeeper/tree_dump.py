@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.metadata.bounded_json import parse_json
 from quorate.metadata.explained import ExplainedError
 from quorate.zookeeper.acls import OPEN, Acl
 from quorate.zookeeper.paths import is_reserved
@@ -103,7 +104,7 @@ def load_lines(lines: Iterable[str]) -> Dump:
         if not line.strip():
             continue
         try:
-            row = json.loads(line)
+            row = parse_json(line.encode())
             node = _znode(number, row)
             if "acl" in row:
                 acls[node.path] = tuple(
@@ -120,7 +121,7 @@ def load_lines(lines: Iterable[str]) -> Dump:
                     tuple(_typed(path, str) for path in header["changed"]),
                     tuple(_typed(path, str) for path in header["unreadable"]),
                 )
-        except (ValueError, KeyError, TypeError, RecursionError, binascii.Error) as e:
+        except (ValueError, KeyError, TypeError, binascii.Error) as e:
             raise DumpUnreadable(number, f"not a znode of a dump ({type(e).__name__}: {e})") from None
         if node.path in tree:
             raise DumpUnreadable(number, f"duplicate path {node.path}")

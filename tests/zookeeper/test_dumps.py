@@ -1,5 +1,6 @@
 """Dumps of a tree that changes, their lines, and the sequence counters of a load."""
 
+import gzip
 import json
 import pathlib
 from collections.abc import Sequence
@@ -8,6 +9,7 @@ import attrs
 import pytest
 import trio
 
+from quorate.admin.client.zookeeper_trees import read_dump_file
 from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.cli.terminal.tree_command import load_tree_from_options
 from quorate.metadata.command_errors import Refused
@@ -122,3 +124,14 @@ async def test_a_load_sends_the_data_once_at_any_version(version: int, data: byt
 
     loaded = (await read_dump(target, with_acls=False)).tree["/a"]
     assert (loaded.data, loaded.stat.version, sent.count(data)) == (data, version, 1)
+
+
+@pytest.mark.parametrize(
+    ("unit", "count"), [(b"x", 2**26 + 1), (b" " * 99 + b"\n", 11_000)], ids=["long", "blank"]
+)
+def test_a_small_archive_of_a_huge_text_is_refused(tmp_path, unit, count):
+    path = tmp_path / "dump.gz"
+    path.write_bytes(gzip.compress(unit * count, 1))
+    with pytest.raises(Refused) as raised:
+        read_dump_file(path)
+    assert "longer than 64 MiB" in raised.value.why

@@ -3,10 +3,12 @@ also reads the password encoder secrets from a broker's configuration (shell).
 """
 
 import gzip
+import io
 import os
 import pathlib
 import time
 import zlib
+from collections.abc import Iterator
 from typing import Final
 
 import attrs
@@ -24,6 +26,8 @@ from quorate.zookeeper.live_tree import ROOTS, differences, read_tree
 from quorate.zookeeper.tree_dump import Dump, load_lines
 from quorate.zookeeper.znodes import Tree, shortened
 
+_MAX_DUMP_LINE_BYTES: Final = 64 * 2**20
+_MAX_DUMP_BLANK_BYTES: Final = 2**20
 _SECRETS: Final = ("password.encoder.secret", "password.encoder.old.secret")
 
 
@@ -98,12 +102,22 @@ def _kafka_paths(paths: tuple[str, ...]) -> tuple[str, ...]:
 
 def read_dump_file(path: pathlib.Path) -> Dump:
     """Reads a dump, which may be gzipped. Raises `Refused`, naming the line, if the file is not a dump."""
-    data = path.read_bytes()
+    with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
+        return load_lines(_dump_lines(path, file))
+
+
+def _dump_lines(path: pathlib.Path, file: io.BufferedIOBase) -> Iterator[str]:
+    """Reads one line at a time, so that another kind of file is refused at its start, however large it is."""
+    blank_bytes = 0
     try:
-        text = (gzip.decompress(data) if path.suffix == ".gz" else data).decode("utf-8-sig")
-    except (OSError, EOFError, zlib.error, UnicodeDecodeError) as error:
+        while line := file.readline(_MAX_DUMP_LINE_BYTES + 1):
+            text = line.decode().removeprefix("\ufeff")
+            blank_bytes += 0 if text.strip() else len(line)
+            if len(line) > _MAX_DUMP_LINE_BYTES or blank_bytes > _MAX_DUMP_BLANK_BYTES:
+                raise ValueError("a line is longer than 64 MiB, or it has more than 1 MiB of blank lines")
+            yield text
+    except (OSError, EOFError, zlib.error, ValueError) as error:
         raise Refused("The file is not a ZooKeeper dump.", where=str(path), why=str(error)) from None
-    return load_lines(text.split("\n"))  # `splitlines` would also split a path at U+2028
 
 
 def changed_tree_notes(loaded: LoadedTree) -> list[str]:

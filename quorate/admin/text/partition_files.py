@@ -20,7 +20,7 @@ import attrs
 
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.spelling import closest
-from quorate.server.config.files import read_text
+from quorate.server.config.files import PLAN_LIMITS, read_text
 from quorate.server.config.settings import InvalidSettings
 
 TopicPartition: TypeAlias = tuple[str, int]
@@ -135,7 +135,7 @@ def assignments_document(assignments: Assignments) -> dict[str, Any]:
 
 def _document(path: pathlib.Path) -> Any:
     try:
-        text = read_text(path)
+        text = read_text(path, limits=PLAN_LIMITS)
     except InvalidSettings as error:
         raise _unusable(path, error.problems[0].why) from None
     decoder = json.JSONDecoder(object_pairs_hook=partial(_object, path))

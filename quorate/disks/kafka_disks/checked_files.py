@@ -14,6 +14,7 @@ from collections.abc import Hashable
 from typing import Any, Final, TypeVar, cast
 
 from quorate.disks.kafka_disks.typed_json import Mismatch, MissingMember, decoder, plain
+from quorate.metadata.bounded_json import read_json
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, replace_file
 
@@ -21,7 +22,6 @@ FINISH_WITH_OLD_RELEASE: Final = "finish or revert this migration with Quorate 0
 """The remedy for a migration that a release before 0.4.0 began. Its files lack values that later steps need."""
 
 _VERSION: Final = 1
-_MAX_BYTES: Final = 256 * 1024 * 1024
 _T = TypeVar("_T")
 
 
@@ -53,14 +53,9 @@ def has_file_header(path: pathlib.Path, noun: str) -> bool:
 def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) -> _T:
     """Reads a file, and raises `Refused` unless it is intact and of this kind. `command` writes such files."""
     try:
-        with path.open("rb") as file:
-            data = file.read(_MAX_BYTES + 1)
+        decoded: _T = decoder(cast(Hashable, kind))(_content(read_json(path), noun))
     except OSError as error:
         raise invalid_file(path, noun, command, error.strerror or str(error)) from None
-    try:
-        if len(data) > _MAX_BYTES:
-            raise Mismatch(f"it is larger than {_MAX_BYTES:,} bytes")
-        decoded: _T = decoder(cast(Hashable, kind))(_content(json.loads(data), noun))
     except MissingMember as error:  # the checksum is right, so it was written that way
         raise Refused(
             f"An earlier release of Quorate wrote this {noun}.",

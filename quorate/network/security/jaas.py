@@ -21,14 +21,16 @@ FILE_KEY: Final = "quorate.sasl.jaas.file"
 FILE_PREFIX: Final = re.compile(r"\A(?:(?:ANY:)?FILE:|SRVTAB:)", re.IGNORECASE)
 """Matches the optional prefix of the name of a keytab or a ticket cache."""
 _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
+_MAX_TOKENS: Final = 200_000
 
 _TOKEN = re.compile(
-    r'''"((?:[^"\\\r\n]++|\\.)*)"''' r"""|'((?:[^'\\\r\n]++|\\.)*)'|([=;])|([^\x00-\x20=;"'/]+)""", re.DOTALL
+    r'''"((?:[^"\\\r\n]++|\\.)*+)"''' r"""|'((?:[^'\\\r\n]++|\\.)*+)'|([=;])|([^\x00-\x20=;"'/]+)""",
+    re.DOTALL,
 )
-_BLANKS_AND_COMMENTS = re.compile(r"(?>(?:[\x00-\x20]++|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*)", re.DOTALL)
+_BLANKS_AND_COMMENTS = re.compile(r"(?:[\x00-\x20]++|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*+", re.DOTALL)
 """Blanks and comments. For Java's StreamTokenizer, a single slash begins a comment too."""
 _FILE_TOKEN = re.compile(
-    r"""("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')|([{}])|//[^\r\n]*|/\*.*?(?:\*/|\Z)""", re.DOTALL
+    r"""("(?:[^"\\]++|\\.)*+"?|'(?:[^'\\]++|\\.)*+'?)|([{}])|//[^\r\n]*|/\*.*?(?:\*/|\Z)""", re.DOTALL
 )
 """A quoted text, a brace, or a comment."""
 _INVALID_BYTE = re.compile("[\udc80-\udcff]")
@@ -287,7 +289,11 @@ def _options(rest: list[tuple[str, bool]]) -> dict[str, str]:
 
 def _tokens(text: str) -> list[tuple[str, bool]]:
     """Splits JAAS text into tokens. Each has its text, and whether it is an unquoted `=` or `;`."""
-    return [(_token_text(match, text), match[3] is not None) for match in _matches(text)]
+    matches = itertools.islice(_matches(text), _MAX_TOKENS + 1)
+    tokens = [(_token_text(match, text), match[3] is not None) for match in matches]
+    if len(tokens) > _MAX_TOKENS:
+        raise ValueError(f"It has more than {_MAX_TOKENS:,} words and signs")
+    return tokens
 
 
 def _token_text(match: re.Match[str], text: str) -> str:

@@ -9,12 +9,12 @@ from typing import Any, Final, TypeVar
 import attrs
 
 from quorate.admin.text.partition_files import TopicPartition
+from quorate.metadata.bounded_json import read_json
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import USER_FILES, replace_file
 from quorate.procedures.replicas.demotion_plan import Demotions, SavedOrder
 
 _VERSION: Final = 1
-_MAX_BYTES: Final = 512 * 2**20
 _T = TypeVar("_T")
 
 
@@ -32,14 +32,14 @@ class DemotionFile:
             Refused: the file is unreadable, or belongs to another cluster.
         """
         try:
-            if self.path.stat().st_size > _MAX_BYTES or not self.path.is_file():
-                raise self._unusable("it is not a regular file of at most 512 MiB")
-            return self._parse(json.loads(self.path.read_bytes()))
+            if self.path.exists() and not self.path.is_file():
+                raise self._unusable("it is not a regular file")
+            return self._parse(read_json(self.path))
         except FileNotFoundError:
             return Demotions()
         except KeyError as error:
             raise self._unusable(f"it lacks the member {error}") from error
-        except (OSError, ValueError, TypeError, RecursionError) as error:
+        except (OSError, ValueError, TypeError) as error:
             raise self._unusable(str(error)) from error
 
     def save(self, state: Demotions) -> None:

@@ -20,6 +20,7 @@ import trio
 
 from quorate.disks.kafka_disks.typed_json import Mismatch, Rule, decoder
 from quorate.metadata import system
+from quorate.metadata.bounded_json import read_json
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.files import USER_FILES, replace_file
 from quorate.procedures.replicas.goals import Drain, Goal
@@ -30,7 +31,7 @@ _VERSION: Final = 1
 _MARKER_SUFFIX: Final = ".move"
 _THROTTLE_LOCK: Final = ".quorate-throttles.lock"
 _LOCK_RETRY_S: Final = 0.05
-_MALFORMED: Final = (ValueError, TypeError, KeyError, RecursionError)
+_MALFORMED: Final = (ValueError, TypeError, KeyError)
 _ADDED_MEMBERS: Final[dict[str, Any]] = {
     "goal": "",
     "shared_brokers": [],
@@ -230,8 +231,7 @@ def read_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> MoveSt
 
 
 def _load(path: pathlib.Path) -> MoveState:
-    # Given bytes, the parser detects UTF-16 and byte order marks.
-    return _parse(json.loads(path.read_bytes(), object_pairs_hook=_unique_keys))
+    return _parse(read_json(path, object_pairs_hook=_unique_keys))
 
 
 def _unique_keys(members: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -10,7 +10,7 @@ import pathlib
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 import webencodings
@@ -26,7 +26,9 @@ from quorate.server.config.settings import (
     bare_value,
 )
 
-MAX_FILE_BYTES: Final = 16 * 1024 * 1024
+MAX_FILE_BYTES: Final = 4 * 1024 * 1024
+_MAX_KEYS: Final = 1_000
+"""The limit for a file of settings, in which each unknown key is compared with all known ones."""
 _INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _LINE_END = re.compile(r"\r\n|\r|\n")
 _CREDENTIAL_KEY = re.compile(
@@ -41,6 +43,17 @@ _KEEPS_LINE_BREAK: Final = (
     "Remove the line break"
 )
 _SUBSTITUTES: Final[dict[pathlib.Path, RawSettings]] = {}
+
+
+class FileLimits(NamedTuple):
+    """The largest file that is read. They keep a parser within a few seconds, whatever file a user names."""
+
+    size: int
+    lines: int
+
+
+_SETTINGS_LIMITS: Final = FileLimits(MAX_FILE_BYTES, 100_000)
+PLAN_LIMITS: Final = FileLimits(16 * 1024 * 1024, 4_000_000)
 
 
 class NotText(InvalidSettings):
@@ -69,6 +82,11 @@ def read_properties(path: pathlib.Path) -> Mapping[str, Text]:
         InvalidSettings: it cannot be read.
     """
     return read_java_properties(path).texts
+
+
+def read_secrets(path: pathlib.Path) -> Mapping[str, Text]:
+    """Reads a config provider's `.properties` file, which may have a key on every line."""
+    return parse_properties(_content(path), str(path), _SETTINGS_LIMITS.lines).texts
 
 
 def read_java_properties(path: pathlib.Path) -> RawSettings:
@@ -118,7 +136,7 @@ def read_statements(path: pathlib.Path) -> list[tuple[str | None, str]]:
     return statements
 
 
-def read_text(path: pathlib.Path, *, strict: bool = True) -> str:
+def read_text(path: pathlib.Path, *, strict: bool = True, limits: FileLimits = _SETTINGS_LIMITS) -> str:
     """Reads a text file of any format.
 
     A format with comments needs `strict=False`. Invalid bytes then become lone surrogates, as in `os.environ`.
@@ -126,7 +144,7 @@ def read_text(path: pathlib.Path, *, strict: bool = True) -> str:
     Raises:
         InvalidSettings: it cannot be read, or has invalid bytes.
     """
-    content = _content(path)
+    content = _content(path, limits)
     invalid_byte = _INVALID_BYTE.search(content)
     if strict and invalid_byte is not None:
         line = len(_LINE_END.findall(content, 0, invalid_byte.start())) + 1
@@ -138,6 +156,10 @@ def unreadable(file: str, why: str) -> InvalidSettings:
     return InvalidSettings([SettingProblem(origin=file, key="(the whole file)", why=why)])
 
 
+def _too_large(file: str, why: str) -> InvalidSettings:
+    return unreadable(file, f"{why}. Check that the path is right.")
+
+
 _RETYPE: Final = "Retype the line: text that is copied from a web page often has such characters"
 _NOT_UTF8: Final = "It contains a byte that is not valid UTF-8. Save the file as UTF-8."
 _KEEP_PASSWORD: Final = (
@@ -145,17 +167,17 @@ _KEEP_PASSWORD: Final = (
 )
 
 
-def _content(path: pathlib.Path) -> str:
+def _content(path: pathlib.Path, limits: FileLimits = _SETTINGS_LIMITS) -> str:
     """Reads and decodes a file. Bytes that are not valid UTF-8 become lone surrogates."""
     try:
         with path.open("rb") as file:
-            data = file.read(MAX_FILE_BYTES + 1)
+            data = file.read(limits.size + 1)
     except OSError as error:
         raise unreadable(str(path), f"It cannot be read: {error.strerror}.") from error
-    if len(data) > MAX_FILE_BYTES:
-        raise unreadable(
-            str(path), f"It is larger than {MAX_FILE_BYTES} bytes. Check that the path is right."
-        )
+    if len(data) > limits.size:
+        raise _too_large(str(path), f"It is larger than {limits.size} bytes")
+    if max(map(data.count, b"\r\n")) > limits.lines:
+        raise _too_large(str(path), f"It has more than {limits.lines:,} lines")
     why = "It is not text, or it is UTF-16 that is damaged or has no byte order mark. Save it as UTF-8."
     not_text = NotText([SettingProblem(origin=str(path), key="(the whole file)", why=why)])
     try:
@@ -188,9 +210,17 @@ _TOML_ADVICE: Final = (
     "another key. A copied line may have invisible characters. Name a file in Kafka's format *.properties."
 )
 _MAY_END_VALUE = re.compile(r"[\]}]|\"{3}|'{3}")
+_MAX_TOML_CHARACTERS: Final = 500_000
+_MAX_TOML_KEY: Final = 1_000
+_DEEP_KEY = re.compile(r"""(?:\.[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){32}""")
+"""A key with more than 32 parts. tomllib's time and memory grow with the square of that number."""
 
 
 def _parse_toml(content: str, file: str) -> RawSettings:
+    if len(content) > _MAX_TOML_CHARACTERS:
+        raise _too_large(file, f"It has more than {_MAX_TOML_CHARACTERS:,} characters")
+    if _DEEP_KEY.search(content):
+        raise unreadable(file, "Its tables are nested too deeply: a key has more than 32 parts.")
     try:
         return _toml_settings(content, file)
     except RecursionError:
@@ -204,11 +234,15 @@ def _toml_settings(content: str, file: str) -> RawSettings:
         tables = tomllib.loads(_LINE_END.sub("\n", content))
     except tomllib.TOMLDecodeError as error:
         raise unreadable(file, f"It is not TOML: {error}. {_TOML_ADVICE}") from error
+    for count, (key, _) in enumerate(_flattened(tables), 1):
+        if count > _MAX_KEYS or len(key) > _MAX_TOML_KEY:
+            why = f"It has more than {_MAX_KEYS:,} keys, or one of more than {_MAX_TOML_KEY:,} characters"
+            raise _too_large(file, why)
     lines = _toml_lines(content)
     texts: dict[str, Text] = {}
     problems = []
     for key, value in _flattened(tables):
-        text, origin = _toml_text(value), f"{file}:{lines[key]}"
+        text, origin = _toml_text(value), f"{file}:{lines[key]}" if key in lines else file
         if text is None:
             why = "The value must be a string, a number, true, false, or a list of these."
             problems.append(SettingProblem(origin=origin, key=key, why=why))
@@ -223,9 +257,12 @@ def _toml_settings(content: str, file: str) -> RawSettings:
 
 
 def _toml_lines(content: str) -> Mapping[str, int]:
-    """The line number of each key. tomllib does not report it, so the statements are parsed one at a time."""
+    """The line number of each key. tomllib does not report it, so the statements are parsed one at a time.
+
+    A long list is parsed many times, so it stops at a limit, and the remaining keys have no number.
+    """
     lines: dict[str, int] = {}
-    table, statement, first = "", "", 0
+    table, statement, first, room = "", "", 0, _MAX_TOML_CHARACTERS
     for number, line in enumerate(_LINE_END.split(content), 1):
         if not statement:
             if line.lstrip()[:1] in ("", "#"):
@@ -234,6 +271,9 @@ def _toml_lines(content: str) -> Mapping[str, int]:
         statement += line + "\n"
         if number > first and not _MAY_END_VALUE.search(line):
             continue
+        room -= len(table) + len(statement)
+        if room < 0:
+            break
         try:
             tables = tomllib.loads(table + statement)
         except tomllib.TOMLDecodeError:
@@ -271,17 +311,17 @@ def _toml_text(value: Any) -> str | None:
 
 # --- .properties
 
-_LOGICAL_LINE = re.compile(r"[ \t\f]*([#!][^\r\n]*|(?:[^\\\r\n]|\\(?:\r\n|[\s\S]))*)(?:\r\n|\r|\n|$)")
-_KEY = re.compile(r"((?:[^\\:= \t\f]|\\.)*)[ \t\f\n]*[:=]?[ \t\f\n]*(.*)", re.DOTALL)
+_LOGICAL_LINE = re.compile(r"[ \t\f]*([#!][^\r\n]*|(?:[^\\\r\n]++|\\(?:\r\n|[\s\S]))*+)(?:\r\n|\r|\n|$)")
+_KEY = re.compile(r"((?:[^\\:= \t\f]++|\\.)*+)[ \t\f\n]*[:=]?[ \t\f\n]*(.*)", re.DOTALL)
 _CONTINUATION = re.compile(r"\\(?:\r\n|\r|\n)[ \t\f]*")
-_SPACE_AFTER_BACKSLASH = re.compile(r"[^\\\s](?:\\\\)*\\[ \t]+$")
+_SPACE_AFTER_BACKSLASH = re.compile(r"[^\\\s](?:\\\\)*+\\[ \t]++$")
 _SURROGATE_PAIR = r"u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}"
 _ESCAPE = re.compile(rf"\\({_SURROGATE_PAIR}|u[0-9a-fA-F]{{4}}|.)", re.DOTALL)
 _NEEDS_ESCAPE = re.compile(r"[^ -~]|\\")
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
-def parse_properties(content: str, file: str) -> RawSettings:
+def parse_properties(content: str, file: str, max_keys: int = _MAX_KEYS) -> RawSettings:
     """Parses text as java.util.Properties does, with comments, three separators, continued lines and escapes."""
     texts: dict[str, Text] = {}
     warnings: list[SettingProblem] = []
@@ -296,6 +336,8 @@ def parse_properties(content: str, file: str) -> RawSettings:
         pair = _KEY.fullmatch(line)
         if not line.strip("\n") or line[0] in "#!" or pair is None:
             continue
+        if len(texts) + len(problems) >= max_keys and pair[1] not in texts:
+            raise _too_large(file, f"It has more than {max_keys:,} keys")
         try:
             key, value = (unescaped(part.replace("\n", "")) for part in pair.groups())
             bare = bare_value(pair[2])

@@ -18,7 +18,7 @@ import attrs
 
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.placeholders import has_placeholder
-from quorate.server.config.files import credential_warnings, read_properties, read_text
+from quorate.server.config.files import credential_warnings, read_secrets, read_text
 from quorate.server.config.settings import InvalidSettings, RawSettings, Reader, SettingProblem, Text
 
 PREFIX: Final = "config.providers."
@@ -249,7 +249,7 @@ def _environment(environ: Mapping[str, str], pattern: str | None) -> _Lookup:
 def _from_file(path: pathlib.Path, key: str) -> Text:
     """The value of `key` in a `.properties` file. Kafka reads the files of this provider as UTF-8 too."""
     try:
-        texts = read_properties(path)
+        texts = read_secrets(path)
     except InvalidSettings as error:
         raise ValueError(_read_error_message(path, error)) from None
     if key not in texts:

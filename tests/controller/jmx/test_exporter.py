@@ -188,6 +188,9 @@ def test_a_rule_that_would_break_the_scrape_is_logged_once(read, rule):
         ("includeObjectNames: [kafka]", "not an object name"),
         ("lowercaseOutputName: 'false'", "true or false"),
         ("- " * 2000, "nesting"),
+        (f"v: &v {'x' * 1000}\nr: &r [{'*v,' * 20}]\nrules: [{'*r,' * 20}]", "what aliases repeat"),
+        ("rules:\n" + f"- pattern: {'a' * 990}b{{1000}}\n" * 4, "together have too many"),
+        ("a: &a [*a]", "contains itself"),
         ("#" * 1_000_001, "characters"),
         (
             "".join(f"{number}:\n" for number in range(2001)),

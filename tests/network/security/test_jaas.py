@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.network.security.jaas import PLAIN, SCRAM, parse_login_entry
+from quorate.network.security.jaas import PLAIN, SCRAM, has_section, parse_login_entry
 
 
 def test_parse_login_reads_module_and_options() -> None:
@@ -56,3 +56,8 @@ def test_parse_login_rejects_malformed_entries_without_quoting_them(text: str, w
     with pytest.raises(ValueError, match=why) as refusal:
         parse_login_entry(text)
     assert 'username="a' not in str(refusal.value)
+
+
+def test_a_text_with_too_many_tokens_is_rejected() -> None:
+    with pytest.raises(ValueError, match="more than 200,000 words"):
+        has_section(";" * 200_001, "Server")

@@ -1,6 +1,8 @@
 """Reading settings files: the values of a valid file, or a problem with its line number."""
 
 import pathlib
+import tomllib
+import tracemalloc
 from typing import Any
 
 import pytest
@@ -292,3 +294,49 @@ def test_arbitrary_text_is_parsed_or_reported_as_invalid_settings(
 def test_a_missing_file_is_reported(tmp_path: pathlib.Path) -> None:
     with pytest.raises(InvalidSettings, match="It cannot be read: No such file or directory"):
         config_files.read(tmp_path / "none.toml")
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "why"),
+    [
+        ("a.properties", "a" * (config_files.MAX_FILE_BYTES + 1), "larger than"),
+        ("a.properties", "\r" * 100_001, "more than 100,000 lines"),
+        ("a.properties", "".join(f"k{n}=1\n" for n in range(1001)), "more than 1,000 keys"),
+        ("a.toml", "#" * 500_001, "more than 500,000 characters"),
+        ("a.toml", "a." * 32 + "a = 1", "more than 32 parts"),
+        ("a.toml", "a = {" + '\'=\' . "\\"".' * 16 + "a = 1}", "more than 32 parts"),
+        ("a.toml", f"[{'a' * 1000}]\nb = 1", "more than 1,000 characters"),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_a_file_beyond_a_limit_is_refused(tmp_path: pathlib.Path, name: str, text: str, why: str) -> None:
+    (tmp_path / name).write_text(text)
+    with pytest.raises(InvalidSettings, match=why):
+        config_files.read(tmp_path / name)
+
+
+def test_a_file_of_secrets_may_have_more_keys(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "secrets").write_text("".join(f"k{n}={n}\n" for n in range(1500)))
+    assert config_files.read_secrets(tmp_path / "secrets")["k1499"].value == "1499"
+
+
+def test_a_long_line_takes_memory_in_proportion() -> None:
+    text = "a" * 200_000
+    tracemalloc.start()
+    try:
+        assert config_files.parse_properties(f"{text}={text}", "f").texts[text].value == text
+        assert tracemalloc.get_traced_memory()[1] < 20 * len(text)
+    finally:
+        tracemalloc.stop()
+
+
+def test_a_long_toml_list_is_not_parsed_once_for_each_line(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    parsed, loads = [], tomllib.loads
+    monkeypatch.setattr(tomllib, "loads", lambda text: parsed.append(len(text)) or loads(text))
+    member = "[::1]:9093" * 10
+    (tmp_path / "a.toml").write_text("a = [\n" + f"'{member}',\n" * 500 + "]\nb = 1\n")
+    texts = config_files.read(tmp_path / "a.toml").texts
+    assert (texts["a"].value, texts["b"].value) == (",".join([member] * 500), "1")
+    assert sum(parsed) < 600_000
