@@ -71,12 +71,13 @@ async def test_an_unfinished_transaction_is_not_part_of_a_state(log, tmp_path):
 
 
 @pytest.mark.parametrize("error_ms", [-3_600_000, 3_600_000])
-async def test_one_wrong_clock_hides_no_other_time(log, tmp_path, error_ms):
+async def test_a_wrong_clock_hides_no_other_time(log, tmp_path, error_ms):
     log.time_ms += error_ms
     retain(log, "1")
     log.time_ms -= error_ms
     retain(log, "2")
     wanted = log.time_ms + 1
+    log.time_ms += error_ms
     retain(log, "3")
 
     assert await retentions(reader(log, tmp_path), time_ms=wanted) == ["2", "3"]
