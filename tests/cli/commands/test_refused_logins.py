@@ -36,6 +36,7 @@ ARGUMENTS = {
     "guardrails remove": "protect.topic.t",
     "guardrails set": "protect.topic.t",
     "history diff": "--at 1",
+    "history restore": "--at 1 --all --yes",
     "image cat": "/",
     "migrate verify": "--dump empty",
     "partitions elect-leaders": "--election-type preferred --all-topic-partitions",
