@@ -9,11 +9,12 @@ import functools
 import gc
 import pathlib
 import tempfile
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
 import attrs
 
+from benchmarks.brokers import report
 from benchmarks.brokers.loads import COLD_START, LOADS, Sizes
 from benchmarks.brokers.swarm import FIRST_BROKER, Swarm, open_swarm
 from benchmarks.controllers.clock import Figures
@@ -44,7 +45,7 @@ class Plan:
 
 async def run(directory: pathlib.Path, plan: Plan) -> dict[str, Rounds]:
     """Returns the rounds of each load. Raises: LoadFailed."""
-    measured: dict[str, Rounds] = {load: {} for load in plan.loads}
+    measured: dict[str, Rounds] = {}
     if warm_loads := [load for load in plan.loads if load != COLD_START]:
         async with contextlib.AsyncExitStack() as stack:
             swarms = {}
@@ -53,14 +54,24 @@ async def run(directory: pathlib.Path, plan: Plan) -> dict[str, Rounds]:
                 swarms[name] = await stack.enter_async_context(_started(directory, plan, side))
                 await _warm_up(swarms[name], plan, warm_loads)
             for load in warm_loads:
-                say(load)
-                for name in turns(plan.times, list(swarms)):
-                    add_round(measured[load], name, await measure(swarms[name], load, plan.sizes))
+                turn = {name: functools.partial(measure, swarms[name], load, plan.sizes) for name in swarms}
+                measured[load] = await _take_turns(load, turn, plan.times)
     if COLD_START in plan.loads:
-        say(COLD_START)
-        for name in turns(plan.times, list(plan.sides)):
-            add_round(measured[COLD_START], name, await _cold_start(directory, plan, plan.sides[name]))
+        turn = {
+            name: functools.partial(_cold_start, directory, plan, side) for name, side in plan.sides.items()
+        }
+        measured[COLD_START] = await _take_turns(COLD_START, turn, plan.times)
     return measured
+
+
+async def _take_turns(load: str, turn: Mapping[str, Callable[[], Awaitable[Figures]]], times: int) -> Rounds:
+    """Prints the load's tables at once, so that a later failure does not lose them."""
+    say(load)
+    rounds: Rounds = {}
+    for name in turns(times, list(turn)):
+        add_round(rounds, name, await turn[name]())
+    say(report.tables({load: rounds}))
+    return rounds
 
 
 @contextlib.asynccontextmanager
