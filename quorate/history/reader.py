@@ -127,24 +127,24 @@ class LogReader:
         """
         search = _Search(moment)
         await self.read(search.take, from_newest=True)
-        if search.found is None and search.has_stopped:  # the moment is before the newest snapshot
+        if search.image is None and search.has_stopped:  # the moment is before the newest snapshot
             search = _Search(moment)
             await self.read(search.take)
-        if search.found is None and search.is_at_best:
+        if search.image is None and search.is_at_best:
             # A cluster has not changed since its last record. A directory may lack what the cluster did later.
             is_known = moment.time_ms and (
                 isinstance(self._source, Session) or moment.time_ms == self.end.time_ms
             )
             if not is_known:
                 raise Refused(f"The log does not reach {moment}.", why=f"it ends at {self.end}")
-            search.found = search.builder.image()
-        if search.found is None:
+            search.image = search.builder.image()
+        if search.image is None:
             raise Refused(
                 f"The history does not reach back to {moment}.",
                 why=f"it begins at {self.start}",
                 remedy="choose a later moment, or an older backup with --backup",
             )
-        earlier = LoadedState(search.found, self.cluster_id, requested=moment)
+        earlier = LoadedState(search.image, self.cluster_id, requested=moment)
         if search.has_stopped:
             return earlier, await self.current()
         return earlier, LoadedState(search.builder.image(), self.cluster_id)
@@ -161,7 +161,7 @@ class _Search:
         self._moment = moment
         self._best_ms = 0
         self.builder = ImageBuilder()
-        self.found: MetadataImage | None = None
+        self.image: MetadataImage | None = None
         self.is_at_best = False
         """Whether the builder's image is the best so far. Building it after each batch would be slow."""
         self.has_stopped = False
@@ -175,7 +175,7 @@ class _Search:
                 self.is_at_best, self.has_stopped = False, True
                 return False
             self.builder.load_snapshot(piece.id, piece.batches)
-            self.found, self.is_at_best, self._best_ms = (
+            self.image, self.is_at_best, self._best_ms = (
                 None,
                 time_ms is not None or not wanted.time_ms,
                 time_ms or 0,
@@ -185,10 +185,10 @@ class _Search:
             self.builder.add_records(piece, records)
         else:
             if wanted.time_ms is None or self._best_ms <= piece.append_time_ms <= wanted.time_ms:
-                self.found, self.is_at_best, self._best_ms = None, True, piece.append_time_ms
+                self.image, self.is_at_best, self._best_ms = None, True, piece.append_time_ms
             elif self.is_at_best:
-                self.found, self.is_at_best = self.builder.image(), False
+                self.image, self.is_at_best = self.builder.image(), False
             self.builder.add_records(piece, () if piece.is_control else records_and_runs(piece))
         if wanted.offset is not None and offset >= wanted.offset:
-            self.found, self.has_stopped = self.builder.image(), True
+            self.image, self.has_stopped = self.builder.image(), True
         return not self.has_stopped
