@@ -7,7 +7,7 @@ import trio
 
 from quorate.admin.client import leader_move, leader_trial
 from quorate.metadata.command_errors import Refused
-from tests.admin.client.test_leader_move import DOWN, view_of
+from tests.admin.client.quorum_views import DOWN, view_of
 
 
 @pytest.mark.parametrize(

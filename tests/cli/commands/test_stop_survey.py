@@ -15,7 +15,7 @@ from quorate.cli.commands.cluster import stop_survey
 from quorate.cli.commands.cluster.stop_survey import Stop, survey_stop
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.network.addresses import Address
-from tests.admin.client.test_leader_move import DOWN, view_of
+from tests.admin.client.quorum_views import DOWN, view_of
 
 _BROKERS = (101, 102, 103)
 
