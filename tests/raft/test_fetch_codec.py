@@ -99,6 +99,7 @@ def answers(draw: st.DrawFn) -> FetchResponse:
         st.sampled_from(
             (
                 *(LEADER,) * 4,
+                attrs.evolve(LEADER, directory_id=KEYS[1].directory_id),
                 LeaderAndEpoch(Epoch(4), NodeId(3), Endpoint(LISTENER, "three", 9093)),
                 LeaderAndEpoch(Epoch(4)),
             )
@@ -333,7 +334,7 @@ def test_responses_for_kafka_encode_like_the_general_codec(
         sent, records = response_for_kafka(answer, asked, answer.leader, answer.batches, KafkaBatches())
         frame = writer.write(sent, version, number, records)
         general = fetched_to_kafka(answer, asked, KafkaBatches())
-        assert frame is None or frame == encode_response(FETCH, version, number, general)
+        assert frame is None or frame == encode_response(FETCH, version, number, general, own_tags=False)
 
 
 def test_brokers_of_two_releases_need_one_template_each() -> None:
@@ -347,3 +348,13 @@ def test_brokers_of_two_releases_need_one_template_each() -> None:
             )
             assert writer.write(answer, version, number, records) == general
     assert templates.call_count == 2
+
+
+@pytest.mark.parametrize("is_for_kafka", [True, False])
+def test_only_quorate_gets_the_leaders_directory_id(is_for_kafka: bool) -> None:
+    writer, directory_id = ResponseWriter(is_for_kafka=is_for_kafka), KEYS[1].directory_id
+    assert directory_id is not None
+    for known in (directory_id, None, directory_id):
+        frame = writer.write(FetchResponse(leader=attrs.evolve(LEADER, directory_id=known)), NEWEST, 1)
+        assert frame is not None
+        assert (directory_id.bytes in frame) is (known is not None and not is_for_kafka)
