@@ -30,3 +30,5 @@ def parse_json(data: bytes, **options: Any) -> Any:
         return json.loads(data, **options)
     except RecursionError:
         raise ValueError("its lists or objects are nested too deeply") from None
+    except MemoryError:
+        raise ValueError("it needs more memory than this process may use") from None

@@ -22,3 +22,8 @@ def test_a_large_file_is_refused(tmp_path):
 def test_a_costly_document_is_refused(unit, count, why):
     with pytest.raises(ValueError, match=why):
         parse_json(b"[" + unit * count)
+
+
+def test_a_document_that_does_not_fit_into_memory_is_refused():
+    with pytest.raises(ValueError, match="needs more memory"):
+        parse_json(b"[1]", parse_int=lambda _: bytes(2**60))
