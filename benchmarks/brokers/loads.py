@@ -87,8 +87,11 @@ async def _storm(swarm: Swarm, partitions: Sequence[Partition], per_request: int
     """All leaders at once remove a follower from the ISRs of these partitions, and then add it again."""
     epochs = swarm.epochs()
     # With the leader first, the ISR's last member is a follower.
-    before = [one._replace(state=one.state._replace(isr=one.state.replicas)) for one in partitions]
-    shrunk = [one._replace(partition_epoch=one.partition_epoch + 1) for one in before]
+    before = [
+        partition._replace(state=partition.state._replace(isr=partition.state.replicas))
+        for partition in partitions
+    ]
+    shrunk = [partition._replace(partition_epoch=partition.partition_epoch + 1) for partition in before]
     shrinks = requests.alter_isrs(before, lambda isr: isr[:-1], epochs, per_request)
     expansions = requests.alter_isrs(shrunk, lambda isr: isr, epochs, per_request)
     changes = 2 * len(partitions)
@@ -130,7 +133,7 @@ def _check_isr_changes(exchanges: Exchanges, expected: int) -> None:
 
 
 def _check_results(what: str, responses: Sequence[Any], results: Sequence[Any], expected: int) -> None:
-    if errors := {one.error_code for one in (*responses, *results)} - {ErrorCode.none}:
+    if errors := {outcome.error_code for outcome in (*responses, *results)} - {ErrorCode.none}:
         raise LoadFailed(f"{what} were rejected: {', '.join(sorted(error.name for error in errors))}")
     if len(results) != expected:
         raise LoadFailed(f"the responses have {len(results):,} of {expected:,} {what}")

@@ -11,15 +11,15 @@ from benchmarks.mixed.report import Rounds
 
 def tables(loads: Mapping[str, Rounds]) -> str:
     """Returns the leader's CPU time, the number of Fetches, and the JIT compilers' time, if there is any."""
-    found = [
+    texts = [
         _table("leader's CPU time", loads, _cpu_time, with_units=True),
         _table("Fetch requests", loads, lambda _, figures: figures["fetches"]),
     ]
     if any(
         figures["compiling_s"] for rounds in loads.values() for side in rounds.values() for figures in side
     ):
-        found.append(_table("JIT compilers beside that time, %", loads, _compiling))
-    return "\n\n".join(found)
+        texts.append(_table("JIT compilers beside that time, %", loads, _compiling))
+    return "\n\n".join(texts)
 
 
 def _cpu_time(load: str, figures: Figures) -> float:

@@ -60,8 +60,26 @@ def console_site(
 
         return handler
 
+    return Site(
+        name="console",
+        folder=pathlib.Path(__file__).parent / "page",
+        template="console.html",
+        context={
+            "kinds": sorted(KINDS),
+            "cluster_options": shlex.join(cluster_options or ["--bootstrap=HOST:PORT"]),
+        },
+        reads={
+            "status": status,
+            "samples": samples,
+            **{name: in_thread(view) for name, view in _views().items()},
+        },
+        changes=_changes(actions, sources[0]) if actions else {},
+    )
+
+
+def _views() -> dict[str, Callable[[Query], Document]]:
     search = state_views.Search()
-    views: dict[str, Callable[[Query], Document]] = {
+    return {
         "overview": state_views.overview,
         "topic": state_views.topic,
         "broker": state_views.broker,
@@ -74,21 +92,6 @@ def console_site(
         "timeline": history_views.timeline,
         "quorum": history_views.quorum,
     }
-    return Site(
-        name="console",
-        folder=pathlib.Path(__file__).parent / "page",
-        template="console.html",
-        context={
-            "kinds": sorted(KINDS),
-            "cluster_options": shlex.join(cluster_options or ["--bootstrap=HOST:PORT"]),
-        },
-        reads={
-            "status": status,
-            "samples": samples,
-            **{name: in_thread(view) for name, view in views.items()},
-        },
-        changes=_changes(actions, sources[0]) if actions else {},
-    )
 
 
 def _changes(actions: Actions, source: HistorySource) -> dict[str, Handler]:
