@@ -91,17 +91,18 @@ class _Loader(yaml.SafeLoader):
         if not isinstance(event, yaml.AliasEvent):
             self.anchors.pop(event.anchor, None)
         before = self._expanded_size
+        mark: Any = event.start_mark
         node = super().compose_node(parent, index)
         self._expanded_size += self._sizes.get(node) or _NODE_SIZE + len(getattr(event, "value", ""))
         if not isinstance(event, yaml.AliasEvent):
             self._sizes[node] = self._expanded_size - before
         elif node not in self._sizes:
-            raise yaml.MarkedYAMLError(problem="an anchor contains itself", problem_mark=event.start_mark)
+            raise yaml.MarkedYAMLError(problem="an anchor contains itself", problem_mark=mark)
         if self._expanded_size > _MAX_EXPANDED_SIZE:
             problem = (
                 f"it is too large: more than {_MAX_EXPANDED_SIZE:,} characters, counting what aliases repeat"
             )
-            raise yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
+            raise yaml.MarkedYAMLError(problem=problem, problem_mark=mark)
         return node
 
     def flatten_mapping(self, node: yaml.MappingNode) -> None:
