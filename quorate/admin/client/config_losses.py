@@ -77,6 +77,8 @@ def losses(before: Values, after: Values) -> Iterator[str]:
         return
     if effect := _policy_effect(_items(before[POLICY]), _items(after[POLICY]), after):
         yield f"{POLICY} changes from [{before[POLICY]}] to [{after[POLICY]}], so {effect}"
+    if limits := _tiering_limits(before, after):
+        yield f"{TIERED} becomes true, so messages beyond {' or '.join(limits)} are deleted"
     for key, loss in LOSSES.items():
         if before[key] == after[key] or keeps_messages(key, before[key], after[key]):
             continue
@@ -84,6 +86,18 @@ def losses(before: Values, after: Values) -> Iterator[str]:
             yield f"{key} becomes {loss.harmful}, so {loss.effect}"
         elif loss.policy and may_apply(key, after[POLICY], after[TIERED]):
             yield f"{key} falls from {_limit_text(before[key])} to {after[key]}, so {loss.effect}"
+
+
+def _tiering_limits(before: Values, after: Values) -> list[str]:
+    """Returns the retention limits that begin to apply because a topic without the policy `delete` gets tiered storage."""
+    return [
+        f"{key}={after[key]}"
+        for key in RETENTIONS
+        if limit_of(after[key]) < math.inf
+        and not may_apply(key, before[POLICY], before[TIERED])
+        and not may_apply(key, after[POLICY], None)
+        and may_apply(key, after[POLICY], after[TIERED])
+    ]
 
 
 def _policy_effect(before: set[str], after: set[str], values: Values) -> str:

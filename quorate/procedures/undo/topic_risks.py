@@ -6,7 +6,7 @@ from quorate.admin.client.config_losses import Values, losses
 from quorate.admin.client.min_isr import MIN_ISR
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import is_sensitive
-from quorate.metadata.configs.losses import LOSSES, keeps_messages, known_value
+from quorate.metadata.configs.losses import LOSSES, TIERED, keeps_messages, known_value
 
 
 def topic_risks(
@@ -24,7 +24,8 @@ def topic_risks(
         doubtful = [
             key
             for key in changed
-            if key in LOSSES and not keeps_messages(key, before.get(key), after.get(key))
+            # Tiered storage can discard messages in both directions: it applies the retention under any policy.
+            if key == TIERED or (key in LOSSES and not keeps_messages(key, before.get(key), after.get(key)))
         ]
         if any(known_value(key, values.get(key)) is None for key in LOSSES for values in (before, after)):
             yield from (_unknown(key, "discard messages", inherited) for key in doubtful)

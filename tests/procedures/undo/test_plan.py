@@ -9,6 +9,7 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.records import ConfigRecord
 from quorate.procedures.undo.acl_order import AclStep
 from quorate.procedures.undo.plan import Selection
+from quorate.procedures.undo.topic_risks import topic_risks
 from tests.procedures.undo.stepped_cluster import SteppedCluster, acl, defaults, resource_of
 
 ORDERS = [resource_of(acl("ALLOW app ALL orders"))]
@@ -138,6 +139,22 @@ def test_a_risky_topic_is_left_out_whole(then, now, brokers, reason):
     assert [{*step.changes} for step in plan.steps] == ([] if reason else [{*now, "max.message.bytes"}])
     accepted = cluster.plan(earlier, Selection(everything=True, accepts_risks=True), brokers)
     assert (len(accepted.steps), bool(accepted.warnings)) == (1, bool(reason))
+
+
+@pytest.mark.parametrize(
+    ("own", "broker", "reason"),
+    [
+        ({"cleanup.policy": ""}, defaults(), "messages beyond retention.ms=604800000 are deleted"),
+        ({}, defaults({"log.cleanup.policy": ""}), "messages beyond retention.ms=604800000 are deleted"),
+        ({"cleanup.policy": ""}, {}, "not every broker has described its defaults"),
+        ({"cleanup.policy": "", "retention.ms": "-1"}, defaults(), None),
+        ({}, defaults(), None),
+    ],
+)
+def test_tiered_storage_is_a_risk_if_it_makes_the_retention_apply(own, broker, reason):
+    key = "remote.storage.enable"
+    risks = topic_risks(own, own | {key: "true"}, [key], [broker])
+    assert [reason in risk for risk in risks] == ([True] if reason else [])
 
 
 @pytest.mark.parametrize(("key", "value"), [("vendor.key", "s3cret"), ("retention.ms", "${env:RETENTION}")])
