@@ -7,6 +7,13 @@ from typing import Any, Final, NamedTuple
 from quorate.metadata.command_errors import option_value
 
 _FORMS: Final = "give an offset, or a time such as 09:55 (today), '2026-03-02 09:55' or 2026-03-02T08:55:30Z"
+_TIME: Final = re.compile(
+    r"(?P<date>\d{4}-\d\d-\d\d)?"
+    r"(?:(?(date)[ T])(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?)"
+    r" ?(?P<zone>Z|UTC|[+-]\d\d(?::?\d\d)?)?)?",
+    re.ASCII,
+)
+"""`fromisoformat` alone accepts too much: it reads 09.55 as 0.55 seconds after nine."""
 
 
 class Moment(NamedTuple):
@@ -43,14 +50,14 @@ def parse_moment(option: str, text: str, now_ms: int) -> Moment:
     """
     text = text.strip()
     with option_value(option, _FORMS):
-        if re.fullmatch(r"[0-9]{1,19}", text):
+        if re.fullmatch(r"0|[1-9][0-9]{0,18}", text):  # 0955 is a time that lacks its colon
             return Moment(offset=int(text))
-        if clock := re.fullmatch(r"([0-9]{1,2})(:.*)", text):
-            text = f"{clock[1]:0>2}{clock[2]}"
-            today = datetime.datetime.fromtimestamp(now_ms / 1000, datetime.time.fromisoformat(text).tzinfo)
-            text = f"{today.date()} {text}"
-        if not re.fullmatch(r"[0-9]{4}-[0-9]{2}-[0-9]{2}([ T].+)?", text):
+        if not text or not (parts := _TIME.fullmatch(text)):
             raise ValueError(f"{text!r} is neither an offset nor a time")
+        hour, rest, zone = parts["hour"] or "0", parts["rest"] or ":00", parts["zone"] or ""
+        clock = f"{hour:0>2}{rest}{zone.replace('UTC', 'Z')}"
+        today = datetime.datetime.fromtimestamp(now_ms / 1000, datetime.time.fromisoformat(clock).tzinfo)
+        text = f"{parts['date'] or today.date()} {clock}"
         time = datetime.datetime.fromisoformat(text)
         if not 1970 < time.year < 9999:
             raise ValueError(f"the year {time.year} is out of range")
