@@ -43,6 +43,8 @@ class LoadedState:
             return f"{self.backup} ({self.moment})"
         if self.requested and self.requested.time_ms:
             return f"{self.requested} (offset {self.image.offset})"
+        if self.requested and (self.requested.offset or 0) > self.image.offset:
+            return f"{self.moment}, before the change at {self.requested}"
         return str(self.moment)
 
     def document(self) -> dict[str, Any]:
@@ -155,6 +157,9 @@ class _Search:
 
     For a time, that is the image after the batch with the latest time up to it. The search goes on to the log's end,
     because a leader with a wrong clock may have stamped earlier batches with later times.
+
+    For an offset inside a batch, it is the image before that batch. A part of a batch was never in effect, and could
+    have an ALLOW without the DENY that was removed with it.
     """
 
     def __init__(self, moment: Moment) -> None:
@@ -180,10 +185,7 @@ class _Search:
                 time_ms is not None or not wanted.time_ms,
                 time_ms or 0,
             )
-        elif wanted.offset is not None and offset > wanted.offset:
-            records = piece.records()[: max(0, wanted.offset + 1 - piece.base_offset)]
-            self.builder.add_records(piece, records)
-        else:
+        elif piece.is_control or wanted.offset is None or offset <= wanted.offset:
             if wanted.time_ms is None or self._best_ms <= piece.append_time_ms <= wanted.time_ms:
                 self.image, self.is_at_best, self._best_ms = None, True, piece.append_time_ms
             elif self.is_at_best:

@@ -55,10 +55,15 @@ async def test_each_offset_and_time_names_its_state(log, tmp_path, with_snapshot
         assert await retentions(stored, time_ms=time_ms - 1) == [previous, "5"]
 
 
-async def test_an_offset_inside_a_batch_is_exact(log, tmp_path):
+async def test_a_part_of_a_batch_is_not_a_state(log, tmp_path):
+    before = retain(log, "0")
     last = retain(log, "1", "2", "3")
+    stored = reader(log, tmp_path)
 
-    assert await retentions(reader(log, tmp_path), offset=last - 1) == ["2", "3"]
+    assert await retentions(stored, offset=last - 1) == ["0", "3"]
+    earlier, _ = await stored.earlier_and_current(Moment(last - 1))
+    assert str(earlier).startswith(f"offset {before}, ")
+    assert str(earlier).endswith(f"before the change at offset {last - 1}")
 
 
 async def test_an_unfinished_transaction_is_not_part_of_a_state(log, tmp_path):
