@@ -89,7 +89,7 @@ def losses(before: Values, after: Values) -> Iterator[str]:
 
 
 def _tiering_limits(before: Values, after: Values) -> list[str]:
-    """Returns the retention limits that begin to apply because a topic without the policy `delete` gets tiered storage."""
+    """Returns the limits that begin to apply because a topic without the policy `delete` gets tiered storage."""
     return [
         f"{key}={after[key]}"
         for key in RETENTIONS

@@ -86,6 +86,9 @@ class Plan:
     """The added ACLs that stay: the selected ones, and every DENY."""
     warnings: list[str] = attrs.Factory(list)
 
+    def is_empty(self) -> bool:
+        return not (self.steps or self.left_out or self.deleted_topics)
+
 
 def plan_restore(
     earlier: MetadataImage, current: MetadataImage, selection: Selection, defaults: Sequence[Values]
@@ -103,6 +106,12 @@ def plan_restore(
     if selection.has_acls():
         _plan_acls(plan, earlier, current, selection)
     return plan
+
+
+def all_steps(earlier: MetadataImage, current: MetadataImage) -> list[Step]:
+    """Returns every change that a selection could restore, whether it is safe or not."""
+    plan = plan_restore(earlier, current, Selection(everything=True), ())
+    return [*plan.steps, *(step for step, _ in plan.left_out)]
 
 
 def _changes(current: Mapping[str, Any], earlier: Mapping[str, Any]) -> Changes:

@@ -20,7 +20,7 @@ from quorate.metadata.acls.permissions import Pattern, Resource
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.procedures.undo.plan import KINDS, Plan, Selection, plan_restore
+from quorate.procedures.undo.plan import KINDS, Plan, Selection, all_steps, plan_restore
 from quorate.procedures.undo.run import read_defaults, run_steps
 
 _PATTERNS: Final = {"literal": Pattern.LITERAL, "prefixed": Pattern.PREFIXED}
@@ -118,7 +118,8 @@ async def restore(
         return plan_restore(earlier.image, image, selection, await read_defaults(session, image))
 
     plan = await plan_for(current.image)
-    report, results = Report(plan, earlier), list[Any]()
+    report = Report(plan, earlier, all_steps(earlier.image, current.image) if plan.is_empty() else ())
+    results = list[Any]()
     asks = bool(plan.steps) and not (dry_run or yes)
     if asks:
         check_can_confirm()

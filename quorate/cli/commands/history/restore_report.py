@@ -3,7 +3,7 @@
 import textwrap
 from collections.abc import Sequence
 from itertools import zip_longest
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
@@ -20,11 +20,15 @@ from quorate.metadata.records.redaction import is_secret_config
 from quorate.procedures.undo.acl_order import AclStep
 from quorate.procedures.undo.plan import THROTTLES, Plan, QuotaStep, Step, TopicStep
 
+_MAX_UNSELECTED: Final = 10
+
 
 @attrs.frozen
 class Report:
     plan: Plan
     earlier: LoadedState
+    unselected: Sequence[Step] = ()
+    """For a selection without a change: what --all would restore."""
 
     def lines(self) -> list[str]:
         plan, lines = self.plan, [f"Earlier state: {self.earlier}"]
@@ -40,14 +44,25 @@ class Report:
         if plan.kept_acls:
             lines += ["", "These ACLs were added since, and stay (see --remove-added-acls):"]
             lines += [f"  {printable(acl_sentence(acl))}" for acl in plan.kept_acls]
+        if self.unselected:
+            lines += ["", f"Not selected: {plural(len(self.unselected), 'change')}, such as"]
+            lines += [line for step in self.unselected[:_MAX_UNSELECTED] for line in _step_lines(step)]
         for warning in plan.warnings:
             lines += ["", *_wrapped(f"Warning: {warning}.", 0)]
         return [*lines, ""]
 
     def summary(self, results: Sequence[Any], *, dry_run: bool) -> str:
         plan, done = self.plan, sum(item.error_code is ErrorCode.none for item in results)
-        if not (plan.steps or plan.left_out or plan.deleted_topics or plan.kept_acls):
-            return "Nothing to restore in this selection. Its names are matched exactly."
+        if self.unselected:
+            return (
+                "Nothing to restore in this selection. Names are exact, and a prefix needs\n"
+                "--resource-pattern-type prefixed. --user selects quotas, and --principal ACLs."
+            )
+        if plan.is_empty() and not plan.kept_acls:
+            return (
+                "Nothing to restore. If you expected a change, check the earlier state above:\n"
+                "it must be before the change that `quorate history show` lists."
+            )
         if dry_run or not plan.steps:
             return "Nothing was changed."
         return f"Made {f'{done:,} of ' if done < len(plan.steps) else ''}{plural(len(plan.steps), 'change')}."

@@ -87,6 +87,19 @@ def test_the_plan_and_the_result_name_each_change_and_what_is_left(do):
     assert "Nothing to restore" in do(line).out
 
 
+def test_a_selection_without_a_change_shows_what_it_missed(do):
+    grant = "--topic pay- --resource-pattern-type prefixed --allow-principal User:app --operation Write"
+    do(f"acls add {grant}")
+    at = _now(do)
+    do(f"acls remove {grant} --yes")
+
+    missed = do(f"history restore --at {at} --topic pay-eu --yes").out
+    assert "Not selected: 1 change, such as\n  add ALLOW Write on prefixed topic pay- for" in missed
+    assert "--resource-pattern-type prefixed" in missed
+    assert "must be before the change" in do(f"history restore --at {_now(do)} --all --yes").out
+    assert do(f"history restore --at {at} --principal User:app --yes").out.endswith("Made 1 change.\n")
+
+
 @pytest.mark.parametrize(("changed", "code"), [("asked", 1), ("unrelated", 0)])
 def test_a_selected_change_during_the_question_stops_it(do, cluster, monkeypatch, changed, code):
     def change(*_, **__):
