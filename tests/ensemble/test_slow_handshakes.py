@@ -48,7 +48,7 @@ async def test_polling_reaches_a_slow_peer_and_a_paused_one_does_not_delay_the_s
 ):
     names.serve("refuses", peer(2, "A" * 22), "paused")
     findings, may_serve = Findings(MemberConfig(directory=tmp_path, settings=SETTINGS), "A" * 22), []
-    nursery.start_soon(findings.poll_peers, SlowHandshake(8), lambda: None, may_serve.append, {})
+    nursery.start_soon(findings.poll_peers, SlowHandshake(8), lambda: None, may_serve.append)
 
     await trio.sleep(2.1)
     assert may_serve[-1]
