@@ -86,12 +86,12 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
         except RequestRejected as rejection:
             results.append(DeleteAclsFilterResult(error_code=rejection.code, error_message=rejection.message))
             continue
-        found = (
+        selected = (
             filter(acl_filter.matches, of_host[acl_filter])
             if acl_filter in of_host
             else acls.matching(acl_filter)
         )
-        matches = sorted(((acls.ids[acl], acl) for acl in found), key=lambda match: match[0].int)
+        matches = sorted(((acls.ids[acl], acl) for acl in selected), key=lambda match: match[0].int)
         listed += len(matches)
         if results and listed > MAX_LISTED:
             raise _too_costly(f"match more than {MAX_LISTED} ACLs")

@@ -24,13 +24,13 @@ _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
 _MAX_TOKENS: Final = 200_000
 
 _TOKEN = re.compile(
-    r'''"((?:[^"\\\r\n]++|\\.)*+)"''' r"""|'((?:[^'\\\r\n]++|\\.)*+)'|([=;])|([^\x00-\x20=;"'/]+)""",
+    r'''"((?>(?:[^"\\\r\n]++|\\.)*))"''' r"""|'((?>(?:[^'\\\r\n]++|\\.)*))'|([=;])|([^\x00-\x20=;"'/]+)""",
     re.DOTALL,
 )
-_BLANKS_AND_COMMENTS = re.compile(r"(?:[\x00-\x20]++|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*+", re.DOTALL)
+_BLANKS_AND_COMMENTS = re.compile(r"(?>(?:[\x00-\x20]++|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*)", re.DOTALL)
 """Blanks and comments. For Java's StreamTokenizer, a single slash begins a comment too."""
 _FILE_TOKEN = re.compile(
-    r"""("(?:[^"\\]++|\\.)*+"?|'(?:[^'\\]++|\\.)*+'?)|([{}])|//[^\r\n]*|/\*.*?(?:\*/|\Z)""", re.DOTALL
+    r"""("(?>(?:[^"\\]++|\\.)*)"?|'(?>(?:[^'\\]++|\\.)*)'?)|([{}])|//[^\r\n]*|/\*.*?(?:\*/|\Z)""", re.DOTALL
 )
 """A quoted text, a brace, or a comment."""
 _INVALID_BYTE = re.compile("[\udc80-\udcff]")

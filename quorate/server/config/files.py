@@ -212,7 +212,7 @@ _TOML_ADVICE: Final = (
 _MAY_END_VALUE = re.compile(r"[\]}]|\"{3}|'{3}")
 _MAX_TOML_CHARACTERS: Final = 500_000
 _MAX_TOML_KEY: Final = 1_000
-_DEEP_KEY = re.compile(r"""(?:\.[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){32}""")
+_DEEP_KEY = re.compile(r"""(?:\.[ \t]*+(?:[\w-]++|"(?>(?:[^"\\\n]|\\.)*)"|'[^'\n]*+')[ \t]*+){32}""")
 """A key with more than 32 parts. tomllib's time and memory grow with the square of that number."""
 
 
@@ -311,10 +311,10 @@ def _toml_text(value: Any) -> str | None:
 
 # --- .properties
 
-_LOGICAL_LINE = re.compile(r"[ \t\f]*([#!][^\r\n]*|(?:[^\\\r\n]++|\\(?:\r\n|[\s\S]))*+)(?:\r\n|\r|\n|$)")
-_KEY = re.compile(r"((?:[^\\:= \t\f]++|\\.)*+)[ \t\f\n]*[:=]?[ \t\f\n]*(.*)", re.DOTALL)
+_LOGICAL_LINE = re.compile(r"[ \t\f]*([#!][^\r\n]*|(?>(?:[^\\\r\n]++|\\(?:\r\n|[\s\S]))*))(?:\r\n|\r|\n|$)")
+_KEY = re.compile(r"((?>(?:[^\\:= \t\f]++|\\.)*))[ \t\f\n]*[:=]?[ \t\f\n]*(.*)", re.DOTALL)
 _CONTINUATION = re.compile(r"\\(?:\r\n|\r|\n)[ \t\f]*")
-_SPACE_AFTER_BACKSLASH = re.compile(r"[^\\\s](?:\\\\)*+\\[ \t]++$")
+_SPACE_AFTER_BACKSLASH = re.compile(r"[^\\\s](?>(?:\\\\)*)\\[ \t]++$")
 _SURROGATE_PAIR = r"u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}"
 _ESCAPE = re.compile(rf"\\({_SURROGATE_PAIR}|u[0-9a-fA-F]{{4}}|.)", re.DOTALL)
 _NEEDS_ESCAPE = re.compile(r"[^ -~]|\\")
