@@ -122,8 +122,10 @@ class _Listing:
         return True
 
     def _add(self, before: State, step: Step) -> None:
-        place = step.first, step.last, step.time_ms
-        if self.since.compare(*place) < 0 or self.until.compare(*place) > 0:
+        # Times are shown in whole seconds, and such an end includes every change that is shown with it.
+        end_ms = step.time_ms if (self.until.time_ms or 0) % 1000 else step.time_ms // 1000 * 1000
+        offsets = step.first, step.last
+        if self.since.compare(*offsets, step.time_ms) < 0 or self.until.compare(*offsets, end_ms) > 0:
             return
         author = self._authors.of(self._epoch, step.last, step.time_ms)
         for change in step.changes:

@@ -99,6 +99,7 @@ ALICE, BOB, EVERYONE = (
         ("--broker 104", ["config broker 104 changed", "broker 104 fenced"]),
         ("--topic order", []),
         ("--until 2026-03-02T09:00:00.080Z", [ALICE, BOB]),
+        ("--kind acl --until 2026-03-02T09:00:00Z", [ALICE, BOB, EVERYONE]),
         ("--limit 1", ["broker 105 fenced"]),
     ],
 )
