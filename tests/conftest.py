@@ -65,6 +65,8 @@ settings.register_profile(
 )
 settings.load_profile("any-machine")
 
+# kio imports Hypothesis if it is installed. Each command would build its tables again, in its working directory.
+os.environ.setdefault("HYPOTHESIS_STORAGE_DIRECTORY", str(_TESTS.parent / ".hypothesis"))
 os.environ["KAFKA_HEAP_OPTS"] = " ".join(("-Xmx256m", *QUICK_START))
 gc.set_threshold(50_000, 20, 20)  # the collected tests are a large heap, which each full collection traverses
 # The default renderer spends seconds on a traceback, because it colours the source and prints every local variable.
