@@ -113,7 +113,7 @@ class SimController(ControllerMachine):
         return super().take_turn(log_end, now_ms)
 
     def _register_voters(self) -> None:
-        """Registers the voters, in place of each controller's own task. Snapshots have format 1 until then."""
+        """Registers the voters, in place of each controller's own task."""
         for voter in sorted(set(self.node.voters.last.ids) - set(self.image.cluster.controllers)):
             request = brokers.ControllerRegistrationRequest(
                 controller_id=voter,

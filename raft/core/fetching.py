@@ -21,7 +21,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, check
-from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.ids import Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core import elections, joining, replication, snapshots
 from quorate.raft.core.effects import Peer
@@ -218,6 +218,9 @@ def _on_fetch_error(core: CoreState, peer: Peer, response: FetchResponse, now_ms
         )  # an observer tries another server next
     elif isinstance(role, Follower) and response.leader.leader_id == role.leader_id:
         role.suspicion.reconnecting = False  # another replica reports it as leader: it may respond again
+        if not core.is_voter and response.leader.epoch == core.election.epoch:
+            # Kafka nodes report no directory id. The one that this replica assumed may be that of a replaced disk.
+            role.leader = ReplicaKey(role.leader_id, response.leader.directory_id or role.leader.directory_id)
         addresses.on_advertised(core, core.leader_key(role), response.leader.endpoint)
 
 

@@ -348,6 +348,23 @@ def test_after_a_timeout_an_observer_searches_all_addresses_at_once() -> None:
     assert next_fetch(rig).peer == Peer(NodeId(2), endpoint(3), KEYS[2])
 
 
+def test_an_observer_learns_the_leaders_new_directory_id_after_a_kafka_node_has_reported_none() -> None:
+    rig, new_disk = CoreRig(me=4), uuid.UUID(int=333)
+
+    def refer(directory_id: uuid.UUID | None) -> None:
+        leader = LeaderAndEpoch(Epoch(4), NodeId(3), endpoint(3), directory_id)
+        response = FetchResponse(leader=leader, error=ErrorCode.not_leader_or_follower)
+        rig.step(ResponseReceived(next_fetch(rig).correlation, response))
+
+    refer(None)
+    for reported, expected in ((new_disk, KEYS[3].directory_id), (None, new_disk)):
+        request = next_fetch(rig)
+        assert request.peer.replica.directory_id == expected
+        fail(rig, request, PeerFailure.WRONG_REPLICA)
+        refer(reported)
+    assert next_fetch(rig).peer.replica.directory_id == new_disk
+
+
 def test_a_restarted_voter_follows_a_leader_that_its_log_lacks_once_a_peer_reports_the_address() -> None:
     rig = CoreRig(election=ElectionState(Epoch(3), NodeId(9)))
     rig.until_timeout()
