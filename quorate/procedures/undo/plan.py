@@ -134,7 +134,10 @@ def _plan_topics(
     for _, _, name in sorted(selection.resources):
         is_new = earlier.topics.key_of(name) is None and current.topics.key_of(name) is not None
         if is_new and selection.names_topic(name) and selection.has_topic(name):
-            plan.warnings.append(f"topic {name} did not exist in the earlier state, so its configs stay")
+            plan.warnings.append(
+                f"topic {name} did not exist in the earlier state, so its configs stay. "
+                "If it was deleted and created again, choose a state before the deletion"
+            )
     for name in filter(selection.has_topic, earlier.topics.names()):
         topic, now, then = (
             current.topics.by_name(name),

@@ -175,7 +175,12 @@ def test_a_topic_that_did_not_exist_keeps_its_configs():
     plan = cluster.plan(earlier, Selection(resources=ORDERS, accepts_risks=True))
     assert (plan.steps, plan.warnings) == (
         [],
-        ["topic orders did not exist in the earlier state, so its configs stay"],
+        [
+            (
+                "topic orders did not exist in the earlier state, so its configs stay. "
+                "If it was deleted and created again, choose a state before the deletion"
+            )
+        ],
     )
 
 

@@ -42,7 +42,11 @@ class Report:
             text = f"topic {name} was deleted, and its messages are gone. To create it again, empty:"
             lines += [*_wrapped(text, 2), f"    {self._creation(name)}"]
         if plan.kept_acls:
-            lines += ["", "These ACLs were added since, and stay (see --remove-added-acls):"]
+            lines += [
+                "",
+                "These ACLs were added since, and stay. To remove one, select its resource by",
+                "the exact name and pattern type below, and add --remove-added-acls:",
+            ]
             lines += [f"  {printable(acl_sentence(acl))}" for acl in plan.kept_acls]
         if self.unselected:
             lines += ["", f"Not selected: {plural(len(self.unselected), 'change')}, such as"]
