@@ -56,7 +56,8 @@ DISK_FREE: Final = gauge(
 )
 DISK_LOW: Final = gauge(
     "disk_low",
-    "1 while free space is below quorate.free.space.floor.bytes. A controller then rejects administrative writes.",
+    "1 while free space is below quorate.free.space.floor.bytes. "
+    "A leader that cannot hand over then rejects administrative writes.",
 )
 CONNECTIONS: Final = gauge(
     "listener_connections",
