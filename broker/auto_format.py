@@ -79,7 +79,7 @@ def _is_empty(directory: Path) -> bool:
     files = RealFiles()
     try:
         read_meta(files, directory)
-    except (NotFormatted, HalfFormatted):
+    except NotFormatted, HalfFormatted:
         with failing_storage("Reading the directory", directory):
             names = occupants(files.names(directory)) if directory.is_dir() else []
         return all(name == QUORUM_STATE or name.endswith(TEMPORARY_SUFFIX) for name in names)

@@ -7,7 +7,7 @@ the process.
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -17,7 +17,7 @@ from quorate.metadata.errors import FatalError
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration
 
-Publisher: TypeAlias = Callable[[Publication], None]
+type Publisher = Callable[[Publication], None]
 
 _MAX_TOPICS_SHOWN: Final = 5
 

@@ -7,21 +7,18 @@ queued and processed one by one, in order, each with all its effects.
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
 from quorate.metadata.clock import now_ms
 from quorate.network.supervision import survive
 
-Event = TypeVar("Event")
-Effect = TypeVar("Effect")
-
 _PAUSE_MS: Final = 100
 """The pause after a failed step, which may have left its deadline in the past."""
 
 
-class StepDriver(Generic[Event, Effect]):
+class StepDriver[Event, Effect]:
     """Feeds events to a state machine and executes its effects. `take` is synchronous; `run` only handles the
     deadlines.
     """

@@ -128,5 +128,5 @@ def _resolve(host: str) -> list[tuple[int, tuple[object, ...]]]:
         return [
             (family, address) for family, *_, address in socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
         ]
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []

@@ -77,7 +77,7 @@ class SecondQuorumCheck:
         try:
             identity, quorum_name = await identify(client, address, timeout_ms)
             response = await client.call_at(address, DESCRIBE_QUORUM, timeout_ms)
-        except (NoResponse, CallFailed, RequestRejected):
+        except NoResponse, CallFailed, RequestRejected:
             return  # a server that is down proves nothing
         other = ReportedQuorum.from_response(response)
         if other is None or not is_quorum_of(quorum_name, self._parts.cluster_id):

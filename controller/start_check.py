@@ -47,7 +47,7 @@ class StartCheck:
     authorizer: AuthorizerHook | None
     migration: Migration | None
     certificates: NodeCertificates
-    jmx_rules: "RuleFile | None"
+    jmx_rules: RuleFile | None
     warnings: list[str]
     audit_error: StorageRefused | None
     directory_error: StorageFailed | None
@@ -127,7 +127,7 @@ def check_start(config: ControllerConfig) -> StartCheck:
     )
 
 
-def _load_jmx_rules(config: ControllerConfig) -> tuple["RuleFile | None", list[str]]:
+def _load_jmx_rules(config: ControllerConfig) -> tuple[RuleFile | None, list[str]]:
     if config.jmx_rule_file is None:
         return None, []
     from quorate.controller.jmx.rule_file import read_rule_file  # only this setting needs YAML

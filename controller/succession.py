@@ -147,7 +147,7 @@ async def generation_at(client: ClusterClient, address: Address, timeout_ms: int
 async def _call(client: ClusterClient, address: Address, request: object, timeout_ms: int) -> Any:
     try:
         return await client.call_at(address, request, timeout_ms)
-    except (NoResponse, CallFailed, RequestRejected):
+    except NoResponse, CallFailed, RequestRejected:
         return None
 
 

@@ -59,7 +59,7 @@ class ExplainedError(Exception):
         return self.text() if self.brief is None else self.brief
 
     @classmethod
-    def like(cls, error: "ExplainedError") -> Self:
+    def like(cls, error: ExplainedError) -> Self:
         """Returns an error of this class with the kind and the parts of another."""
         return cls(error.what, where=error.where, why=error.why, remedy=error.remedy, kind=error.kind)
 

@@ -71,7 +71,7 @@ class OffsetAndEpoch:
     offset: Offset
     epoch: Epoch
 
-    def at_least(self, other: "OffsetAndEpoch") -> bool:
+    def at_least(self, other: OffsetAndEpoch) -> bool:
         """Whether a log ending here is "at least as up to date" as one ending at `other` (Raft paper, 5.4.1)."""
         return (self.epoch, self.offset) >= (other.epoch, other.offset)
 
@@ -94,7 +94,7 @@ class ReplicaKey:
     id: NodeId
     directory_id: uuid.UUID | None = None
 
-    def matches(self, other: "ReplicaKey") -> bool:
+    def matches(self, other: ReplicaKey) -> bool:
         """Whether both keys have the same node id and, if both have one, the same directory id."""
         if self.id != other.id:
             return False

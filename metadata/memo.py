@@ -4,10 +4,7 @@ Without these caches, creating topics takes 1.6 to 1.8 times as long.
 """
 
 from collections.abc import Callable, Sized
-from typing import Final, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
+from typing import Final
 
 MAX_BYTES: Final = 16 * 1024 * 1024
 ENTRY_BYTES: Final = 256
@@ -25,7 +22,7 @@ def by_key_length(key: Sized, _value: object) -> int:
     return ENTRY_BYTES + _DECODED_GROWTH * len(key)
 
 
-class Memo(dict[K, V]):
+class Memo[K, V](dict[K, V]):
     """A cache in which `memo[key]` is `function(key)`. A hit costs one lookup, less than in `functools.lru_cache`.
 
     `size_of` estimates the bytes of an entry. The cache is emptied when it would exceed `MAX_BYTES`.

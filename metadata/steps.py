@@ -6,19 +6,17 @@ The server gives the event loop a turn between two steps. Other callers use `fin
 """
 
 from collections.abc import Generator
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 STEP_ITEMS: Final = 256
 """The number of operations, changes, watches or events in one step, which takes about a millisecond."""
 STEP_ZNODES: Final = 32
 """The number of znodes whose ACLs one step checks. The longest ACL takes as long as dozens of other items."""
 
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 
 
-def finish(steps: Steps[T]) -> T:
+def finish[T](steps: Steps[T]) -> T:
     """Takes all steps at once, and returns their result."""
     try:
         while True:

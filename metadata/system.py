@@ -102,7 +102,7 @@ def sync_file_system(fd: int) -> bool:
         import ctypes  # few commands need it
 
         syncfs = ctypes.CDLL(None, use_errno=True).syncfs
-    except (ImportError, OSError, AttributeError):
+    except ImportError, OSError, AttributeError:
         return False
     if syncfs(fd) == 0:
         return True
@@ -168,7 +168,7 @@ def try_descriptor_lock(fd: int) -> bool:
         return try_lock(fd, shared=False)
     try:
         fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         return False
     return True
 
@@ -304,7 +304,7 @@ def unsent_bytes(fd: int) -> int:
 def _socket_count(fd: int, request: int) -> int:
     try:
         return int.from_bytes(fcntl.ioctl(fd, request, bytes(4)), sys.byteorder)
-    except (OSError, ValueError):  # it is closed
+    except OSError, ValueError:  # it is closed
         return 0
 
 
@@ -349,7 +349,7 @@ def tcp_backlog(tcp_socket: SocketOptions) -> TcpBacklog | None:
     try:
         info = tcp_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
         retransmissions, probes, unacknowledged, since_ack_ms = _TCP_INFO.unpack(info)
-    except (OSError, AttributeError, struct.error):
+    except OSError, AttributeError, struct.error:
         return None
     if not unacknowledged and probes <= 1:
         return None
@@ -567,7 +567,7 @@ def _ps_entries(mark: bytes) -> dict[int, _Entry]:
                 listing = ps.communicate(timeout=_PS_TIMEOUT_S)[0]
             finally:
                 ps.kill()
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return {}
     rows = [row for line in listing.splitlines() if len(row := line.split(None, 4)) == 5]
     rows = [row for row in rows if b"".join(row[:3]).isdigit() and not row[3].startswith(b"Z")]

@@ -7,7 +7,7 @@ its recovery id as topic id in Fetch responses: in Kafka, too, the topic id dist
 
 import uuid
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, TypeVar, assert_never
+from typing import Final, assert_never
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import (
@@ -26,7 +26,6 @@ from quorate.metadata.protocol import raft as wire
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 from quorate.raft.core import messages as raft
 
-_Item = TypeVar("_Item")
 WireRequest = (
     wire.VoteRequest
     | wire.BeginQuorumEpochRequest
@@ -576,7 +575,7 @@ def _change_from_wire(
 # ---- pieces ------------------------------------------------------------------------------------------
 
 
-def only(items: Sequence[_Item]) -> _Item:
+def only[Item](items: Sequence[Item]) -> Item:
     if len(items) != 1:
         raise RequestRejected(
             ErrorCode.invalid_request,
@@ -585,7 +584,7 @@ def only(items: Sequence[_Item]) -> _Item:
     return items[0]
 
 
-def only_response(items: Sequence[_Item]) -> _Item:
+def only_response[Item](items: Sequence[Item]) -> Item:
     if len(items) != 1:
         raise RemoteProtocolError(
             f"the request named one topic and partition, but the response has {len(items)}"

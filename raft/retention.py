@@ -34,7 +34,7 @@ class RetentionLimits:
     """The maximum age of a snapshot's last record."""
 
     @classmethod
-    def of(cls, max_bytes: int, max_age_ms: int) -> "RetentionLimits":
+    def of(cls, max_bytes: int, max_age_ms: int) -> RetentionLimits:
         """Builds the limits from Kafka's settings, where -1 means no limit."""
         return cls(
             max_bytes=None if max_bytes < 0 else max_bytes, max_age_ms=None if max_age_ms < 0 else max_age_ms

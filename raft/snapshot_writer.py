@@ -77,7 +77,7 @@ class SnapshotSchedule:
     _last_yield_ms: int = -_QUIET_MS
 
     @classmethod
-    def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
+    def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> SnapshotSchedule:
         """Creates a schedule that is shifted by node id, so that the voters do not all write at once."""
         early_bytes, early_ms = (limit * (node_id % 5) // 6 for limit in (max_bytes, max_interval_ms))
         return cls(max_bytes, max_interval_ms, early_bytes=early_bytes, early_ms=early_ms)

@@ -121,9 +121,7 @@ def pytest_collection_finish() -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection_modifyitems(
-    config: pytest.Config, items: list[pytest.Item]
-) -> Generator[None, None, None]:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None]:
     for item in list(_also_slow(items)):  # before pytest applies -m
         item.add_marker("slow")
     with _one_worker_at_a_time(_TESTS):  # Hypothesis parses every module for its constants

@@ -44,9 +44,9 @@ class Controllers:
 
     ports: Mapping[int, int]
     leader: int
-    _channels: list["Channel"] = attrs.field(factory=list, init=False)
+    _channels: list[Channel] = attrs.field(factory=list, init=False)
 
-    def channel(self) -> "Channel":
+    def channel(self) -> Channel:
         self._channels.append(Channel(self))
         return self._channels[-1]
 
@@ -83,7 +83,7 @@ class Channel:
             response = None
             try:
                 response = await self._exchange(request.frame, node or self._controllers.leader)
-            except (OSError, trio.BrokenResourceError):
+            except OSError, trio.BrokenResourceError:
                 return None
             finally:
                 if response is None:

@@ -79,7 +79,7 @@ async def started(
     directory: pathlib.Path,
     settings: Mapping[str, str],
     voters: Sequence[int] = VOTERS,
-) -> AsyncIterator["Run"]:
+) -> AsyncIterator[Run]:
     """Starts the voters, with three unfenced brokers. They are killed at the end of the block."""
     quorum = Quorum(side, directory, settings, voters)
     with contextlib.closing(Controllers(quorum.ports, voters[0])) as controllers:

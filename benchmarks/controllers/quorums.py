@@ -33,7 +33,7 @@ _SETTINGS: Final = {
 class Side(Protocol):
     """An implementation of the controllers."""
 
-    async def format(self, quorum: "Quorum", ids: Sequence[int]) -> Sequence[ServerProcess]:
+    async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ServerProcess]:
         """Formats the directories of all voters, or of the new controller. The processes do not run yet."""
         ...
 

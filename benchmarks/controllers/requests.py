@@ -5,7 +5,7 @@ import re
 import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from benchmarks.controllers.channel import Prepared, prepare
 from benchmarks.controllers.clusters import MIN_ISR, Topic
@@ -26,8 +26,6 @@ _ERROR_CODE: Final = slice(9, 11)
 _DELETED: Final = re.compile(rb"benchmark-[\w-]+\..{16}\0\0", re.DOTALL)
 """In a response to DeleteTopics: a name, a topic id, and no error."""
 _BROKER_RESOURCE: Final = 4
-
-_Item = TypeVar("_Item")
 
 
 def enable_eligible_leaders() -> features.UpdateFeaturesRequest:
@@ -157,7 +155,7 @@ def _by_topic(partitions: Sequence[Partition]) -> dict[bytes, list[Partition]]:
     return by_topic
 
 
-def _parts(items: Sequence[_Item], size: int) -> Iterator[Sequence[_Item]]:
+def _parts[Item](items: Sequence[Item], size: int) -> Iterator[Sequence[Item]]:
     return (items[at : at + size] for at in range(0, len(items), size))
 
 

@@ -102,7 +102,7 @@ def _pinging(clients: list[Client]) -> Iterator[set[Client]]:
                 client.receive()
             client.ping()
             pinged.add(client)
-        except (OSError, LoadFailed):
+        except OSError, LoadFailed:
             disconnected.add(client)
 
     def run() -> None:

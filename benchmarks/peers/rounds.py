@@ -85,7 +85,7 @@ async def run(
     }
 
 
-def describe(clusters: Sequence["Cluster"]) -> dict[str, Any]:
+def describe(clusters: Sequence[Cluster]) -> dict[str, Any]:
     """Their versions, and how warm the JVMs were."""
     jit = {
         cluster.name: statistics.median(cluster.jit_shares) for cluster in clusters if cluster.system.is_jvm

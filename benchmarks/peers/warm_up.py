@@ -26,7 +26,7 @@ class CpuTime:
     compiling_s: float
     """The part that the JIT compilers of JVMs have taken."""
 
-    def __sub__(self, earlier: "CpuTime") -> "CpuTime":
+    def __sub__(self, earlier: CpuTime) -> CpuTime:
         return CpuTime(
             total_s=self.total_s - earlier.total_s, compiling_s=self.compiling_s - earlier.compiling_s
         )

@@ -7,7 +7,7 @@ import enum
 import uuid
 from collections.abc import Iterable, Iterator
 from itertools import repeat
-from typing import Any, TypeAlias
+from typing import Any
 
 import attrs
 
@@ -25,7 +25,7 @@ from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 from quorate.metadata.records.redaction import id_digest, without_secrets
 from quorate.raft.core.voters import VoterSet
 
-Change: TypeAlias = dict[str, Any]
+type Change = dict[str, Any]
 """One change as a JSON object. Its "change" member determines the other members."""
 
 

@@ -7,7 +7,7 @@ setting a keystore's path to the same value makes brokers reload the file (KAFKA
 
 from collections import Counter
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol
 
 import attrs
 
@@ -47,8 +47,7 @@ from quorate.metadata.protocol.configs import (
 from quorate.metadata.records import AnyDataRecord, ConfigRecord
 from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE, DEAD_LETTERS_SINCE, SHARE_VERSION
 
-_R = TypeVar("_R")
-Changes: TypeAlias = dict[str, str | None]
+type Changes = dict[str, str | None]
 """The new value of each key in a request; None: it is deleted."""
 
 
@@ -104,9 +103,7 @@ def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerR
     return _result(alteration, records, response)
 
 
-def _result(
-    alteration: "_Alteration", records: Sequence[AnyDataRecord], response: _R
-) -> ControllerResult[_R]:
+def _result[R](alteration: _Alteration, records: Sequence[AnyDataRecord], response: R) -> ControllerResult[R]:
     if not alteration.may_warn:
         return ControllerResult(records, response)
     warnings = (
@@ -116,7 +113,7 @@ def _result(
     return ControllerResult(records, response, warning=" ".join(filter(None, warnings)) or None)
 
 
-def _unchecked_values_warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
+def _unchecked_values_warning(alteration: _Alteration, records: Sequence[AnyDataRecord]) -> str | None:
     """Returns the warning about accepted values that only a broker can validate, or None."""
     parts = []
     for record in records:

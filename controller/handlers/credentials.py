@@ -4,7 +4,7 @@ password."""
 import hashlib
 import hmac
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, reject
@@ -23,7 +23,7 @@ _HASHES: Final[Mapping[int, str]] = {SCRAM_SHA_256: "sha256", SCRAM_SHA_512: "sh
 MIN_ITERATIONS: Final = 4096
 MAX_ITERATIONS: Final = 16384
 
-_Change: TypeAlias = ScramCredentialDeletion | ScramCredentialUpsertion
+type _Change = ScramCredentialDeletion | ScramCredentialUpsertion
 
 
 def alter_user_scram_credentials(

@@ -29,7 +29,7 @@ leave partitions whose fenced leader is never replaced.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 import attrs
@@ -61,8 +61,6 @@ from quorate.metadata.records import (
     UnregisterBrokerRecord,
 )
 
-_Response = TypeVar("_Response")
-
 
 def default_directory(broker: BrokerRegistration | None) -> UUID:
     """Returns the directory of a new replica: the broker's only one, or unassigned, so that the broker chooses it.
@@ -80,10 +78,10 @@ class BrokerChange:
     records: Sequence[AnyDataRecord]
     more_partitions_of: int | None = None
     """The broker, if it has more partitions; `continue_change` changes these."""
-    next_step: "Callable[[Context], BrokerChange] | None" = None
+    next_step: Callable[[Context], BrokerChange] | None = None
     """In a mixed quorum the same operation changes them, with this step."""
 
-    def result(self, response: _Response) -> ControllerResult[_Response]:
+    def result[Response](self, response: Response) -> ControllerResult[Response]:
         """Returns the result of an operation that ends with these records."""
         return ControllerResult(
             self.records, response, atomic=False, more_partitions_of=self.more_partitions_of
@@ -92,7 +90,7 @@ class BrokerChange:
 
 NO_CHANGE: Final = BrokerChange([])
 
-_SliceRule: TypeAlias = Callable[[Context, int, Slice], Records]
+type _SliceRule = Callable[[Context, int, Slice], Records]
 """A function that returns the changes of a slice of rows for a broker."""
 
 

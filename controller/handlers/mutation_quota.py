@@ -11,7 +11,7 @@ Buckets are not in the log: a new active controller starts with full ones, as Ka
 import hashlib
 import heapq
 import math
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
@@ -27,7 +27,7 @@ _MAX_THROTTLE_MS: Final = 2**31 - 1
 _USER: Final = "user"
 _CLIENT: Final = "client-id"
 
-BucketKey: TypeAlias = tuple[str, str]
+type BucketKey = tuple[str, str]
 """(user, client id) of a bucket; "" for all users or all client ids."""
 
 
@@ -38,7 +38,7 @@ class Bucket:
     permits: float
     at_ms: int
 
-    def filled(self, rate: float, capacity: float, now_ms: int) -> "Bucket":
+    def filled(self, rate: float, capacity: float, now_ms: int) -> Bucket:
         gained = rate * max(0, now_ms - self.at_ms) / 1000
         return Bucket(min(capacity, self.permits + gained), now_ms)
 

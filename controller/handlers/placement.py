@@ -17,14 +17,12 @@ import random
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import chain
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import attrs
 
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode, RequestRejected
-
-_T = TypeVar("_T")
 
 
 @attrs.frozen(kw_only=True)
@@ -114,7 +112,7 @@ def _place_on_rings(
     return placed
 
 
-def _shuffled(items: list[_T], rng: random.Random) -> list[_T]:
+def _shuffled[T](items: list[T], rng: random.Random) -> list[T]:
     return sorted(items, key=lambda _: rng.random())
 
 

@@ -3,7 +3,7 @@ POLICY_VIOLATION (KIP-108, KIP-133; pure). A migration from ZooKeeper adds a pol
 """
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 
@@ -18,8 +18,6 @@ from quorate.controller.policies import (
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.changes import Changes
 from quorate.metadata.image.image import MetadataImage
-
-Request = TypeVar("Request")
 
 
 @attrs.frozen
@@ -42,7 +40,7 @@ class Policies:
             _validate(self.alter_config.validate, request)
 
 
-def _validate(validate: Callable[[Request], None], request: Request) -> None:
+def _validate[Request](validate: Callable[[Request], None], request: Request) -> None:
     try:
         validate(request)
     except PolicyViolation as violation:

@@ -7,7 +7,7 @@ whoever takes a slice checks each row again, on the newest image.
 
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 from uuid import UUID
 
 from quorate.metadata.ids import uuid_from_bytes
@@ -16,14 +16,13 @@ from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patterns import Pattern, Trait
 from quorate.metadata.image.table import PAGE_ROWS, Table
 
-Slice: TypeAlias = Sequence[int]
-ImageSource: TypeAlias = Callable[[], MetadataImage]
+type Slice = Sequence[int]
+type ImageSource = Callable[[], MetadataImage]
 """A function that returns the newest image. A search calls it at each page, so that it keeps no old image alive."""
-ReplicaFilter: TypeAlias = Callable[[Pattern, int], bool]
+type ReplicaFilter = Callable[[Pattern, int], bool]
 """A predicate on a row's pattern and the position of a broker in it."""
-_Replica: TypeAlias = tuple[int, Pattern, int]
+type _Replica = tuple[int, Pattern, int]
 """A row, its pattern, and the position of a broker in it."""
-_Match = TypeVar("_Match")
 
 WORK_PER_SLICE: Final = 20_000
 """A slice ends after this much searching, even if it is empty. The unit is one replica found: about 0.5 µs."""
@@ -143,12 +142,12 @@ def _with_trait_by_page(table: Table, trait: Trait) -> Iterator[tuple[list[int],
         yield rows, work
 
 
-def _into_slices(pages: Iterable[tuple[list[_Match], int]], size: int) -> Iterator[list[_Match]]:
+def _into_slices[Match](pages: Iterable[tuple[list[Match], int]], size: int) -> Iterator[list[Match]]:
     """Regroups each page's matches, which come with the cost of finding them, into slices.
 
     A slice ends when it has `size` entries, or after `WORK_PER_SLICE`. It reads no page before it needs it.
     """
-    pending: list[_Match] = []
+    pending: list[Match] = []
     work = 0
     for matches, page_work in pages:
         pending += matches

@@ -3,7 +3,7 @@ requests that the controller mutation quota limits.
 """
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from quorate.controller.handlers.acls import create_acls, delete_acls
 from quorate.controller.handlers.alter_partition import alter_partition
@@ -60,7 +60,7 @@ from quorate.metadata.protocol.topics import (
     ElectLeadersRequest,
 )
 
-Handler: TypeAlias = Callable[[Context, Any], ControllerResult[Any]]
+type Handler = Callable[[Context, Any], ControllerResult[Any]]
 
 HANDLERS: Final[Mapping[type, Handler]] = {
     CreateTopicsRequest: create_topics,

@@ -26,7 +26,7 @@ def brokers_with_unfinished_jobs(image: MetadataImage) -> list[int]:
     unfinished: set[int] = set()
     for page in image.topics.table.pages:
         brokers = struct.unpack(f">{len(page.directories)}i", page.brokers)
-        serving = [*map(can_serve, brokers, page.directories)]
+        serving = [*map(can_serve, brokers, page.directories, strict=False)]
         for start, pattern in zip(page.starts, page.patterns, strict=False):
             has_leader = (Trait.LEADERLESS, WHOLE_PARTITION) not in pattern.traits
             for position in pattern.isr or pattern.positions.eligible:

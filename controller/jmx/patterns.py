@@ -82,14 +82,14 @@ class ObjectName(NamedTuple):
     allows_other_keys: bool
 
     @classmethod
-    def parse(cls, text: str) -> "ObjectName":
+    def parse(cls, text: str) -> ObjectName:
         domain, _, listed = (text or "*:*").partition(":")
         listed, wildcards = regex.subn(r"(?<![^,])\*(,|$)", "", listed)
         if _PROPERTY.sub("", listed) or not (listed or wildcards):
             raise ValueError(f"{text!a} is not an object name, such as kafka.controller:type=*,name=*")
         return cls(domain, dict(_PROPERTY.findall(listed)), wildcards > 0)
 
-    def matches(self, name: "ObjectName") -> bool:
+    def matches(self, name: ObjectName) -> bool:
         keys, actual = self.properties.keys(), name.properties.keys()
         if not (keys <= actual if self.allows_other_keys else keys == actual):
             return False

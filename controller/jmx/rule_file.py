@@ -4,7 +4,7 @@ A file whose structure is wrong is an error. A single rule that cannot be used i
 """
 
 import pathlib
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 import regex
@@ -20,8 +20,6 @@ from quorate.controller.jmx.patterns import (
 )
 from quorate.server.config.files import read_text
 from quorate.server.config.settings import InvalidSettings, SettingProblem
-
-T = TypeVar("T")
 
 _MAX_CHARACTERS: Final = 1_000_000
 _MAX_EXPANDED_SIZE: Final = 300_000
@@ -219,7 +217,7 @@ def _rule(entry: object, origin: str) -> Rule:
     )
 
 
-def _get(mapping: dict[Any, Any], key: str, default: T) -> T:
+def _get[T](mapping: dict[Any, Any], key: str, default: T) -> T:
     """Returns the value of a key, or the default. Raises ValueError if its type differs from the default's."""
     value = mapping.get(key)
     if value is None:

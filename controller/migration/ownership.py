@@ -15,7 +15,7 @@ import enum
 import hashlib
 import uuid
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 
@@ -34,8 +34,6 @@ from quorate.zookeeper.kafka_znodes.nodes import (
 )
 from quorate.zookeeper.znodes import Znode
 
-T = TypeVar("T")
-
 CLAIM_PATHS: Final = (paths.CONTROLLER_EPOCH, paths.CONTROLLER, paths.MIGRATION)
 """The znodes of a claim."""
 _FIRST_BIT: Final = 1 << 127
@@ -50,7 +48,7 @@ class ClaimZnodes:
     migration: Znode | None
 
     @classmethod
-    def of(cls, tree: Mapping[str, Znode]) -> "ClaimZnodes":
+    def of(cls, tree: Mapping[str, Znode]) -> ClaimZnodes:
         """Picks the claim's znodes from a whole tree."""
         epoch, controller, migration = (tree.get(path) for path in CLAIM_PATHS)
         return cls(epoch=epoch, controller=controller, migration=migration)
@@ -108,7 +106,7 @@ def _data(node: Znode | None) -> bytes:
     return b"" if node is None else node.data or b""
 
 
-def _read(node: Znode | None, decode: Callable[[bytes | None], T]) -> T | None:
+def _read[T](node: Znode | None, decode: Callable[[bytes | None], T]) -> T | None:
     try:
         return decode(node.data) if node is not None and node.data else None
     except ZnodeFormatError:
@@ -130,7 +128,7 @@ class LoggedClaims:
     only after they had claimed /controller."""
 
     @classmethod
-    def of(cls, image: MetadataImage, voters: Iterable[int]) -> "LoggedClaims":
+    def of(cls, image: MetadataImage, voters: Iterable[int]) -> LoggedClaims:
         """Reads the claims from the committed image."""
         order, claims = image.migration_order, image.migration_claims
         current = ZERO_UUID if order is None else order.attempt

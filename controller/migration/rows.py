@@ -12,7 +12,7 @@ blocks of producer ids, notifications, empty nodes, time stamps of `/controller`
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
@@ -26,8 +26,8 @@ from quorate.zookeeper.kafka_znodes.layout import is_storable, quota_settings
 from quorate.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.zookeeper.kafka_znodes.security import acl_node, why_no_acl_node
 
-Value: TypeAlias = str | int | float | bool | None
-Fields: TypeAlias = Mapping[str, Value]
+type Value = str | int | float | bool | None
+type Fields = Mapping[str, Value]
 
 DEFAULT: Final = "(default)"
 """The default of users, clients, IPs or brokers in a key. It is unambiguous, because names are in quotes."""
@@ -79,7 +79,7 @@ def _hash_of(key: str, row: Row) -> int:
     return int.from_bytes(hashlib.sha256(value.encode(errors="surrogatepass")).digest(), "big")
 
 
-Hider: TypeAlias = Callable[[str, str], str]
+type Hider = Callable[[str, str], str]
 """(owner, secret) -> a text that is equal for equal input and reveals neither."""
 
 

@@ -144,7 +144,7 @@ class ComparedSettings:
     """The node's keys, and the keys of topics, for which a dynamic config overrides the file."""
 
     @classmethod
-    def of(cls, node_id: int, texts: Texts, *, is_kafka: bool = True) -> "ComparedSettings":
+    def of(cls, node_id: int, texts: Texts, *, is_kafka: bool = True) -> ComparedSettings:
         """Computes the effective settings from the raw values, as a Kafka or a Quorate node would."""
         dynamic = _overridden(texts)
         texts = in_effect(texts, is_kafka=is_kafka)
@@ -175,7 +175,7 @@ class ComparedSettings:
         )
 
     @classmethod
-    def of_config(cls, config: NodeConfig) -> "ComparedSettings":
+    def of_config(cls, config: NodeConfig) -> ComparedSettings:
         """Returns the settings of a Quorate node."""
         return cls.of(config.node_id, file_texts(config), is_kafka=False)
 
@@ -188,12 +188,12 @@ class ComparedSettings:
         """Tells whether one of `OWN_LIMITS` has the default of this kind of node."""
         return self.values.get(limit) == (_default(limit) if self.is_kafka else _own_default(limit))
 
-    def without_super_users(self) -> "ComparedSettings":
+    def without_super_users(self) -> ComparedSettings:
         """Returns a copy in which the values of the authorizer's keys are hidden, as Kafka hides them."""
         hidden = {key: None for key in AUTHORIZER_KEYS if self.values[key] != _canonical(key, "")}
         return attrs.evolve(self, values={**self.values, **hidden})
 
-    def without_secrets(self) -> "ComparedSettings":
+    def without_secrets(self) -> ComparedSettings:
         """Returns the same settings, in which a secret is only known to be set."""
         listeners = {
             name: attrs.evolve(listener, values=_without_secrets(listener.values))
@@ -234,7 +234,7 @@ class NodeReport:
         )
 
     @classmethod
-    def parse(cls, text: str) -> "NodeReport":
+    def parse(cls, text: str) -> NodeReport:
         document = json.loads(text)
         fields = document["settings"]
         settings = ComparedSettings(
@@ -459,7 +459,7 @@ def _parsed_text(definitions: Mapping[str, ConfigKey], key: str, text: str) -> s
     """Gives `TRUE` and `true`, or `09` and `9`, one spelling."""
     try:
         value = definitions[key].parse(text)
-    except (KeyError, InvalidConfigValue):
+    except KeyError, InvalidConfigValue:
         return text.strip()
     return str(value).lower() if isinstance(value, bool | int) else text.strip()
 

@@ -68,7 +68,7 @@ class Incompatibility:
         }
 
     @classmethod
-    def from_document(cls, document: dict[str, Any]) -> "Incompatibility":
+    def from_document(cls, document: dict[str, Any]) -> Incompatibility:
         severity = VoterSeverity(document["severity"])
         return cls(
             document["code"], severity, document["what"], why=document["why"], remedy=document["what_to_do"]

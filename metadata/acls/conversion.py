@@ -6,11 +6,9 @@ Kafka's requests, responses and records all carry these fields, under slightly d
 from collections.abc import Callable
 from functools import cache
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
-
-_Target = TypeVar("_Target")
 
 _SPELLINGS: Final[tuple[tuple[str, ...], ...]] = (
     ("resource_type", "resource_type_filter"),
@@ -23,7 +21,7 @@ _SPELLINGS: Final[tuple[tuple[str, ...], ...]] = (
 )
 
 
-def convert_acl(source: object, target: type[_Target], **other_fields: object) -> _Target:
+def convert_acl[Target](source: object, target: type[Target], **other_fields: object) -> Target:
     """Builds an instance of `target` from the seven ACL fields of `source`.
 
     Raises:

@@ -9,14 +9,14 @@ each client until ACLs with such hosts change.
 import re
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final
 
 import attrs
 from immutables import Map
 
 from quorate.metadata.acls.permissions import WILDCARD, Acl, Permission
 
-ParsedHost: TypeAlias = IPv4Address | IPv6Address | tuple[int, int, int]
+type ParsedHost = IPv4Address | IPv6Address | tuple[int, int, int]
 """An address, or a network: (4 or 6, length of the prefix, the prefix)."""
 
 _PREFIX_LENGTH: Final = re.compile(r"[0-9]{1,3}")
@@ -83,12 +83,12 @@ class HostIndex:
     addresses.
     """
 
-    EMPTY: ClassVar["HostIndex"]
+    EMPTY: ClassVar[HostIndex]
 
     _hosts: Map[ParsedHost, Map[str, int]] = attrs.field(repr=False)
     """The number of ACLs for each host text."""
 
-    def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> "HostIndex":
+    def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> HostIndex:
         """Returns the index after a change, or the same object if the change does not affect it."""
         hosts = self._hosts
         for acls, increment in ((removed, -1), (added, 1)):

@@ -17,7 +17,7 @@ import sys
 from collections.abc import Collection, Iterable, Iterator
 from functools import partial
 from itertools import product
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final
 
 import attrs
 from immutables import Map
@@ -36,11 +36,11 @@ from quorate.metadata.acls.permissions import (
 from quorate.metadata.acls.spellings import RespelledPrincipal
 from quorate.metadata.memo import ENTRY_BYTES, Memo
 
-_Client: TypeAlias = tuple[str, str]
+type _Client = tuple[str, str]
 """(principal, host), as written in an ACL."""
-_OperationBits: TypeAlias = tuple[int, int]
+type _OperationBits = tuple[int, int]
 """(denied operations, allowed operations), with a bit for each operation."""
-_Rules: TypeAlias = Map[_Client, _OperationBits]
+type _Rules = Map[_Client, _OperationBits]
 
 _NO_OPERATIONS: Final[_OperationBits] = (0, 0)
 _NO_RULES: Final[_Rules] = Map()
@@ -132,7 +132,7 @@ _NO_TYPE_RULES: Final = _TypeRules(Map(), Map(), Map(), ())
 class AclIndex:
     """All ACLs of one metadata image, indexed for authorization."""
 
-    EMPTY: ClassVar["AclIndex"]
+    EMPTY: ClassVar[AclIndex]
 
     types: Map[int, _TypeRules] = attrs.field(repr=False)
     hosts: HostIndex = attrs.field(repr=False)
@@ -190,7 +190,7 @@ class AclIndex:
         type_rules = self.types.get(resource_type, _NO_TYPE_RULES)
         return type_rules.prefixes if pattern is Pattern.PREFIXED else type_rules.literals
 
-    def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> "AclIndex":
+    def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> AclIndex:
         """The index after a change. `removed` must be in this index, and `added` must not."""
         removed, added = tuple(removed), tuple(added)
         changes: dict[int, _TypeRulesBuilder] = {}

@@ -13,7 +13,7 @@ class ConnectString(NamedTuple):
     """A path without a final slash. It is empty for the root."""
 
     @classmethod
-    def parse(cls, text: str) -> "ConnectString":
+    def parse(cls, text: str) -> ConnectString:
         """As ZooKeeper's Java client does, it ignores blanks around a server, empty entries and the chroot `/`."""
         servers, slash, path = text.partition("/")
         return cls(tuple(split_list(servers)), (slash + path).rstrip("/"))

@@ -77,7 +77,7 @@ class NodeConfigs:
             (ConfigSource.STATIC_BROKER, self.static),
         )
 
-    def for_topics(self) -> "NodeConfigs":
+    def for_topics(self) -> NodeConfigs:
         """Returns only the configs that topics inherit. The result is hashable, so it can be the key of a cache."""
         names = self.release.topic_keys.synonym_names
         broker, cluster, static = (

@@ -20,7 +20,8 @@ def closest(name: str, known_names: Iterable[str]) -> str | None:
         name_parts, candidate_parts = (_WORD_SEPARATOR.split(text) for text in (name.lower(), candidate))
         same_letters = "".join(name_parts) == "".join(candidate_parts)
         if same_letters or (
-            len(name_parts) == len(candidate_parts) and all(map(_are_similar, name_parts, candidate_parts))
+            len(name_parts) == len(candidate_parts)
+            and all(map(_are_similar, name_parts, candidate_parts, strict=False))
         ):
             return names[candidate]
     return None

@@ -181,7 +181,7 @@ def _assignors(static: Mapping[str, str]) -> tuple[str, ...]:
     return assignors if isinstance(assignors, tuple) else ()
 
 
-def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: "_ChangeFilter") -> None:
+def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: _ChangeFilter) -> None:
     assignors = _assignors(static)
     if name and any(
         "." in assignor for assignor in assignors
@@ -256,7 +256,7 @@ def is_invalid_alone(
             key.parse(text)
         elif key.scope is not Scope.READ_ONLY:
             validate_broker_configs({name: text}, per_broker=bool(resource_name), release=release)
-    except (InvalidConfigValue, RequestRejected):
+    except InvalidConfigValue, RequestRejected:
         return True
     return False
 

@@ -19,7 +19,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from itertools import count, pairwise, repeat
 from operator import itemgetter
 from struct import Struct, iter_unpack
-from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Final, NamedTuple, cast
 
 from quorate.metadata.errors import check
 from quorate.metadata.image.patterns import NO_OTHER_BROKERS, Pattern
@@ -41,8 +41,7 @@ _SOURCE: Final = Struct(
 )
 _FIRST_CONSTANT: Final = _SOURCE.size - _CONSTANT_BYTES
 
-_Kind = TypeVar("_Kind", bound=Hashable)
-EncodeRow: TypeAlias = Callable[[Page, int], bytes]
+type EncodeRow = Callable[[Page, int], bytes]
 """The general encoder. It takes a page and a slot."""
 
 
@@ -51,7 +50,7 @@ class _Template(NamedTuple):
     constants: bytes
 
 
-class RowTemplates(Generic[_Kind]):
+class RowTemplates[Kind: Hashable]:
     """The byte templates for the rows of one format. Threads may share it: at worst they derive a template twice.
 
     A row's *kind* is its pattern, and all else that the encoder looks at and does not merely copy.
@@ -60,15 +59,15 @@ class RowTemplates(Generic[_Kind]):
     def __init__(self, *, has_directories: bool) -> None:
         """Creates an empty cache. `has_directories` says whether the format may include replica directories."""
         self._has_directories = has_directories
-        self._templates: dict[_Kind, _Template] = {}
-        self._rows_seen: dict[_Kind, int] = {}
+        self._templates: dict[Kind, _Template] = {}
+        self._rows_seen: dict[Kind, int] = {}
 
     def write(
         self,
         page: Page,
-        kinds: Sequence[_Kind],
+        kinds: Sequence[Kind],
         encode: EncodeRow,
-        encode_sample: Callable[[Page, _Kind], bytes],
+        encode_sample: Callable[[Page, Kind], bytes],
     ) -> Iterator[bytes]:
         """Lazily encodes each row of a page without free rows, with the same result as `encode`.
 
@@ -98,11 +97,12 @@ class RowTemplates(Generic[_Kind]):
             by_row(page, bytes(page.brokers), BROKER_BYTES),
             directories,
             map(itemgetter(1), templates),
+            strict=False,
         )
-        return map(bytes.translate, map(itemgetter(0), templates), sources)
+        return map(bytes.translate, map(itemgetter(0), templates), sources, strict=False)
 
     def _derive_templates(
-        self, page: Page, kinds: Sequence[_Kind], encode_sample: Callable[[Page, _Kind], bytes]
+        self, page: Page, kinds: Sequence[Kind], encode_sample: Callable[[Page, Kind], bytes]
     ) -> None:
         """Counts the rows of each kind, and derives templates for the kinds that have become frequent."""
         if len(self._rows_seen) > MAX_KINDS:

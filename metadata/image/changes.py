@@ -8,7 +8,7 @@ images, and skips shared parts.
 import uuid
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from functools import cached_property, partial
-from typing import Any, TypeVar
+from typing import Any
 
 import attrs
 from immutables import Map
@@ -23,11 +23,8 @@ from quorate.metadata.image.security import DelegationToken, ScramCredential, Us
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
-
-class Deferred(Mapping[K, V]):
+class Deferred[K: Hashable, V](Mapping[K, V]):
     """A mapping that is computed at its first use: few callers read it, and it may have millions of entries."""
 
     def __init__(self, compute: Callable[[], Mapping[K, V]]) -> None:
@@ -112,7 +109,7 @@ def _recoveries(image: MetadataImage) -> object:
     return image.recoveries, image.recovery_state, image.former_isrs
 
 
-def _changed_entries(before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:
+def _changed_entries[K: Hashable, V](before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:
     if before is after:
         return {}
     removed: dict[K, V | None] = {key: None for key in before if key not in after}
@@ -126,7 +123,7 @@ def _sort_key(key: Any) -> Any:
     return key
 
 
-def _changed_inner_entries(
+def _changed_inner_entries[K: Hashable, V](
     before: dict[K, Map[str, V]], after: dict[K, Map[str, V]]
 ) -> dict[K, dict[str, V | None]]:
     empty: Map[str, V] = Map()

@@ -131,7 +131,7 @@ class ControllerRegistration:
     features: Map[str, VersionRange] = _NO_FEATURES
 
     @classmethod
-    def of(cls, record: RegisterControllerRecord) -> "ControllerRegistration":
+    def of(cls, record: RegisterControllerRecord) -> ControllerRegistration:
         return cls(
             id=record.controller_id,
             incarnation_id=record.incarnation_id,
@@ -160,7 +160,7 @@ class ControllerRegistration:
 class ClusterImage:
     """Every registered node."""
 
-    EMPTY: ClassVar["ClusterImage"]
+    EMPTY: ClassVar[ClusterImage]
 
     brokers: Map[NodeId, BrokerRegistration]
     controllers: Map[NodeId, ControllerRegistration]

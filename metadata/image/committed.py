@@ -9,7 +9,7 @@ replays a large batch in advance (`prepare`), with pauses to serve its clients a
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import attrs
 
@@ -28,7 +28,7 @@ from quorate.metadata.values import value_class
 if TYPE_CHECKING:
     from quorate.metadata.records.kafka_format import KafkaBatch
 
-Batch: TypeAlias = "RecordBatch | KafkaBatch"
+type Batch = RecordBatch | KafkaBatch
 
 
 @value_class

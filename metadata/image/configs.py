@@ -6,7 +6,7 @@ Keys and values are not validated here.
 
 from collections.abc import Iterator
 from itertools import takewhile
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final
 
 import attrs
 from immutables import Map
@@ -21,7 +21,7 @@ TOPIC: Final = 2
 BROKER: Final = 4
 """Resource types, by Kafka's numbers."""
 
-Resource: TypeAlias = tuple[int, str]
+type Resource = tuple[int, str]
 """The type and the name of a resource. The default of all brokers has the name ""."""
 
 CLUSTER: Final = (BROKER, "")
@@ -33,7 +33,7 @@ _NO_CONFIGS: Final[Map[str, str]] = Map()
 class ConfigsImage:
     """The dynamic configs. A resource without any is absent."""
 
-    EMPTY: ClassVar["ConfigsImage"]
+    EMPTY: ClassVar[ConfigsImage]
 
     _resources: Map[Resource, Map[str, str]] = attrs.field(repr=False)
     _order: SortedKeys[Resource] = attrs.field(repr=False, eq=False)

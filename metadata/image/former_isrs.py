@@ -12,7 +12,7 @@ import uuid
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import attrs
 from immutables import Map
@@ -46,9 +46,9 @@ class PendingRejoin(NamedTuple):
 FORGOTTEN: Final = FormerIsr(NO_LEADER, (), ())
 """Writing this value removes a partition's entry."""
 
-Entry: TypeAlias = tuple[uuid.UUID, int, FormerIsr]
+type Entry = tuple[uuid.UUID, int, FormerIsr]
 """A topic id, a partition index and its former ISR."""
-_ChunkKey: TypeAlias = tuple[uuid.UUID, int]
+type _ChunkKey = tuple[uuid.UUID, int]
 
 _shared_former_isr: Final = functools.lru_cache(4_096)(FormerIsr)
 
@@ -57,8 +57,8 @@ _shared_former_isr: Final = functools.lru_cache(4_096)(FormerIsr)
 class FormerIsrsImage:
     """The former ISR of each partition whose members have not all rejoined."""
 
-    _chunks: "Map[_ChunkKey, Mapping[int, FormerIsr]]"
-    pending_rejoins: "Map[PendingRejoin, int]"
+    _chunks: Map[_ChunkKey, Mapping[int, FormerIsr]]
+    pending_rejoins: Map[PendingRejoin, int]
     """The number of partitions for each pair of brokers, so that a heartbeat needs no scan."""
     _count: int
 
@@ -85,7 +85,7 @@ class FormerIsrsImage:
             for index, former in sorted(self._chunks[key].items()):
                 yield key[0], index, former
 
-    def after(self, record: FormerIsrRecord) -> "FormerIsrsImage":
+    def after(self, record: FormerIsrRecord) -> FormerIsrsImage:
         """Returns the image after a record."""
         changed: dict[_ChunkKey, dict[int, FormerIsr]] = {}
         added = Counter[FormerIsr]()
@@ -107,7 +107,7 @@ class FormerIsrsImage:
                 chunks = chunks.delete(key)
         return FormerIsrsImage(chunks, self._rejoins_after(added), self._count + added.total())
 
-    def _rejoins_after(self, added: Mapping[FormerIsr, int]) -> "Map[PendingRejoin, int]":
+    def _rejoins_after(self, added: Mapping[FormerIsr, int]) -> Map[PendingRejoin, int]:
         rejoins = self.pending_rejoins
         for former, difference in added.items():
             for follower in former.missing if difference else ():

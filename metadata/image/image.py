@@ -43,7 +43,7 @@ EMPTY_PROVENANCE = Provenance(offset=-1, epoch=0, append_time_ms=0)
 class MetadataImage:
     """The metadata of the whole cluster."""
 
-    EMPTY: ClassVar["MetadataImage"]
+    EMPTY: ClassVar[MetadataImage]
 
     provenance: Provenance
     features: FeaturesImage
@@ -82,7 +82,7 @@ class MetadataImage:
         """The last offset contained."""
         return self.provenance.offset
 
-    def same_metadata(self, other: "MetadataImage") -> bool:
+    def same_metadata(self, other: MetadataImage) -> bool:
         """Tells whether the images are equal apart from their provenance."""
         return attrs.evolve(self, provenance=other.provenance) == other
 

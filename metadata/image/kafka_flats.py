@@ -67,7 +67,7 @@ def decode_flat(value: bytes) -> Flat | None:
         return None
     try:
         return decode(value, value[_KIND_BYTES - 1])
-    except (LookupError, StructError):  # the value ends early, a list is not short, or a tag is rare
+    except LookupError, StructError:  # the value ends early, a list is not short, or a tag is rare
         return None
 
 

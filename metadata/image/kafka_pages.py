@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Sequence
 from itertools import accumulate, groupby
 from struct import Struct, pack
-from typing import Final, NamedTuple, TypeAlias, cast
+from typing import Final, NamedTuple, cast
 
 from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image import layout as fields
@@ -73,7 +73,7 @@ _TOPIC: Final = re.compile(rb"\x01\x02\x00([\x01-\x7f])([\x00-\x7f]*)(.{16})\x00
 _ID_BYTES: Final = 16
 _MIGRATING: Final = directories_for((), 1)[0].bytes
 
-_Row: TypeAlias = tuple[bytes, int, bytes, bytes, bytes, bytes, bytes, bytes]
+type _Row = tuple[bytes, int, bytes, bytes, bytes, bytes, bytes, bytes]
 """The offset delta, index, topic id, replicas, other lists with the leader, epochs, directories and tagged fields."""
 
 
@@ -224,7 +224,7 @@ class PageReader:
                     count += 1
                     value, position = read_value(data, position, indexes[count - 1])
                     self._read_entry(value, deltas[count - 1], content)
-        except (MalformedRecord, _InvalidPartition):
+        except MalformedRecord, _InvalidPartition:
             return Stretch(indexes[:count], position, None, 0, [], [])
         topics = content.topics()
         return Stretch(
@@ -256,7 +256,7 @@ class PageReader:
             patterns.append(pattern)
         return patterns
 
-    def _read_entry(self, value: bytes, delta: bytes, content: "_StretchBuilder") -> None:
+    def _read_entry(self, value: bytes, delta: bytes, content: _StretchBuilder) -> None:
         topic = _TOPIC.fullmatch(value)
         if topic is not None and ord(topic[1]) == len(topic[2]) + 1:
             self._work += _TOPIC_WORK

@@ -8,11 +8,11 @@ Code reads a field as `flat[ISR]`, and never by a number. An older version lacks
 a slice, which is empty if they are missing. tests/metadata/image/test_layout.py checks the names with the codec.
 """
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.metadata.records import PartitionChangeRecord, PartitionRecord
 
-Brokers: TypeAlias = tuple[int, ...]
+type Brokers = tuple[int, ...]
 
 # --- both types of record -----------------------------------------------------------------------------------
 
@@ -30,7 +30,7 @@ FULL_VERSION: Final = 2
 
 # --- Partition ----------------------------------------------------------------------------------------------
 
-FlatPartition: TypeAlias = tuple[
+type FlatPartition = tuple[
     int, int, int, bytes,  # type, version, index, topic id
     Brokers, Brokers, Brokers, Brokers,  # replicas, ISR, removing, adding
     int, int, int, int,  # leader, recovery state, leader epoch, partition epoch
@@ -58,7 +58,7 @@ NO_ELR: Final = (_TWO_EMPTY_LISTS, _NO_FIELDS)
 
 # --- PartitionChange ----------------------------------------------------------------------------------------
 
-FlatChange: TypeAlias = tuple[
+type FlatChange = tuple[
     int, int, int, bytes,  # type, version, index, topic id
     Brokers | None, int | None,  # ISR, leader
     Brokers | None, Brokers | None, Brokers | None, int | None,  # replicas, removing, adding, recovery state
@@ -86,4 +86,4 @@ NO_RARE_CHANGE: Final = (None,) * (NEW_ELIGIBLE - NEW_REPLICAS)
 Those *rare* fields hold the assignment and the recovery state. A broker that leaves or returns seldom changes them.
 """
 
-Flat: TypeAlias = FlatPartition | FlatChange
+type Flat = FlatPartition | FlatChange

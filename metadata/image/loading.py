@@ -4,7 +4,7 @@ It detects the snapshot's format: plain records, Kafka's batches, or the compact
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -39,7 +39,7 @@ from quorate.metadata.records.codec import MalformedRecord, array_head, encode_r
 if TYPE_CHECKING:
     from quorate.metadata.image.kafka_pages import PageReader, Stretch
 
-Rewrite: TypeAlias = Callable[[Sequence[AnyRecord | Run]], Sequence[AnyRecord | Run]]
+type Rewrite = Callable[[Sequence[AnyRecord | Run]], Sequence[AnyRecord | Run]]
 
 _TOPIC_RECORDS: Final = (
     TopicRecord,
@@ -191,7 +191,7 @@ class SnapshotLoad:
             raise MalformedRecord(f"the batch at offset {batch.base_offset}: {error}") from error
         self.record_count += batch.record_count
 
-    def _try_stretch(self, stretch: "Stretch") -> bool:
+    def _try_stretch(self, stretch: Stretch) -> bool:
         """Replays a whole stretch, or returns False without a change if its records need the general decoder.
 
         That is the case if their order matters, or if one of them is invalid.

@@ -27,7 +27,7 @@ from array import array
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import accumulate, chain, pairwise
 from operator import attrgetter, itemgetter
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from immutables import Map
 
@@ -67,7 +67,6 @@ _EPOCHS_BYTES: Final = 8
 _CODE_BYTES: Final = 2
 """The size of an index into a page's patterns or directories."""
 _weight: Final = attrgetter("weight")
-_T = TypeVar("_T", bound=Hashable)
 
 
 class Part(NamedTuple):
@@ -180,13 +179,13 @@ def _encode_pattern(positions: Positions) -> bytes:
     )
 
 
-def _dictionary_encode(column: Sequence[_T]) -> tuple[Iterable[_T], bytes]:
+def _dictionary_encode[T: Hashable](column: Sequence[T]) -> tuple[Iterable[T], bytes]:
     """Dictionary-encodes a column. Returns its distinct values, and each entry's index into them as bytes."""
     numbers = {value: number for number, value in enumerate(dict.fromkeys(column))}
     return numbers.keys(), _packed("H", [*map(numbers.__getitem__, column)])
 
 
-def _dictionary_decode(values: Sequence[_T], column: bytes) -> list[_T]:
+def _dictionary_decode[T: Hashable](values: Sequence[T], column: bytes) -> list[T]:
     """Rebuilds a dictionary-encoded column from its distinct values and its indexes."""
     numbers = _unpacked("H", column)
     if len(numbers) > 1:  # only then does `itemgetter` return a tuple
@@ -202,7 +201,7 @@ def _unpacked(kind: str, data: bytes) -> Numbers:
     return struct.unpack(f">{len(data) // struct.calcsize(kind)}{kind}", data)
 
 
-def swap_big_endian(numbers: "array[int]") -> "array[int]":
+def swap_big_endian(numbers: array[int]) -> array[int]:
     """Converts between this machine's byte order and big-endian, in place."""
     if sys.byteorder == "little":
         numbers.byteswap()

@@ -1,16 +1,11 @@
 """Applies a dict of changes to a persistent map."""
 
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 from immutables import Map
 
-K = TypeVar("K")
-V = TypeVar("V")
-_Group = TypeVar("_Group")
 
-
-def patched(base: Map[K, V], changes: Mapping[K, V | None]) -> Map[K, V]:
+def patched[K, V](base: Map[K, V], changes: Mapping[K, V | None]) -> Map[K, V]:
     """Returns the map with these keys set, or removed where the change is None. The base stays as it is."""
     if len(changes) == 1:
         # A single write changes one key, and that is cheaper without a mutation.
@@ -27,11 +22,11 @@ def patched(base: Map[K, V], changes: Mapping[K, V | None]) -> Map[K, V]:
     return after.finish()
 
 
-def regrouped(
-    groups: Map[_Group, Map[K, V]], changes: Iterable[tuple[_Group, K, V | None]]
-) -> Map[_Group, Map[K, V]]:
+def regrouped[Group, K, V](
+    groups: Map[Group, Map[K, V]], changes: Iterable[tuple[Group, K, V | None]]
+) -> Map[Group, Map[K, V]]:
     """Applies changes to an index of entries by group. None removes an entry, and an empty group is removed."""
-    by_group: dict[_Group, dict[K, V | None]] = {}
+    by_group: dict[Group, dict[K, V | None]] = {}
     for group, key, value in changes:
         by_group.setdefault(group, {})[key] = value
     after = {group: patched(groups.get(group, Map()), entries) or None for group, entries in by_group.items()}

@@ -20,7 +20,7 @@ import enum
 from collections.abc import Callable
 from operator import itemgetter
 from struct import Struct
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from quorate.metadata.image.layout import (
@@ -37,9 +37,9 @@ from quorate.metadata.image.layout import (
 from quorate.metadata.memo import ENTRY_BYTES, Memo
 from quorate.metadata.records import NO_LEADER, RECOVERED
 
-Numbers: TypeAlias = tuple[int, ...]
+type Numbers = tuple[int, ...]
 """Brokers, or their positions."""
-Picker: TypeAlias = Callable[[Numbers], Numbers]
+type Picker = Callable[[Numbers], Numbers]
 """A function that takes the members of a partition and returns the brokers at certain positions."""
 
 MAX_LIST: Final = 2**16 - 1
@@ -67,7 +67,7 @@ class Trait(enum.IntEnum):
     REASSIGNING = enum.auto()
 
 
-_Traits: TypeAlias = frozenset[tuple[Trait, int]]
+type _Traits = frozenset[tuple[Trait, int]]
 """A set of traits, each paired with the position of the replica that has it, or with `WHOLE_PARTITION`."""
 
 
@@ -281,9 +281,9 @@ def pattern_of(flat: FlatPartition) -> Pattern:
 
 # --- from one pattern to the next ---------------------------------------------------------------------------
 
-_Change: TypeAlias = tuple[Pattern, Numbers | None, int | None, Numbers | None, Numbers | None]
+type _Change = tuple[Pattern, Numbers | None, int | None, Numbers | None, Numbers | None]
 """A pattern, and the new positions of its ISR, leader, eligible and last known replicas. None means unchanged."""
-_Successor: TypeAlias = tuple[Pattern, list[tuple[Trait, int, int]]]
+type _Successor = tuple[Pattern, list[tuple[Trait, int, int]]]
 """The next pattern, and how its traits differ: each is a trait, its position, and 1 if gained or -1 if lost."""
 
 

@@ -3,7 +3,7 @@
 import hmac
 import uuid
 from collections.abc import Iterable, Iterator
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final
 
 import attrs
 from immutables import Map
@@ -32,7 +32,7 @@ _ACLS_PER_CLIENT: Final = 4
 class AclsImage:
     """All ACLs, without duplicates."""
 
-    EMPTY: ClassVar["AclsImage"]
+    EMPTY: ClassVar[AclsImage]
 
     by_id: Map[uuid.UUID, Acl] = attrs.field(repr=False)
     ids: Map[Acl, uuid.UUID] = attrs.field(repr=False, eq=False)
@@ -125,14 +125,14 @@ class ScramCredential:
     iterations: int
 
 
-UserAndMechanism: TypeAlias = tuple[str, int]
+type UserAndMechanism = tuple[str, int]
 
 
 @attrs.frozen
 class CredentialsImage:
     """Every SCRAM credential."""
 
-    EMPTY: ClassVar["CredentialsImage"]
+    EMPTY: ClassVar[CredentialsImage]
 
     by_user: Map[UserAndMechanism, ScramCredential] = attrs.field(repr=False)
     """The credentials by user name and mechanism."""
@@ -204,7 +204,7 @@ def token_hmac(token_id: str, secret: str) -> bytes:
 class TokensImage:
     """Every delegation token."""
 
-    EMPTY: ClassVar["TokensImage"]
+    EMPTY: ClassVar[TokensImage]
 
     by_id: Map[str, DelegationToken] = attrs.field(repr=False)
     hmac_indexes: dict[str, Map[bytes, str]] = attrs.field(factory=dict, repr=False, eq=False)

@@ -1,7 +1,7 @@
 """Holds the feature levels, client quotas and next producer id of the metadata image, and replays their records."""
 
 from collections.abc import Collection, Iterable, Iterator
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final
 
 import attrs
 from immutables import Map
@@ -17,7 +17,7 @@ from quorate.metadata.records.features import LOWEST_METADATA_VERSION, METADATA_
 class FeaturesImage:
     """The finalized level of every feature. kraft.version is not here: the quorum keeps it in control records."""
 
-    EMPTY: ClassVar["FeaturesImage"]
+    EMPTY: ClassVar[FeaturesImage]
 
     levels: Map[str, int]
 
@@ -54,7 +54,7 @@ class FeaturesDelta:
         return FeaturesImage(patched(self._base.levels, self.changed))
 
 
-QuotaKey: TypeAlias = tuple[tuple[str, str | None], ...]
+type QuotaKey = tuple[tuple[str, str | None], ...]
 """The type and the name of each part of an entity, sorted by type. A name of None is the default of that type."""
 
 _NO_QUOTAS: Final[Map[str, float]] = Map()
@@ -74,7 +74,7 @@ def _by_name(key: QuotaKey) -> tuple[tuple[str, bool, str], ...]:
 class QuotasImage:
     """Client quotas by entity; an entity without any quota is not here."""
 
-    EMPTY: ClassVar["QuotasImage"]
+    EMPTY: ClassVar[QuotasImage]
 
     _entities: Map[QuotaKey, Map[str, float]] = attrs.field(repr=False)
     _by_part: Map[tuple[str, str | None], Map[QuotaKey, bool]] = attrs.field(repr=False, eq=False)
@@ -129,11 +129,11 @@ class QuotasDelta:
 class ProducerIdsImage:
     """The producer id allocator. Ids below the next one are allocated; it is -1 before the first block."""
 
-    EMPTY: ClassVar["ProducerIdsImage"]
+    EMPTY: ClassVar[ProducerIdsImage]
 
     next_producer_id: int
 
-    def after(self, record: ProducerIdsRecord) -> "ProducerIdsImage":
+    def after(self, record: ProducerIdsRecord) -> ProducerIdsImage:
         """Returns the allocator after a record. It never goes back, or two producers would share an id."""
         if record.next_producer_id <= self.next_producer_id:
             raise ReplayError(

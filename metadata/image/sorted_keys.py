@@ -7,11 +7,9 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from operator import itemgetter
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import attrs
-
-K = TypeVar("K", bound=tuple[str, bytes] | tuple[int, str])
 
 _FIRST_KEY: Final = itemgetter(0)
 _PAGE_KEYS: Final = 128
@@ -20,7 +18,7 @@ _FEW_KEYS: Final = 16
 
 
 @attrs.frozen(eq=False)
-class SortedKeys(Generic[K]):
+class SortedKeys[K: tuple[str, bytes] | tuple[int, str]]:
     """An immutable sorted set, stored in non-empty pages. A change copies one page and shares the others."""
 
     _pages: tuple[tuple[K, ...], ...] = ()
@@ -42,19 +40,19 @@ class SortedKeys(Generic[K]):
         count_not_above = bisect_right(page, key)
         return page[count_not_above - 1] if count_not_above else None
 
-    def changed(self, removed: Iterable[K], added: Iterable[K]) -> "SortedKeys[K]":
+    def changed(self, removed: Iterable[K], added: Iterable[K]) -> SortedKeys[K]:
         """Removes keys that are present, then adds keys that are absent."""
         pages = list(self._pages)
         _remove(pages, sorted(removed))
         _insert(pages, sorted(added))
         return SortedKeys(tuple(pages))
 
-    def extended(self, keys: Iterable[K]) -> "SortedKeys[K]":
+    def extended(self, keys: Iterable[K]) -> SortedKeys[K]:
         """Adds sorted keys that are above all present ones."""
         return SortedKeys((*self._pages, *_in_pages(tuple(keys))))
 
 
-def _remove(pages: list[tuple[K, ...]], keys: list[K]) -> None:
+def _remove[K: tuple[str, bytes] | tuple[int, str]](pages: list[tuple[K, ...]], keys: list[K]) -> None:
     """Removes sorted keys, with one copy of each page that has some."""
     begin = 0
     while begin < len(keys):
@@ -70,7 +68,7 @@ def _remove(pages: list[tuple[K, ...]], keys: list[K]) -> None:
         begin = end
 
 
-def _insert(pages: list[tuple[K, ...]], keys: list[K]) -> None:
+def _insert[K: tuple[str, bytes] | tuple[int, str]](pages: list[tuple[K, ...]], keys: list[K]) -> None:
     """Inserts sorted keys, with one copy of each page that gets some."""
     begin = 0
     while begin < len(keys):
@@ -86,7 +84,7 @@ def _insert(pages: list[tuple[K, ...]], keys: list[K]) -> None:
         begin = end
 
 
-def _merged(page: tuple[K, ...], keys: list[K]) -> tuple[K, ...]:
+def _merged[K: tuple[str, bytes] | tuple[int, str]](page: tuple[K, ...], keys: list[K]) -> tuple[K, ...]:
     """Merges sorted keys into a page.
 
     A few keys are inserted one by one, since sorting would compare every key. That case is common, because Kafka
@@ -100,10 +98,10 @@ def _merged(page: tuple[K, ...], keys: list[K]) -> tuple[K, ...]:
     return tuple(merged)
 
 
-def _page_of(pages: Sequence[tuple[K, ...]], key: K) -> int:
+def _page_of[K: tuple[str, bytes] | tuple[int, str]](pages: Sequence[tuple[K, ...]], key: K) -> int:
     """Returns the number of the last page whose first key is not above this one, or 0 if there is none."""
     return bisect_right(pages, key, 1, key=_FIRST_KEY) - 1
 
 
-def _in_pages(keys: tuple[K, ...]) -> list[tuple[K, ...]]:
+def _in_pages[K: tuple[str, bytes] | tuple[int, str]](keys: tuple[K, ...]) -> list[tuple[K, ...]]:
     return [keys[begin : begin + _PAGE_KEYS] for begin in range(0, len(keys), _PAGE_KEYS)]

@@ -37,7 +37,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, chain
 from struct import pack
 from sys import byteorder
-from typing import ClassVar, Final, NamedTuple, TypeAlias
+from typing import ClassVar, Final, NamedTuple
 
 import attrs
 from immutables import Map
@@ -84,9 +84,9 @@ class Page:
     """
 
     topic_ids: list[bytes] = attrs.Factory(list)
-    indexes: "array[int]" = attrs.Factory(lambda: array("i"))
+    indexes: array[int] = attrs.Factory(lambda: array("i"))
     """The number of each row's partition within its topic."""
-    starts: "array[int]" = attrs.Factory(lambda: array("i", [0]))
+    starts: array[int] = attrs.Factory(lambda: array("i", [0]))
     """The replicas of a row are those from `starts[slot]` up to `starts[slot + 1]` in the next two columns.
 
     Invariant: it ascends from 0 to the number of replicas, by the size of the pattern for each row that is not FREE.
@@ -96,11 +96,11 @@ class Page:
     directories: list[bytes] = attrs.Factory(list)
     """The log directory of each replica."""
     patterns: list[Pattern] = attrs.Factory(list)
-    epochs: "array[int]" = attrs.Factory(lambda: array("i"))
+    epochs: array[int] = attrs.Factory(lambda: array("i"))
     """A row has its leader epoch at `2 * slot`, and its partition epoch after that."""
 
     @staticmethod
-    def of(by_topic: Mapping[bytes, Sequence[FlatPartition]]) -> "Page":
+    def of(by_topic: Mapping[bytes, Sequence[FlatPartition]]) -> Page:
         """Makes a page, of any length, from Partition records. Each must have a directory for each replica."""
         flats = [*chain(*by_topic.values())]
         by_field = [*zip(*flats, strict=False)]  # the records may have different versions
@@ -196,7 +196,7 @@ class Page:
             return []
         return [slot for slot, pattern in enumerate(self.patterns) if pattern in matching_patterns]
 
-    def write(self, slot: int, source: "Page", begin: int, end: int) -> None:
+    def write(self, slot: int, source: Page, begin: int, end: int) -> None:
         """Copies the rows from `begin` up to `end` of another page to the slots from `slot` on.
 
         They replace the rows that are there, which may have other numbers of replicas. The page grows if need be.
@@ -230,7 +230,7 @@ _EMPTY_PAGE: Final = Page()
 class Table:
     """The immutable table of all partitions. `TableEdit` builds the next one."""
 
-    EMPTY: ClassVar["Table"]
+    EMPTY: ClassVar[Table]
 
     pages: Sequence[Page]
     """The pages, of at most `PAGE_ROWS` rows each. A page without partitions has no rows, and is never the last."""
@@ -518,7 +518,7 @@ def _joined(ranges: list[range], count: int) -> Sequence[int]:
 
 # --- many rows at once --------------------------------------------------------------------------------------
 
-Span: TypeAlias = tuple[Page, int, int]
+type Span = tuple[Page, int, int]
 """A page, and the beginning and the end of consecutive slots."""
 
 
@@ -526,7 +526,7 @@ class Columns(NamedTuple):
     """The columns of some rows that hold the state of their partitions, as in a `Page`."""
 
     patterns: list[Pattern]
-    epochs: "array[int]"
+    epochs: array[int]
     brokers: bytearray
     directories: list[bytes]
 
@@ -578,7 +578,7 @@ def by_page(rows: Sequence[int]) -> Mapping[int, Sequence[int]]:
     return slots
 
 
-def int_array(numbers: Sequence[int]) -> "array[int]":
+def int_array(numbers: Sequence[int]) -> array[int]:
     """Returns `array("i", numbers)`, which itself would parse a format string for each number.
 
     With this and `shifted`, a snapshot loads about 1.2 times as fast.
@@ -586,7 +586,7 @@ def int_array(numbers: Sequence[int]) -> "array[int]":
     return array("i", pack(f"{len(numbers)}i", *numbers))
 
 
-def shifted(starts: "array[int]", by: int) -> "array[int]":
+def shifted(starts: array[int], by: int) -> array[int]:
     """Adds `by` to all numbers at once, by treating them as the digits of one large integer.
 
     Numbers and sums must be from 0 to 2**31 - 1, so that nothing carries over from one digit to the next.

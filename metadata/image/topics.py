@@ -8,7 +8,7 @@ from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, compress, groupby, zip_longest
 from operator import eq, itemgetter, ne
-from typing import ClassVar, Final, TypeVar
+from typing import ClassVar, Final
 
 import attrs
 from immutables import Map
@@ -67,7 +67,6 @@ MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 _HIGHEST_KEY: Final = b"\xff" * 16
 _HIGHEST_CHARACTER: Final = "\U0010ffff"
 """A character that sorts after every character of a legal topic name."""
-_T = TypeVar("_T")
 
 
 @attrs.define(eq=False)
@@ -157,7 +156,7 @@ class TopicImage:
             have_trait = ((trait, WHOLE_PARTITION) in pattern.traits for pattern in self.patterns())
             yield from compress(self.indexes(), have_trait)
 
-    def differences(self, other: "TopicImage") -> Iterator[int]:
+    def differences(self, other: TopicImage) -> Iterator[int]:
         """Yields the numbers of the partitions that differ, or that only one of the topics has, ascending."""
         for index, row, other_row in self._rows_to_compare(other):
             if NO_ROW in (row, other_row):
@@ -166,7 +165,7 @@ class TopicImage:
             elif _differ(self._table, row, other._table, other_row):
                 yield index
 
-    def _rows_to_compare(self, other: "TopicImage") -> Iterator[tuple[int, int, int]]:
+    def _rows_to_compare(self, other: TopicImage) -> Iterator[tuple[int, int, int]]:
         """Yields the number of each partition that may differ, with its row here and its row in the other topic."""
         if self.rows != other.rows:
             for index, (row, other_row) in enumerate(zip_longest(self.rows, other.rows, fillvalue=NO_ROW)):
@@ -188,7 +187,7 @@ class TopicImage:
         spans = [*self.spans()]
         other_spans = [*other.spans()]
         if self.rows == other.rows:  # a later image of the same node shares most pages
-            are_unshared = [*map(ne, spans, other_spans)]
+            are_unshared = [*map(ne, spans, other_spans, strict=False)]
             spans = [*compress(spans, are_unshared)]
             other_spans = [*compress(other_spans, are_unshared)]
         # Columns do not show which numbers are missing, so they prove equality only if none is.
@@ -221,7 +220,7 @@ def _differ(table: Table, row: int, other_table: Table, other_row: int) -> bool:
 class TopicsImage:
     """Every topic, by id and by name."""
 
-    EMPTY: ClassVar["TopicsImage"]
+    EMPTY: ClassVar[TopicsImage]
 
     by_key: Map[bytes, Topic] = attrs.field(repr=False)
     _names: SortedKeys[tuple[str, bytes]] = attrs.field(repr=False)
@@ -272,7 +271,7 @@ class TopicsImage:
 
     def extended(
         self, page: Page, continued: int, new: Sequence[tuple[str, bytes, int]]
-    ) -> "TopicsImage | None":
+    ) -> TopicsImage | None:
         """Returns the image with these rows added, or None if they conflict with it. It serves `kafka_pages`.
 
         The first `continued` rows are the next partitions of a present topic. The others are those of the `new` topics,
@@ -319,7 +318,9 @@ class TopicsImage:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, TopicsImage):
             return NotImplemented
-        return self is other or (self.topic_count == other.topic_count and all(map(eq, self, other)))
+        return self is other or (
+            self.topic_count == other.topic_count and all(map(eq, self, other, strict=False))
+        )
 
     def __hash__(self) -> int:
         return self.partition_count
@@ -597,7 +598,7 @@ def _has_rare_change(record: PartitionChangeRecord) -> bool:
     )
 
 
-def _if_set(value: _T | Unchanged) -> _T | None:
+def _if_set[T](value: T | Unchanged) -> T | None:
     return None if value is UNCHANGED else value
 
 

@@ -6,13 +6,11 @@ decide which records to publish and which to keep back.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.runs import Run
 from quorate.metadata.records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
-
-R = TypeVar("R")
 
 Part = Literal["visible", "begin", "held", "end", "abort"]
 """The kind of a part of a batch. "held" records become visible when their transaction ends, unless it aborts."""
@@ -36,7 +34,9 @@ class TransactionReader:
         self.began_at: int | None = None
         """The offset at which the open transaction began."""
 
-    def split(self, base_offset: int, records: Sequence[R]) -> Iterator[tuple[Part, int, int, Sequence[R]]]:
+    def split[R](
+        self, base_offset: int, records: Sequence[R]
+    ) -> Iterator[tuple[Part, int, int, Sequence[R]]]:
         """Splits a batch at its transaction markers. Yields each part's kind, first and last offset, and data
         records.
 

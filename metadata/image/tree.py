@@ -23,7 +23,7 @@ Directories are lazy: looking at one topic does not unpack the others.
 
 import fnmatch
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import unquote
 
 import attrs
@@ -43,7 +43,7 @@ from quorate.metadata.records.features import METADATA_VERSION, describe_level
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 from quorate.metadata.records.redaction import redacted_id
 
-Json: TypeAlias = "bool | int | float | str | Sequence[Json] | Mapping[str, Json] | None"
+type Json = bool | int | float | str | Sequence[Json] | Mapping[str, Json] | None
 
 RESOURCE_TYPES: Final = {2: "TOPIC", 4: "BROKER", 8: "BROKER_LOGGER", 16: "CLIENT_METRICS", 32: "GROUP"}
 _ENTITY_TYPES: Final = {"client-id": "clientId", "user": "user", "ip": "ip"}
@@ -55,7 +55,7 @@ class Directory:
 
     names: Callable[[], list[str]]
     """The names of the children, in display order."""
-    get: Callable[[str], "Node | None"]
+    get: Callable[[str], Node | None]
     """The child with that name, or None."""
 
 
@@ -66,7 +66,7 @@ class Leaf:
     value: Json
 
 
-Node: TypeAlias = Directory | Leaf
+type Node = Directory | Leaf
 
 
 class NoSuchPath(LookupError):

@@ -12,7 +12,7 @@ import uuid
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
 from itertools import chain, islice
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 
@@ -64,8 +64,6 @@ _PIECE_RECORDS: Final = 64
 """The number of Partition records that are encoded together. Five such runs fill a snapshot batch."""
 _NO_BROKER: Final = NodeId(-1)
 
-_Record = TypeVar("_Record")
-
 
 def image_records(image: MetadataImage) -> Iterator[AnyDataRecord]:
     """Yields the records that rebuild the image from the empty one."""
@@ -94,9 +92,9 @@ def records_without_topics(image: MetadataImage) -> Iterator[AnyDataRecord]:
     return _records_at(image, _DIGEST_LEVEL, ())
 
 
-def _records_at(
-    image: MetadataImage, version: int, topic_records: Iterable[_Record]
-) -> Iterator[AnyDataRecord | _Record]:
+def _records_at[Record](
+    image: MetadataImage, version: int, topic_records: Iterable[Record]
+) -> Iterator[AnyDataRecord | Record]:
     yield from _features(image.features)
     if image.migration is not MigrationState.NONE:
         yield ZkMigrationStateRecord(zk_migration_state=int(image.migration))

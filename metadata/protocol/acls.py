@@ -19,7 +19,7 @@ class DescribeAclsRequest:
     operation: int
     permission_type: int
 
-    def response_type(self) -> "type[DescribeAclsResponse]":
+    def response_type(self) -> type[DescribeAclsResponse]:
         return DescribeAclsResponse
 
 
@@ -66,7 +66,7 @@ class CreateAclsRequest:
 
     creations: tuple[AclCreation, ...] = ()
 
-    def response_type(self) -> "type[CreateAclsResponse]":
+    def response_type(self) -> type[CreateAclsResponse]:
         return CreateAclsResponse
 
 
@@ -101,7 +101,7 @@ class DeleteAclsRequest:
 
     filters: tuple[DeleteAclsFilter, ...] = ()
 
-    def response_type(self) -> "type[DeleteAclsResponse]":
+    def response_type(self) -> type[DeleteAclsResponse]:
         return DeleteAclsResponse
 
 

@@ -43,7 +43,7 @@ class BrokerRegistrationRequest:
     log_dirs: tuple[uuid.UUID, ...] = ()
     previous_broker_epoch: int = -1
 
-    def response_type(self) -> "type[BrokerRegistrationResponse]":
+    def response_type(self) -> type[BrokerRegistrationResponse]:
         return BrokerRegistrationResponse
 
 
@@ -68,7 +68,7 @@ class BrokerHeartbeatRequest:
     offline_log_dirs: tuple[uuid.UUID, ...] = ()
     cordoned_log_dirs: tuple[uuid.UUID, ...] | None = None
 
-    def response_type(self) -> "type[BrokerHeartbeatResponse]":
+    def response_type(self) -> type[BrokerHeartbeatResponse]:
         return BrokerHeartbeatResponse
 
 
@@ -89,7 +89,7 @@ class UnregisterBrokerRequest:
 
     broker_id: int
 
-    def response_type(self) -> "type[UnregisterBrokerResponse]":
+    def response_type(self) -> type[UnregisterBrokerResponse]:
         return UnregisterBrokerResponse
 
 
@@ -112,7 +112,7 @@ class ControllerRegistrationRequest:
     listeners: tuple[Listener, ...] = ()
     features: tuple[Feature, ...] = ()
 
-    def response_type(self) -> "type[ControllerRegistrationResponse]":
+    def response_type(self) -> type[ControllerRegistrationResponse]:
         return ControllerRegistrationResponse
 
 
@@ -131,7 +131,7 @@ class UnregisterControllerRequest:
 
     controller_id: int
 
-    def response_type(self) -> "type[UnregisterControllerResponse]":
+    def response_type(self) -> type[UnregisterControllerResponse]:
         return UnregisterControllerResponse
 
 

@@ -33,7 +33,7 @@ class ApiVersionsRequest:
         """Whether a Quorate node or command sent the request. Only they get Quorate's own tagged fields."""
         return self.client_software_name == SOFTWARE_NAME
 
-    def response_type(self) -> "type[ApiVersionsResponse]":
+    def response_type(self) -> type[ApiVersionsResponse]:
         return ApiVersionsResponse
 
 
@@ -106,7 +106,7 @@ class MetadataRequest:
     include_cluster_authorized_operations: bool = False
     include_topic_authorized_operations: bool = False
 
-    def response_type(self) -> "type[MetadataResponse]":
+    def response_type(self) -> type[MetadataResponse]:
         return MetadataResponse
 
 
@@ -160,7 +160,7 @@ class DescribeClusterRequest:
     endpoint_type: int = 1
     include_fenced_brokers: bool = False
 
-    def response_type(self) -> "type[DescribeClusterResponse]":
+    def response_type(self) -> type[DescribeClusterResponse]:
         return DescribeClusterResponse
 
 

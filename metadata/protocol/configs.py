@@ -33,7 +33,7 @@ class IncrementalAlterConfigsRequest:
     resources: tuple[IncrementalAlterConfigsResource, ...] = ()
     validate_only: bool = False
 
-    def response_type(self) -> "type[IncrementalAlterConfigsResponse]":
+    def response_type(self) -> type[IncrementalAlterConfigsResponse]:
         return IncrementalAlterConfigsResponse
 
 
@@ -97,7 +97,7 @@ class DescribeConfigsRequest:
     include_synonyms: bool = False
     include_documentation: bool = False
 
-    def response_type(self) -> "type[DescribeConfigsResponse]":
+    def response_type(self) -> type[DescribeConfigsResponse]:
         return DescribeConfigsResponse
 
 
@@ -146,7 +146,7 @@ class ListConfigResourcesRequest:
     resource_types: tuple[int, ...] = (16,)
     """The types to list, or empty for all. Version 0 lacks this field, and lists client metrics."""
 
-    def response_type(self) -> "type[ListConfigResourcesResponse]":
+    def response_type(self) -> type[ListConfigResourcesResponse]:
         return ListConfigResourcesResponse
 
 

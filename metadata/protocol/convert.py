@@ -137,7 +137,7 @@ class WireField:
     tag: int | None
     default: Any
     """What an absent tagged field means."""
-    nested: "StructPlan | None"
+    nested: StructPlan | None
     legacy_encoding: LegacyEncoding | None
 
 
@@ -226,7 +226,7 @@ def _struct_plan(value_class: type, schema: Any, version: int, *, strict: bool) 
 
 def _wire_field(
     wire: Any,
-    attribute: "attrs.Attribute[Any]",
+    attribute: attrs.Attribute[Any],
     legacy_encoding: LegacyEncoding | None,
     annotation: Any,
     version: int,
@@ -257,7 +257,7 @@ def _wire_field(
     )
 
 
-def _own_field(name: str, field: "attrs.Attribute[Any]") -> WireField:
+def _own_field(name: str, field: attrs.Attribute[Any]) -> WireField:
     tag, kind = field.metadata[OWN_TAG]
     return WireField(
         name=name,

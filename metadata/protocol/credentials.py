@@ -19,7 +19,7 @@ class DescribeUserScramCredentialsRequest:
     users: tuple[UserName, ...] | None = None
     """The users to describe. None or an empty list means all users."""
 
-    def response_type(self) -> "type[DescribeUserScramCredentialsResponse]":
+    def response_type(self) -> type[DescribeUserScramCredentialsResponse]:
         return DescribeUserScramCredentialsResponse
 
 
@@ -69,7 +69,7 @@ class AlterUserScramCredentialsRequest:
     deletions: tuple[ScramCredentialDeletion, ...] = ()
     upsertions: tuple[ScramCredentialUpsertion, ...] = ()
 
-    def response_type(self) -> "type[AlterUserScramCredentialsResponse]":
+    def response_type(self) -> type[AlterUserScramCredentialsResponse]:
         return AlterUserScramCredentialsResponse
 
 

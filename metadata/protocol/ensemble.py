@@ -42,7 +42,7 @@ class DescribeMemberRequest:
     member_id: int = -1
     """The sender's member id."""
 
-    def response_type(self) -> "type[DescribeMemberResponse]":
+    def response_type(self) -> type[DescribeMemberResponse]:
         return DescribeMemberResponse
 
 

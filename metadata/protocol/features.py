@@ -23,7 +23,7 @@ class UpdateFeaturesRequest:
     feature_updates: tuple[FeatureUpdateKey, ...] = ()
     validate_only: bool = False
 
-    def response_type(self) -> "type[UpdateFeaturesResponse]":
+    def response_type(self) -> type[UpdateFeaturesResponse]:
         return UpdateFeaturesResponse
 
 

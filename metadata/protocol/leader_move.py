@@ -30,7 +30,7 @@ class MoveLeaderRequest:
     The epoch alone would let a controller that was paused begin an election long after the operator has given up.
     """
 
-    def response_type(self) -> "type[MoveLeaderResponse]":
+    def response_type(self) -> type[MoveLeaderResponse]:
         return MoveLeaderResponse
 
 

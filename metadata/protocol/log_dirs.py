@@ -20,7 +20,7 @@ class DescribeLogDirsRequest:
     topics: tuple[DescribableLogDirTopic, ...] | None = None
     """The topics to describe, or None for all."""
 
-    def response_type(self) -> "type[DescribeLogDirsResponse]":
+    def response_type(self) -> type[DescribeLogDirsResponse]:
         return DescribeLogDirsResponse
 
 

@@ -38,7 +38,7 @@ class SteerMigrationRequest:
     accepted: str = ""
     """For a run: the keys, separated by commas, in which the controllers differ from the brokers on purpose."""
 
-    def response_type(self) -> "type[SteerMigrationResponse]":
+    def response_type(self) -> type[SteerMigrationResponse]:
         return SteerMigrationResponse
 
 

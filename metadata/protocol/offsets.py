@@ -42,7 +42,7 @@ class ListOffsetsRequest:
     isolation_level: int = 0
     topics: tuple[ListOffsetsTopic, ...] = ()
 
-    def response_type(self) -> "type[ListOffsetsResponse]":
+    def response_type(self) -> type[ListOffsetsResponse]:
         return ListOffsetsResponse
 
 

@@ -21,7 +21,7 @@ class DescribeClientQuotasRequest:
     components: tuple[ComponentData, ...] = ()
     strict: bool = False
 
-    def response_type(self) -> "type[DescribeClientQuotasResponse]":
+    def response_type(self) -> type[DescribeClientQuotasResponse]:
         return DescribeClientQuotasResponse
 
 
@@ -73,7 +73,7 @@ class AlterClientQuotasRequest:
     entries: tuple[AlteredEntry, ...] = ()
     validate_only: bool = False
 
-    def response_type(self) -> "type[AlterClientQuotasResponse]":
+    def response_type(self) -> type[AlterClientQuotasResponse]:
         return AlterClientQuotasResponse
 
 

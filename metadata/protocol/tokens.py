@@ -27,7 +27,7 @@ class CreateDelegationTokenRequest:
     max_lifetime_ms: int = -1
     """The token's maximum lifetime. Zero or less means as long as the controller allows."""
 
-    def response_type(self) -> "type[CreateDelegationTokenResponse]":
+    def response_type(self) -> type[CreateDelegationTokenResponse]:
         return CreateDelegationTokenResponse
 
 
@@ -56,7 +56,7 @@ class RenewDelegationTokenRequest:
     renew_period_ms: int = -1
     """The renewal period. Zero or less means as long as the controller allows."""
 
-    def response_type(self) -> "type[RenewDelegationTokenResponse]":
+    def response_type(self) -> type[RenewDelegationTokenResponse]:
         return RenewDelegationTokenResponse
 
 
@@ -77,7 +77,7 @@ class ExpireDelegationTokenRequest:
     expiry_time_period_ms: int = -1
     """The time until the token expires. A negative value removes it immediately."""
 
-    def response_type(self) -> "type[ExpireDelegationTokenResponse]":
+    def response_type(self) -> type[ExpireDelegationTokenResponse]:
         return ExpireDelegationTokenResponse
 
 
@@ -97,7 +97,7 @@ class DescribeDelegationTokenRequest:
     owners: tuple[TokenPrincipal, ...] | None = None
     """The owners whose tokens to describe, or None for all owners."""
 
-    def response_type(self) -> "type[DescribeDelegationTokenResponse]":
+    def response_type(self) -> type[DescribeDelegationTokenResponse]:
         return DescribeDelegationTokenResponse
 
 

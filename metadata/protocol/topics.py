@@ -50,7 +50,7 @@ class CreateTopicsRequest:
     timeout_ms: int = 60000
     validate_only: bool = False
 
-    def response_type(self) -> "type[CreateTopicsResponse]":
+    def response_type(self) -> type[CreateTopicsResponse]:
         return CreateTopicsResponse
 
 
@@ -96,7 +96,7 @@ class DeleteTopicsRequest:
     topics: tuple[DeleteTopicState, ...] = ()
     timeout_ms: int
 
-    def response_type(self) -> "type[DeleteTopicsResponse]":
+    def response_type(self) -> type[DeleteTopicsResponse]:
         return DeleteTopicsResponse
 
 
@@ -136,7 +136,7 @@ class CreatePartitionsRequest:
     timeout_ms: int
     validate_only: bool = False
 
-    def response_type(self) -> "type[CreatePartitionsResponse]":
+    def response_type(self) -> type[CreatePartitionsResponse]:
         return CreatePartitionsResponse
 
 
@@ -169,7 +169,7 @@ class ElectLeadersRequest:
     topic_partitions: tuple[TopicPartitions, ...] | None = None
     timeout_ms: int = 60000
 
-    def response_type(self) -> "type[ElectLeadersResponse]":
+    def response_type(self) -> type[ElectLeadersResponse]:
         return ElectLeadersResponse
 
 
@@ -215,7 +215,7 @@ class AlterPartitionReassignmentsRequest:
     allow_replication_factor_change: bool = True
     topics: tuple[ReassignableTopic, ...] = ()
 
-    def response_type(self) -> "type[AlterPartitionReassignmentsResponse]":
+    def response_type(self) -> type[AlterPartitionReassignmentsResponse]:
         return AlterPartitionReassignmentsResponse
 
 
@@ -262,7 +262,7 @@ class DescribeTopicPartitionsRequest:
     response_partition_limit: int = 2000
     cursor: Cursor | None = None
 
-    def response_type(self) -> "type[DescribeTopicPartitionsResponse]":
+    def response_type(self) -> type[DescribeTopicPartitionsResponse]:
         return DescribeTopicPartitionsResponse
 
 
@@ -356,7 +356,7 @@ class ListPartitionReassignmentsRequest:
     timeout_ms: int = 60000
     topics: tuple[ListPartitionReassignmentsTopics, ...] | None = None
 
-    def response_type(self) -> "type[ListPartitionReassignmentsResponse]":
+    def response_type(self) -> type[ListPartitionReassignmentsResponse]:
         return ListPartitionReassignmentsResponse
 
 

@@ -9,7 +9,7 @@ This module lists Kafka's data records, so `raft` does not import it. Raft impor
 """
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias, get_args
+from typing import Final, get_args
 
 from quorate.metadata.records.control import (
     KRaftVersionRecord,
@@ -76,7 +76,7 @@ from quorate.metadata.records.topics import (
     TopicRecord,
 )
 
-AnyDataRecord: TypeAlias = (
+type AnyDataRecord = (
     RegisterBrokerRecord
     | UnregisterBrokerRecord
     | TopicRecord
@@ -109,19 +109,25 @@ AnyDataRecord: TypeAlias = (
     | RecoveryStateRecord
     | FormerIsrRecord
 )
-AnyControlRecord: TypeAlias = (
+type AnyControlRecord = (
     LeaderChangeRecord | SnapshotHeaderRecord | SnapshotFooterRecord | KRaftVersionRecord | VotersRecord
 )
-AnyRecord: TypeAlias = AnyDataRecord | AnyControlRecord | OpaqueRecord
+type AnyRecord = AnyDataRecord | AnyControlRecord | OpaqueRecord
 """Any record, as a union: a `match` over it can end with `assert_never`."""
 
-DATA_RECORDS: Final[Mapping[int, type[DataRecord]]] = {c.api_key: c for c in get_args(AnyDataRecord)}
+DATA_RECORDS: Final[Mapping[int, type[DataRecord]]] = {
+    c.api_key: c for c in get_args(AnyDataRecord.__value__)
+}
 """Every data record by Kafka's api key; Quorate's own have numbers that Kafka will not reach."""
 CONTROL_RECORDS: Final[Mapping[int, type[ControlRecord]]] = {
-    c.control_type: c for c in get_args(AnyControlRecord)
+    c.control_type: c for c in get_args(AnyControlRecord.__value__)
 }
 """Every control record by Kafka's control type."""
-ALL_RECORDS: Final[tuple[type[AnyRecord], ...]] = get_args(AnyRecord)
+ALL_RECORDS: Final[tuple[type[AnyRecord], ...]] = (
+    *get_args(AnyDataRecord.__value__),
+    *get_args(AnyControlRecord.__value__),
+    OpaqueRecord,
+)
 """Every record that a log or a snapshot can hold."""
 
 __all__ = [

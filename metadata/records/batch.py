@@ -204,7 +204,7 @@ class RecordBatch:
         return cls(base_offset, epoch, append_time_ms, record_count, is_control, data)
 
     @classmethod
-    def wrap(cls, kafka_batch: "RecordBatch") -> Self:
+    def wrap(cls, kafka_batch: RecordBatch) -> Self:
         """Returns the batch in format 2 that stores a Kafka batch, with the same offsets, epoch and time.
 
         Raises:

@@ -14,7 +14,7 @@ long. After an error the fields are tried one by one, for the message.
 from collections.abc import Callable, Iterator, Mapping, Sized
 from functools import partial
 from operator import ne
-from typing import Any, Final, TypeAlias, assert_never, cast
+from typing import Any, Final, assert_never, cast
 from uuid import UUID
 
 import attrs
@@ -34,7 +34,7 @@ from quorate.metadata.records.declare import (
     StructOf,
 )
 
-_Convert: TypeAlias = Callable[[Any], Any]
+type _Convert = Callable[[Any], Any]
 
 
 class InvalidValue(ValueError):

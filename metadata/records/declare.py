@@ -12,7 +12,7 @@ Source of every declaration: the schemas in Kafka's own jars (`common/metadata/*
 import enum
 import functools
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, ClassVar, Final, TypeAlias
+from typing import Any, ClassVar, Final
 
 import attrs
 
@@ -78,7 +78,7 @@ class StructOf:
     """A value made of named fields."""
 
     struct: type[Any]
-    fields: tuple["Field", ...]
+    fields: tuple[Field, ...]
 
 
 @attrs.frozen
@@ -88,7 +88,7 @@ class ArrayOf:
     item: Scalar | StructOf
 
 
-FieldType: TypeAlias = Scalar | ArrayOf | StructOf
+type FieldType = Scalar | ArrayOf | StructOf
 
 
 @attrs.frozen(kw_only=True, eq=False)

@@ -14,7 +14,7 @@ a record that only Quorate has becomes a NoOp at its offset.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from struct import Struct
-from typing import Any, Final, TypeAlias, assert_never, cast
+from typing import Any, Final, assert_never, cast
 
 import attrs
 
@@ -107,8 +107,8 @@ def _zigzag(value: int) -> bytes:
 
 _ZIGZAG: Final = Memo(_zigzag, small_entry)
 
-_Write: TypeAlias = Callable[[bytearray, Any], None]
-_Read: TypeAlias = Callable[[_Reader], Any]
+type _Write = Callable[[bytearray, Any], None]
+type _Read = Callable[[_Reader], Any]
 
 
 @attrs.frozen
@@ -233,7 +233,7 @@ class _Body:
     never_null: frozenset[str]
 
     @classmethod
-    def of(cls, fields: Sequence[Field], version: int) -> "_Body":
+    def of(cls, fields: Sequence[Field], version: int) -> _Body:
         present = [f for f in fields if f.declared.since <= version and not f.declared.quorate_only]
         tagged = [
             (f.declared.tag, f.name, f.default, _field_codec(f, version))
@@ -407,7 +407,7 @@ def read_value(data: bytes, position: int, index: int) -> tuple[bytes, int]:
         )
         if is_usual:
             return data[value_at:headers_at], headers_at + 1
-    except (IndexError, VarintTooLong):
+    except IndexError, VarintTooLong:
         pass
     reader = _Reader(data)
     reader.at = position

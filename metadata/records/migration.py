@@ -60,6 +60,6 @@ class MigrationOrderRecord(DataRecord):
         return self.order == MigrationOrder.RUN and not self.operator
 
     @classmethod
-    def of_claim(cls, name: uuid.UUID) -> "MigrationOrderRecord":
+    def of_claim(cls, name: uuid.UUID) -> MigrationOrderRecord:
         """The record that notes a claim: that of an attempt, or the one that preceded it."""
         return cls(order=MigrationOrder.RUN.value, attempt=name, forced=False, time_ms=0, operator="")

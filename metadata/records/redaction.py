@@ -6,17 +6,15 @@ Code that prints records or hands them out calls `without_secrets` first, and so
 
 import hashlib
 from collections.abc import Callable
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 import attrs
 
 from quorate.metadata.records.declare import REDACTED, SECRET_ID, Field, Record
 from quorate.metadata.records.settings import ConfigRecord
 
-Placeholder: TypeAlias = Callable[[str | bytes], str]
+type Placeholder = Callable[[str | bytes], str]
 """A function from a secret to the text that takes its place."""
-
-_Record = TypeVar("_Record", bound=Record)
 
 
 def redacted(_secret: str | bytes) -> str:
@@ -35,7 +33,7 @@ def redacted_id(secret_id: str | bytes) -> str:
     return f"{REDACTED} {id_digest(secret_id)}"
 
 
-def without_secrets(record: _Record, placeholder: Placeholder = redacted) -> _Record:
+def without_secrets[R: Record](record: R, placeholder: Placeholder = redacted) -> R:
     """Returns the record with a placeholder for each secret. It can still be replayed."""
     secret_fields = record.secret_fields()
     if not secret_fields:

@@ -26,7 +26,7 @@ class ClientSettings:
     servers: tuple[Address, ...] | None = None
     timeout_ms: int | None = None
     client_id: str = CLIENT_ID
-    security: "SecuritySettings | None" = None
+    security: SecuritySettings | None = None
 
     def client_security(
         self, warn: Warn = ignore, *, renewals: logging.Logger | None = None

@@ -20,7 +20,7 @@ class LogIdentity:
     history_id: int | None
     """The history id, or None if the leader does not know it. None matches any id."""
 
-    def contradicts(self, other: "LogIdentity") -> bool:
+    def contradicts(self, other: LogIdentity) -> bool:
         """Tells whether the two are certainly different logs."""
         if (self.cluster_id, self.recovery_id) != (other.cluster_id, other.recovery_id):
             return True

@@ -88,7 +88,7 @@ class Leader:
             versions = await _call(self.session, voter, API_VERSIONS)
             target = attrs.evolve(self, address=voter, is_kafka=versions.is_from_kafka_controller)
             response = await target._fetch(LOG_START, max_bytes=1)
-        except (NoResponse, CallFailed, RequestRejected, LogRefused, RemoteProtocolError):
+        except NoResponse, CallFailed, RequestRejected, LogRefused, RemoteProtocolError:
             return False
         is_accepted = response.error in (ErrorCode.none, ErrorCode.not_leader_or_follower)
         return is_accepted and response.leader.epoch == self.epoch

@@ -29,7 +29,7 @@ class Filter(Selection):
     """The selection of a query."""
 
     @classmethod
-    def of(cls, query: Query) -> "Filter":
+    def of(cls, query: Query) -> Filter:
         """Builds the filter of a query.
 
         A current or former topic name selects that topic. Any other text selects the names that contain it.

@@ -5,7 +5,7 @@ and sorts and paginates result lists (pure).
 import functools
 import re
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 
@@ -14,7 +14,6 @@ from quorate.history.state import State
 from quorate.metadata.command_errors import WrongUsage
 
 Document = dict[str, Any]
-T = TypeVar("T")
 
 _NUMBER: Final = re.compile(r"-?[0-9]+(,[0-9]{3})*(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _DIGITS: Final = re.compile(r"[0-9]+")
@@ -67,7 +66,7 @@ class Query:
     def state(self) -> State:
         return self.window.steps[self.index].state
 
-    def page(self, items: Sequence[T], size: int = 50) -> tuple[Sequence[T], Document]:
+    def page[T](self, items: Sequence[T], size: int = 50) -> tuple[Sequence[T], Document]:
         """Returns the requested page of a list, and the page's position in the list."""
         start = min(self.number("start") or 0, max(0, len(items) - 1) // size * size)
         return items[start : start + size], {"start": start, "size": size, "total": len(items)}

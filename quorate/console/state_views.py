@@ -6,7 +6,7 @@ import functools
 import itertools
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorate.admin.text.broker_state import NOT_REGISTERED
 from quorate.admin.text.guardrails import guardrail_rows
@@ -32,8 +32,6 @@ from quorate.metadata.image.patterns import Trait
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records.control import KRAFT_VERSION
 
-T = TypeVar("T")
-
 _TOPIC_COLUMNS: Final[Mapping[str, Callable[[State, str], Any]]] = {
     "topic": lambda _, name: name,
     "health": State.health_of,
@@ -57,7 +55,7 @@ class Search:
     def __init__(self) -> None:
         self._lists: dict[str, tuple[weakref.ref[object], Any]] = {}
 
-    def _cached(self, name: str, origin: object, make: Callable[[], T]) -> T:
+    def _cached[T](self, name: str, origin: object, make: Callable[[], T]) -> T:
         entry: tuple[weakref.ref[object], T] | None = self._lists.get(name)
         if entry is None or entry[0]() is not origin:
             entry = self._lists[name] = weakref.ref(origin, lambda _: self._lists.pop(name, None)), make()

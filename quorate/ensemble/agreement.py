@@ -61,7 +61,7 @@ _log = structlog.get_logger("zookeeper")
 # ---- asking ------------------------------------------------------------------------------------------
 
 
-def describe_member(config: MemberConfig, cluster_id: str, rivals: "Rivals") -> DescribeMemberResponse:
+def describe_member(config: MemberConfig, cluster_id: str, rivals: Rivals) -> DescribeMemberResponse:
     """Returns what this member tells its peers about itself."""
     return DescribeMemberResponse(
         member_id=config.member_id,

@@ -96,7 +96,7 @@ def _why_failed(process: subprocess.Popen[bytes], output: bytes) -> str:
     """Returns the error that the member has printed as JSON, or else its exit code."""
     try:
         error = json.loads(output)["error"]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return f"The member has exited with code {process.wait()}; see its log."
     return "\n".join(error[part] for part in ("what", "where", "why", "what_to_do") if error.get(part))
 

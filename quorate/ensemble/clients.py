@@ -244,7 +244,7 @@ class ClientPorts:
                 member = await self._open(socket, tls)
                 if member is not None:
                     await _read_requests(member, socket)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         except RemoteProtocolError as error:
             self._warnings.warn(_INVALID_INPUT, client=connection.address, why=str(error))

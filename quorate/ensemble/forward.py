@@ -14,7 +14,7 @@ Each list begins with its length (i32). Texts and buffers are in Jute, as in Zoo
 
 import enum
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.records import FORMAT, why_incompatible
@@ -125,9 +125,9 @@ class NotAccepted(enum.Enum):
     UNKNOWN = "no response came: the Forward may have been taken"
 
 
-Result: TypeAlias = Accepted | NotAccepted
-OnResult: TypeAlias = Callable[[Result], None]
-Send: TypeAlias = Callable[[LeaderAndEpoch, Forward, OnResult], None]
+type Result = Accepted | NotAccepted
+type OnResult = Callable[[Result], None]
+type Send = Callable[[LeaderAndEpoch, Forward, OnResult], None]
 """Sends a Forward to the leader. It calls `OnResult` exactly once, possibly before it returns."""
 
 

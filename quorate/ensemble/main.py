@@ -286,7 +286,7 @@ def _read_cluster_id(config: MemberConfig, files: Files) -> str:
     """
     try:
         meta = read_meta(files, config.directory, ENSEMBLE_FORMAT)
-    except (NotFormatted, HalfFormatted):
+    except NotFormatted, HalfFormatted:
         return ""
     if meta.node_id != config.member_id:
         raise IdentityMismatch(

@@ -77,7 +77,7 @@ class BatchSizes(NamedTuple):
     lowest: int = -1
     highest: int = -1
 
-    def after(self, size: int) -> "BatchSizes":
+    def after(self, size: int) -> BatchSizes:
         lowest = size if self.lowest < 0 else min(self.lowest, size)
         return BatchSizes(last=size, lowest=lowest, highest=max(self.highest, size))
 

@@ -303,7 +303,7 @@ class RequestScheduler:
             return 0
         try:
             request = finish(messages.read_request(queue.waiting[len(reads.frames)]))
-        except (InvalidRequest, RemoteProtocolError):
+        except InvalidRequest, RemoteProtocolError:
             return 0  # It is answered in its turn.
         if not self._goes_to_leader(connection, request):
             return 0

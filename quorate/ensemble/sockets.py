@@ -36,7 +36,7 @@ _WAITING_BYTES: Final = 32 * 1024
 class BufferBudget:
     """Limits the total bytes that all connections have buffered, or have reserved for responses."""
 
-    def __init__(self, limits: ServerLimits, on_closed: Callable[["ClientSocket"], None]) -> None:
+    def __init__(self, limits: ServerLimits, on_closed: Callable[[ClientSocket], None]) -> None:
         """`on_closed` is called with each connection that is closed for the limit."""
         self.total_bytes = 0
         self.limits: Final = limits
@@ -60,7 +60,7 @@ class BufferBudget:
     def has_spare_bytes(self) -> bool:
         return 8 * self.total_bytes < self.limits.buffer_bytes
 
-    def update(self, socket: "ClientSocket", size_bytes: int) -> None:
+    def update(self, socket: ClientSocket, size_bytes: int) -> None:
         """Records what a socket holds. Above the limit it aborts the largest, which calls this again."""
         counted_before = self._bytes.pop(socket, 0)
         self.total_bytes += size_bytes - counted_before
@@ -103,8 +103,8 @@ class ClientSocket:
         host: str,
         port: int,
         budget: BufferBudget,
-        start_writer: Callable[["ClientSocket"], None],
-        start_in_thread: Callable[["ClientSocket", Callable[[], None]], None],
+        start_writer: Callable[[ClientSocket], None],
+        start_in_thread: Callable[[ClientSocket, Callable[[], None]], None],
     ) -> None:
         self.host: Final = host
         self.connection: Final = Connection(self, f"{host}:{port}", (Identity("ip", host),))
@@ -219,7 +219,7 @@ class ClientSocket:
                         break  # If that call has sent more, `send` has started the next writer.
                 else:
                     await self._progress.park()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):  # The second comes after `aclose`.
+        except trio.BrokenResourceError, trio.ClosedResourceError:  # The second comes after `aclose`.
             self.abort()
         finally:
             self._progress.unpark_all()

@@ -70,7 +70,7 @@ class Authors:
             author = Author._make(None if line[name] is None else str(line[name]) for name in Author._fields)
             request = int(line["last_offset"]), time_ms, self._authors.setdefault(author, author)
             self._requests[int(line["epoch"]), int(line["offset"])] = request
-        except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        except ValueError, TypeError, KeyError, OverflowError, RecursionError:
             return False
         return True
 

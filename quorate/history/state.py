@@ -35,7 +35,7 @@ class Health(NamedTuple):
     under_replicated: int = 0
     reassigning: int = 0
 
-    def plus(self, other: "Health", times: int = 1) -> "Health":
+    def plus(self, other: Health, times: int = 1) -> Health:
         return Health(*(a + times * b for a, b in zip(self, other, strict=True))) if any(other) else self
 
     @property

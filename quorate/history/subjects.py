@@ -130,7 +130,7 @@ def _token(state: State, id: str) -> Fields:
         return {}
     try:
         expires = time_text(token.expiration_timestamp)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         expires = "never"
     return {"owner": token.owner, "renewers": listed(token.renewers), "expires": expires}
 

@@ -3,18 +3,16 @@ user actions (clicks), and records captions. Lesson scripts, tests and the web p
 """
 
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from quorate.lab.model import CUT, Action, Click, LabError, Model
 from quorate.lab.scene import Outcome
-
-M = TypeVar("M", bound=Model)
 
 MAX_RUN_MS: Final = 120_000
 MAX_VALUE_LENGTH: Final = 24
 
 
-class Run(Generic[M]):
+class Run[M: Model]:
     """A model, with the clicks and captions that it has had so far."""
 
     def __init__(self, model: M, after_change: Callable[[], None] = lambda: None) -> None:

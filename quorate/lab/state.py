@@ -54,7 +54,7 @@ def from_text(text: str) -> State:
     unpacker = zlib.decompressobj()
     try:
         values = json.loads(unpacker.decompress(base64.urlsafe_b64decode(packed + "=="), _MAX_JSON_BYTES))
-    except (ValueError, RecursionError, zlib.error):
+    except ValueError, RecursionError, zlib.error:
         values = None
     if not unpacker.eof or not isinstance(values, list):
         raise LabError(

@@ -10,7 +10,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 import trio
 
@@ -19,8 +19,6 @@ from quorate.library.unlisted_tasks import start_unlisted
 
 _CANCEL_AGAIN_S: Final = 1.0
 _LOCK_LOST_MESSAGE: Final = "the lock is lost"
-
-T = TypeVar("T")
 
 
 class Caller(NamedTuple):
@@ -75,7 +73,7 @@ async def until_done_shielded(outcome: Pending[Any], within_s: float) -> None:
         timer.cancel()
 
 
-async def shielded(work: Awaitable[T]) -> T:
+async def shielded[T](work: Awaitable[T]) -> T:
     """Awaits `work` to its end, and then passes on a cancellation that has come meanwhile."""
     if _asyncio_task() is None:
         result = await run_to_end(work)
@@ -87,7 +85,7 @@ async def shielded(work: Awaitable[T]) -> T:
     return future.result()
 
 
-async def run_to_end(work: Awaitable[T]) -> T:
+async def run_to_end[T](work: Awaitable[T]) -> T:
     """Does what `shielded` does, but leaves a cancellation by trio or anyio to the caller's next checkpoint.
 
     Under asyncio, the tasks that are already scheduled start before `work`.
@@ -110,7 +108,7 @@ async def checkpoint() -> None:
         await asyncio.sleep(0)
 
 
-async def _outlast_cancellations(future: "asyncio.Future[Any]") -> None:
+async def _outlast_cancellations(future: asyncio.Future[Any]) -> None:
     cancellation: asyncio.CancelledError | None = None
     anyio = sys.modules.get("anyio")  # it would cancel again in each turn of the loop
     with contextlib.nullcontext() if anyio is None else anyio.CancelScope(shield=True):
@@ -133,7 +131,7 @@ def cancelled_at(lease: Lease) -> contextlib.AbstractContextManager[None]:
     return _cancelling_trio(lease) if task is None else _cancelling_asyncio(task, lease)
 
 
-def _asyncio_task() -> "asyncio.Task[Any] | None":
+def _asyncio_task() -> asyncio.Task[Any] | None:
     try:
         return asyncio.current_task()
     except RuntimeError:
@@ -199,7 +197,7 @@ class _AsyncioWatch:
     `TaskGroup` replaces that cancellation by the error of a child, which the block may catch.
     """
 
-    def __init__(self, task: "asyncio.Task[Any]", lease: Lease) -> None:
+    def __init__(self, task: asyncio.Task[Any], lease: Lease) -> None:
         self._task = task
         self._lease = lease
         self._timer: asyncio.TimerHandle | None = None
@@ -257,7 +255,7 @@ def _has_foreign_cancellation(error: BaseException | None) -> bool:
 
 
 @contextlib.contextmanager
-def _cancelling_asyncio(task: "asyncio.Task[Any]", lease: Lease) -> Iterator[None]:
+def _cancelling_asyncio(task: asyncio.Task[Any], lease: Lease) -> Iterator[None]:
     watch = _AsyncioWatch(task, lease)
     watch.start()
     lease.on_end(partial(_threadsafe_scheduler(), watch.on_end))

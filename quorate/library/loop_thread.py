@@ -10,7 +10,7 @@ import os
 import sys
 import threading
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -20,14 +20,11 @@ from quorate.library.interpreter import open_connections, refuse_green_threads
 from quorate.library.pending import Pending
 from quorate.metadata import system
 
-T = TypeVar("T")
-Connection = TypeVar("Connection")
-
 _DISCONNECT_S: Final = 10
 """How long a caller waits for the thread to disconnect. The thread may be stuck."""
 
 
-class Job(Generic[T]):
+class Job[T]:
     """Work in a `LoopThread`. A caller that is interrupted or cancelled while it waits cancels the job."""
 
     def __init__(self, outcome: Pending[T], cancel: Callable[[], None]) -> None:
@@ -53,7 +50,7 @@ class Job(Generic[T]):
         return self.outcome.result()
 
 
-class LoopThread(Generic[Connection]):
+class LoopThread[Connection]:
     """Runs one connection and its jobs in a trio thread. It opens once, and any thread of that process may use it."""
 
     def __init__(
@@ -125,7 +122,7 @@ class LoopThread(Generic[Connection]):
         self._token = token.result()
         return Job(self._opened, self.close)
 
-    def submit(self, work: Callable[[Connection], Awaitable[T]]) -> Job[T]:
+    def submit[T](self, work: Callable[[Connection], Awaitable[T]]) -> Job[T]:
         """Runs `work` in a task. If the connection is not open, or is closed meanwhile, the job ends with `Closed`."""
         outcome: Pending[T] = Pending()
         scope = trio.CancelScope()
@@ -216,7 +213,7 @@ class LoopThread(Generic[Connection]):
                 finally:
                     self._serving = None
 
-    def _start(
+    def _start[T](
         self, work: Callable[[Connection], Awaitable[T]], outcome: Pending[T], scope: trio.CancelScope
     ) -> None:
         if self._serving is None:

@@ -9,12 +9,10 @@ import contextlib
 import threading
 from collections import deque
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 
-class Pending(Generic[T]):
+class Pending[T]:
     """A thread-safe future without a mutex. The first result or error counts, and later ones are ignored."""
 
     def __init__(self) -> None:

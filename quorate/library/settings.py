@@ -6,20 +6,20 @@ import logging
 import os
 import pathlib
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from quorate.library.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from quorate.server.config.settings import RawSettings
 
-Config: TypeAlias = Mapping[str, str | int | bool | os.PathLike[str]] | str | os.PathLike[str]
+type Config = Mapping[str, str | int | bool | os.PathLike[str]] | str | os.PathLike[str]
 """The keys of `--command-config`, or the path of such a file."""
 
 log: Final = logging.getLogger("quorate")
 
 
-def raw_settings(config: object) -> "RawSettings":
+def raw_settings(config: object) -> RawSettings:
     """Converts a `config` mapping or file into raw settings. Raises `InvalidSettings` if the file cannot be read."""
     # Kafka's definitions of configs take long to import, and most programs pass no config.
     from quorate.server.config.files import read

@@ -9,12 +9,10 @@ asyncio documents `_register_task` and `_unregister_task`, despite their names.
 import asyncio
 import contextvars
 from collections.abc import Awaitable, Iterator
-from typing import Any, Final, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final
 
 
-def gathered(work: object) -> "Iterator[asyncio.Future[Any]]":
+def gathered(work: object) -> Iterator[asyncio.Future[Any]]:
     """Yields the futures inside `work` if it is a `gather`, which starts its tasks before it is awaited."""
     if asyncio.isfuture(work):
         for child in getattr(work, "_children", ()):
@@ -30,7 +28,7 @@ class _TaskTree:
         self._tasks: Final[set[asyncio.Task[Any]]] = set()
         self._is_finished = False
 
-    def hide(self, future: "asyncio.Future[Any]") -> None:
+    def hide(self, future: asyncio.Future[Any]) -> None:
         if self._is_finished or future.get_loop() is not self._loop:
             return
         if isinstance(future, asyncio.Task):
@@ -56,7 +54,7 @@ class _TaskFactory:
 
     def __call__(
         self, loop: asyncio.AbstractEventLoop, coroutine: Any, /, **options: Any
-    ) -> "asyncio.Task[Any]":
+    ) -> asyncio.Task[Any]:
         task: asyncio.Task[Any] = asyncio.Task(coroutine, loop=loop, **options)
         tree = _current_tree.get()
         if tree is not None:
@@ -64,7 +62,7 @@ class _TaskFactory:
         return task
 
 
-def start_unlisted(work: Awaitable[T]) -> "asyncio.Future[T]":
+def start_unlisted[T](work: Awaitable[T]) -> asyncio.Future[T]:
     """Schedules `work` like `asyncio.ensure_future`, and hides its tasks until it is done."""
     loop = asyncio.get_running_loop()
     tree = _TaskTree(loop)

@@ -8,7 +8,7 @@ import pathlib
 import signal
 import subprocess
 from collections.abc import Mapping
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import trio
 
@@ -25,10 +25,7 @@ class Files(Protocol):
         ...
 
 
-AnyFiles = TypeVar("AnyFiles", bound=Files)
-
-
-class ChildProcess(abc.ABC, Generic[AnyFiles]):
+class ChildProcess[AnyFiles: Files](abc.ABC):
     """A restartable child process. It has its own session, so Ctrl-C in a terminal does not reach it."""
 
     stop_within_s: float

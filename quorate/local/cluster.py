@@ -21,11 +21,11 @@ import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import trio
 
-from quorate.local.child_process import AnyFiles, ChildProcess
+from quorate.local.child_process import ChildProcess, Files
 from quorate.local.cluster_files import ClusterFiles, NodeFiles
 from quorate.local.readiness import Readiness, poll_readiness, wait_until_ready
 from quorate.metadata.command_errors import Refused
@@ -91,7 +91,7 @@ def isolated_environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
 
 
-class QuorateProcess(ChildProcess[AnyFiles]):
+class QuorateProcess[AnyFiles: Files](ChildProcess[AnyFiles]):
     """A child process that runs this installation of Quorate. It exits with its launcher, because its stdin is a
     pipe.
     """
@@ -129,10 +129,7 @@ class NodeProcess(QuorateProcess[NodeFiles]):
         return [*command(self.files), STOP_AT_EOF]
 
 
-NodeOfCluster = TypeVar("NodeOfCluster", bound=Node)
-
-
-class Cluster(Generic[NodeOfCluster]):
+class Cluster[NodeOfCluster: Node]:
     """Starts, watches and stops the nodes of a local cluster. `running` creates it."""
 
     def __init__(self, files: ClusterFiles, make_node: Callable[[NodeFiles], NodeOfCluster]) -> None:
@@ -221,9 +218,6 @@ async def running(files: ClusterFiles) -> AsyncIterator[Cluster[NodeProcess]]:
             await cluster.stop()
 
 
-Launched = TypeVar("Launched", bound=Node | ChildProcess[Any])
-
-
 async def stop_on_signals(
     signals: AsyncIterator[int], stopping: trio.CancelScope, nodes: Iterable[Node | ChildProcess[Any]]
 ) -> None:
@@ -235,7 +229,7 @@ async def stop_on_signals(
         stopping.cancel()
 
 
-async def report_exits(
+async def report_exits[Launched: Node | ChildProcess[Any]](
     nodes: Iterable[Launched], message: Callable[[Launched, int], Refused], announce: Announce
 ) -> None:
     """Reports nodes that exit; the others keep running. Never returns."""

@@ -291,7 +291,7 @@ def _cluster_id(tree: Tree) -> str | None:
     node = tree.get(paths.CLUSTER_ID)
     try:
         return None if node is None else str(json.loads(node.data or b"")["id"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
 
 

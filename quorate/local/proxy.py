@@ -103,7 +103,7 @@ class Network:
         self.counts["half-closed"] += len(links)
         return len(links)
 
-    def _links_of(self, parties: Iterable[Party]) -> "list[_Link]":
+    def _links_of(self, parties: Iterable[Party]) -> list[_Link]:
         selected_parties = frozenset(parties)
         return sorted(
             (link for link in self._links if selected_parties & {link.source, link.target}),
@@ -134,7 +134,7 @@ class Network:
             task_status.started()
 
     async def _forward(
-        self, stream: trio.SocketStream, admission: "Admission", target: Party, real_port: int
+        self, stream: trio.SocketStream, admission: Admission, target: Party, real_port: int
     ) -> None:
         """Forwards one connection until it ends."""
         async with stream:
@@ -148,7 +148,7 @@ class Network:
                     return
                 await self.passable(source, target)
                 upstream = await trio.open_tcp_stream(LOOPBACK, real_port)
-            except (OSError, trio.BrokenResourceError, ValueError):
+            except OSError, trio.BrokenResourceError, ValueError:
                 _reset(stream)
                 return
             self.counts["carried"] += 1
@@ -296,14 +296,14 @@ class _Link:
                 nursery.start_soon(self._read_chunks, input_stream, output_stream, send, first)
                 await self._deliver(output_stream, receive)
                 nursery.cancel_scope.cancel()
-        except* (trio.BrokenResourceError, trio.ClosedResourceError):
+        except* trio.BrokenResourceError, trio.ClosedResourceError:
             self.reset()
 
     async def _read_chunks(
         self,
         input_stream: trio.SocketStream,
         output_stream: trio.SocketStream,
-        send: "trio.MemorySendChannel[tuple[float, bytes]]",
+        send: trio.MemorySendChannel[tuple[float, bytes]],
         first: bytes,
     ) -> None:
         sender, receiver = self._sender_and_receiver(output_stream)
@@ -315,7 +315,7 @@ class _Link:
                 data = await input_stream.receive_some(_CHUNK_BYTES)
 
     async def _deliver(
-        self, output_stream: trio.SocketStream, receive: "trio.MemoryReceiveChannel[tuple[float, bytes]]"
+        self, output_stream: trio.SocketStream, receive: trio.MemoryReceiveChannel[tuple[float, bytes]]
     ) -> None:
         sender, receiver = self._sender_and_receiver(output_stream)
         async for due, data in receive:

@@ -10,7 +10,7 @@ import contextlib
 import contextvars
 import os
 import resource
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 import structlog
@@ -25,7 +25,6 @@ _CLOSED_PER_WINDOW: Final = 30
 NODES_IN_PROCESS: Final = contextvars.ContextVar("nodes_in_process", default=1)
 """How many nodes share the limit of open files of this process. Their launcher sets it."""
 
-Stream = TypeVar("Stream", bound=trio.abc.AsyncResource)
 
 _log = structlog.get_logger("network")
 
@@ -40,7 +39,7 @@ class ConnectionBudget:
     spare: int
 
     @classmethod
-    def of(cls, open_files: int, in_use: int) -> "ConnectionBudget":
+    def of(cls, open_files: int, in_use: int) -> ConnectionBudget:
         reserved = min(open_files // 3, _MAX_RESERVED)
         spare = max(2, min(open_files // 16, _MAX_SPARE))
         # Spare connections count twice, because a displaced connection is closed only a few event loop iterations
@@ -96,7 +95,9 @@ class _Window:
     count: int = 0
 
 
-async def accept(source: trio.abc.Listener[Stream], warnings: RateLimitedWarnings) -> Stream:
+async def accept[Stream: trio.abc.AsyncResource](
+    source: trio.abc.Listener[Stream], warnings: RateLimitedWarnings
+) -> Stream:
     """Accepts the next connection. After an error, such as too many open files, it pauses and retries."""
     while True:
         try:

@@ -9,7 +9,7 @@
 `lookups.py` runs the lookups.
 """
 
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import attrs
 
@@ -17,12 +17,9 @@ REFRESH_WAIT_MS: Final = 100
 """Connections wait this long for newer addresses, counted from the start of the lookup."""
 MAX_NAMES: Final = 1024
 
-Name = TypeVar("Name")
-ResolvedAddress = TypeVar("ResolvedAddress")
-
 
 @attrs.frozen(kw_only=True)
-class Answer(Generic[ResolvedAddress]):
+class Answer[ResolvedAddress]:
     """The last successfully resolved addresses of a name, if any."""
 
     results: tuple[ResolvedAddress, ...]
@@ -31,14 +28,14 @@ class Answer(Generic[ResolvedAddress]):
 
 
 @attrs.define
-class _Entry(Generic[ResolvedAddress]):
+class _Entry[ResolvedAddress]:
     results: tuple[ResolvedAddress, ...] = ()
     problem: str | None = None
     began_ms: int | None = None
     """When the lookup in flight began. None: there is none."""
 
 
-class AddressCache(Generic[Name, ResolvedAddress]):
+class AddressCache[Name, ResolvedAddress]:
     """Caches the addresses of names, and tracks their lookups.
 
     A connection calls `begin`, waits for the lookup for at most `wait_ms`, and then reads `answer`.

@@ -29,7 +29,7 @@ class SecurityProtocol(enum.IntEnum):
     SASL_SSL = 3
 
     @classmethod
-    def named(cls, name: str) -> "SecurityProtocol | None":
+    def named(cls, name: str) -> SecurityProtocol | None:
         """The protocol of this name, in any letter case."""
         return cls.__members__.get(name.strip().upper())
 

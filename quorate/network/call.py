@@ -10,7 +10,7 @@ import ipaddress
 import json
 from collections.abc import Callable, Mapping, Set
 from functools import partial
-from typing import Any, Final, ParamSpec, Protocol
+from typing import Any, Final, Protocol
 
 import attrs
 import structlog
@@ -64,17 +64,16 @@ Decode = Callable[[bytes], RequestFrame]
 """A function that decodes a request frame, with the same exceptions as `decode_request`."""
 
 _log = structlog.get_logger("network")
-_P = ParamSpec("_P")
 
 
 class Sink(Protocol):
     """The receiver of a call's response."""
 
-    def deliver(self, call: "Call", response: Any, data: bytes) -> None:
+    def deliver(self, call: Call, response: Any, data: bytes) -> None:
         """Takes a response. `data` is its frame with the length prefix; `response` is None if only bytes exist."""
         ...
 
-    def abandon(self, call: "Call") -> None:
+    def abandon(self, call: Call) -> None:
         """Gives up a call, because no response can carry its `unsent_error`."""
         ...
 
@@ -134,7 +133,7 @@ class Call:
     """When the request arrived, by the monotonic clock."""
     forwarded: bool
     """Whether a broker forwarded the request."""
-    zk_mode_broker: "ForwardingBroker | None"
+    zk_mode_broker: ForwardingBroker | None
     """The forwarding broker, but only if it has no metadata image (ZooKeeper mode). See `forwarded` for other
     brokers.
     """
@@ -167,7 +166,7 @@ class Call:
         own_tags: bool = True,
         *,
         forwarded: bool = False,
-        zk_mode_broker: "ForwardingBroker | None" = None,
+        zk_mode_broker: ForwardingBroker | None = None,
     ) -> None:
         """Decodes the frame.
 
@@ -327,10 +326,10 @@ class Call:
             self._reject_for_bug("The request failed because of a bug; the node's log has the details.")
         self._failed = True
 
-    def guard(self, callback: Callable[_P, object]) -> Callable[_P, None]:
+    def guard[**P](self, callback: Callable[P, object]) -> Callable[P, None]:
         """Wraps a callback so that its errors go to `fail`. Use it for one that runs in a turn of the Raft node."""
 
-        def guarded(*arguments: _P.args, **keywords: _P.kwargs) -> None:
+        def guarded(*arguments: P.args, **keywords: P.kwargs) -> None:
             try:
                 callback(*arguments, **keywords)
             except Exception as error:  # noqa: BLE001  `fail` decides
@@ -616,7 +615,7 @@ def _forwarding_broker(request: EnvelopeRequest) -> ForwardingBroker | None:
     try:
         if request.broker_configs:
             configs = json.loads(request.broker_configs)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         configs = None
     if not isinstance(configs, dict) or not all(isinstance(value, str) for value in configs.values()):
         raise RequestRejected(

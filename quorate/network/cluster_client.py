@@ -183,7 +183,7 @@ async def open_client(
     client_id: str = CLIENT_ID,
     security: ClientSecurity | None = None,
     rng: random.Random | None = None,
-) -> AsyncIterator["ClusterClient"]:
+) -> AsyncIterator[ClusterClient]:
     """A client whose connections are closed at the end of the block."""
     load_schemas()
     async with background_tasks() as nursery:
@@ -391,7 +391,7 @@ class ClusterClient:
             self._controller = None
 
     async def _look_for_controller(
-        self, attempts: "_Attempts", excluded: Collection[Address] = ()
+        self, attempts: _Attempts, excluded: Collection[Address] = ()
     ) -> Node | None:
         for address in self._candidates():
             view = await self._describe_at(address, attempts)
@@ -419,7 +419,7 @@ class ClusterClient:
             version_of(_DESCRIBE_LOG_DIRS),
         )
 
-    async def _describe_at(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
+    async def _describe_at(self, address: Address, attempts: _Attempts) -> ClusterView | None:
         view = await self._view_at(address, attempts)
         if view is None:
             self._record_no_response(address)
@@ -435,7 +435,7 @@ class ClusterClient:
             self._own_cluster.on_silence(address)
             self.deprioritize(address)  # each address must get its turn, however short the calls are
 
-    def _admit(self, address: Address, view: ClusterView, attempts: "_Attempts") -> bool:
+    def _admit(self, address: Address, view: ClusterView, attempts: _Attempts) -> bool:
         """Notes the node's cluster, and returns whether the client may use the node."""
         own_cluster = self._own_cluster
         if own_cluster is None:
@@ -450,7 +450,7 @@ class ClusterClient:
         self.deprioritize(address)
         return False
 
-    async def _try_in_own_cluster(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
+    async def _try_in_own_cluster(self, address: Address, request: Any, attempts: _Attempts) -> Any | None:
         """Tries a request at one node. A pinned client first checks the cluster id of each new connection."""
         connection = self._identified.get(address)
         needs_check = self._own_cluster is not None and (connection is None or not connection.is_open)
@@ -458,7 +458,7 @@ class ClusterClient:
             return None
         return await self._try(address, request, attempts)
 
-    async def _description(self, address: Address, attempts: "_Attempts") -> Any | None:
+    async def _description(self, address: Address, attempts: _Attempts) -> Any | None:
         """Returns a node's Metadata or DescribeCluster response, or None if it did not respond."""
         connection = await self._connection(address, attempts)
         if connection is None:
@@ -471,7 +471,7 @@ class ClusterClient:
             self._report_contact(address, response.cluster_id)
         return response
 
-    async def _view_at(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
+    async def _view_at(self, address: Address, attempts: _Attempts) -> ClusterView | None:
         response = await self._description(address, attempts)
         if response is None:
             return None
@@ -490,7 +490,7 @@ class ClusterClient:
             return None
         return _view_of(response)
 
-    async def _old_quorum_view(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
+    async def _old_quorum_view(self, address: Address, attempts: _Attempts) -> ClusterView | None:
         from quorate.network.old_quorum import ask_for_leader  # most commands need not import Fetch
 
         leader = await ask_for_leader(address, lambda request: self._send(address, request, attempts))
@@ -504,7 +504,7 @@ class ClusterClient:
         nodes = () if leader.address is None else (Node(id=leader.id, address=leader.address),)
         return ClusterView(cluster_id=None, controller_id=leader.id, nodes=nodes, is_old_quorum=True)
 
-    async def _try(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
+    async def _try(self, address: Address, request: Any, attempts: _Attempts) -> Any | None:
         """The response of that node, or None if it did not respond and may be retried."""
         if self.on_first_contact is not None:
             with suppress(RequestRejected):
@@ -513,7 +513,7 @@ class ClusterClient:
             self._report_contact(address, None)  # in case the node cannot describe its cluster
         return await self._send(address, request, attempts)
 
-    async def _send(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
+    async def _send(self, address: Address, request: Any, attempts: _Attempts) -> Any | None:
         connection = await self._connection(address, attempts)
         if connection is None:
             return None
@@ -538,7 +538,7 @@ class ClusterClient:
             raise attempts.outcome_unknown(address, failure)
         return None
 
-    async def _connection(self, address: Address, attempts: "_Attempts") -> Connection | None:
+    async def _connection(self, address: Address, attempts: _Attempts) -> Connection | None:
         with trio.move_on_at(attempts.deadline):
             async with self._connecting.setdefault(address, trio.Lock()):
                 existing = self._connections.get(address)

@@ -173,7 +173,7 @@ async def connect(
     check: Check | None = None,
     lookup_ms: int | None = None,
     may_be_slow: bool = False,
-) -> "Connection":
+) -> Connection:
     """Connects, authenticates, negotiates versions. The caller must then `run` the connection.
 
     All addresses of a name are tried, until one has a node that responds and passes `check`.
@@ -205,7 +205,7 @@ async def negotiate(
     *,
     client_id: str = CLIENT_ID,
     security: ClientSecurity | None = None,
-) -> "Connection":
+) -> Connection:
     """Authenticates and negotiates API versions on an open stream. Closes the stream if that fails.
 
     Raises:
@@ -415,7 +415,7 @@ class Connection:
         on_response: OnResponse,
         *,
         timeout_ms: int | None = None,
-        codec: "ApiCodec | None" = None,
+        codec: ApiCodec | None = None,
         longest_ms: int = 0,
         on_arriving: OnArriving | None = None,
     ) -> None:
@@ -456,7 +456,7 @@ class Connection:
             correlation_id = 1 if correlation_id > MAX_CORRELATION_ID else correlation_id + 1
         return correlation_id
 
-    def _put(self, entry: "_Request", data: bytes) -> None:
+    def _put(self, entry: _Request, data: bytes) -> None:
         """Writes immediately if no other write is running; the writer task writes the rest."""
         if self._deferred is not None and entry.api_key not in _SASL_API_KEYS:
             self._deferred = [held for held in self._deferred if not held[0].given_up] + [(entry, data)]
@@ -522,7 +522,7 @@ class Connection:
         text = f"{self.address} already has {MAX_IN_FLIGHT} requests in flight on this connection; try again later"
         return Failure(kind=FailureKind.TOO_MANY, written=False, text=text)
 
-    def _encoded(self, request: Any, correlation_id: int, codec: "ApiCodec | None") -> tuple[int, bytes]:
+    def _encoded(self, request: Any, correlation_id: int, codec: ApiCodec | None) -> tuple[int, bytes]:
         api_key = request.api_key if codec is None else codec.api_key
         version = self._versions.get(api_key)
         if version is None:
@@ -731,7 +731,7 @@ class _Request:
         "written",
     )  # fmt: skip
 
-    def __init__(self, api_key: int, version: int, on_response: OnResponse, codec: "ApiCodec | None") -> None:
+    def __init__(self, api_key: int, version: int, on_response: OnResponse, codec: ApiCodec | None) -> None:
         self.api_key = api_key
         self.codec = codec
         self.version = version

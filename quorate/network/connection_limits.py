@@ -98,7 +98,7 @@ class LimitedConnection(Protocol):
     in_progress: int
     active_ms: int
 
-    def refuse(self, refusal: "Refusal") -> None:
+    def refuse(self, refusal: Refusal) -> None:
         """Closes the connection, because there are too many."""
         ...
 

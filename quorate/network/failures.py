@@ -65,11 +65,11 @@ class ConnectFailed(ExplainedError):
         super().__init__(what, why=why, remedy=remedy, kind=kind.error_kind, brief=text)
         self.failure = Failure(kind=kind, written=False, text=text)
 
-    def copy(self) -> "ConnectFailed":
+    def copy(self) -> ConnectFailed:
         """Returns this error without its traceback. An error that is both stored and raised is a reference cycle."""
         return ConnectFailed(self.failure.kind, self.what, why=self.why, remedy=self.remedy)
 
-    def with_remark(self, sentence: str) -> "ConnectFailed":
+    def with_remark(self, sentence: str) -> ConnectFailed:
         """Returns this error with a further sentence in its reason."""
         why = sentence if self.why is None else f"{self.why}. {sentence}"
         return ConnectFailed(self.failure.kind, self.what, why=why.rstrip("."), remedy=self.remedy)

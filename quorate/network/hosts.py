@@ -8,7 +8,7 @@ caller, later connections of this process try it last.
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
@@ -38,8 +38,6 @@ _MOST_INFORMATIVE_FIRST: Final = (
 )
 
 _TRIED_LAST: Final = trio.lowlevel.RunVar[dict[tuple[Address, str], None]]("hosts that are tried last")
-
-T = TypeVar("T")
 
 
 class Route:
@@ -75,7 +73,7 @@ class Route:
         _try_last(self._address, self.host)
 
 
-async def connect_to_host(
+async def connect_to_host[T](
     address: Address,
     timeout_ms: int,
     greet: Callable[[trio.abc.Stream], Awaitable[T]],
@@ -149,7 +147,7 @@ def _try_last(address: Address, host: str) -> None:
     _TRIED_LAST.set(last)
 
 
-class _Race(Generic[T]):
+class _Race[T]:
     """Races overlapping connection attempts to the addresses of one name."""
 
     def __init__(

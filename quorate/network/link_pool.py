@@ -9,7 +9,7 @@ attempt running beside the short ones, and uses the first connection that opens.
 
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
@@ -25,11 +25,8 @@ _REJECTIONS: Final = (FailureKind.AUTHENTICATION_FAILED, FailureKind.WRONG_REPLI
 outage.
 """
 
-D = TypeVar("D")
-R = TypeVar("R")
 
-
-class _Link(Generic[R]):
+class _Link[R]:
     def __init__(self) -> None:
         self.connection: Connection | None = None
         """The most recent connection, which may be closed."""
@@ -47,7 +44,7 @@ class _Link(Generic[R]):
         return bool(self.waiting)
 
 
-class LinkPool(Generic[D, R]):
+class LinkPool[D, R]:
     """Carries requests `R` to destinations `D`. `run` owns the tasks; `send` may be called once it has started."""
 
     def __init__(

@@ -180,12 +180,12 @@ class Listener:
             self._connections.add(connection)
             nursery.start_soon(self._serve_connection, connection)
 
-    def _record_refusal(self, refusal: Refusal, connection: "_Connection") -> None:
+    def _record_refusal(self, refusal: Refusal, connection: _Connection) -> None:
         self.closed_at_limit += 1
         if refusal.first:
             self._warnings.warn(refusal.what, client=connection.client_host, limit=refusal.limit)
 
-    async def _serve_connection(self, connection: "_Connection") -> None:
+    async def _serve_connection(self, connection: _Connection) -> None:
         try:
             await connection.run(self._security)
         except RemoteProtocolError as error:
@@ -327,7 +327,7 @@ class _Connection:
                 await self._exchange()
         except trio.TooSlowError:
             raise RemoteProtocolError("authentication timed out") from None
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass  # the client disconnected during authentication
         finally:
             self._is_closed = True
@@ -399,7 +399,7 @@ class _Connection:
                 await self._stream.send_eof()
                 while await self._stream.receive_some(READ_BYTES):
                     pass
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass  # the client closed first
 
     async def _read(self) -> None:
@@ -410,7 +410,7 @@ class _Connection:
                     await self._handle_deferred_frame()
                 elif not await self._direct.feed(self._on_data):
                     return
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             return
         except RemoteProtocolError as error:
             self._protocol_error = str(error)
@@ -607,7 +607,7 @@ class _Connection:
                     return
                 else:
                     await self._ready.park()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             self.close()
 
     def _take_ready(self) -> bytes:

@@ -9,7 +9,7 @@ import ipaddress
 import socket
 import threading
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
@@ -20,9 +20,6 @@ from quorate.network.addresses import Address
 MAX_RUNNING: Final = 12
 """Lookups of each direction that run at once. Each holds one of trio's 40 threads, which snapshots need too."""
 _NO_SUCH_NAME: Final = (socket.EAI_NONAME, socket.EAI_NODATA)
-
-Name = TypeVar("Name")
-ResolvedAddress = TypeVar("ResolvedAddress")
 
 
 async def addresses_of(address: Address, patience_ms: int) -> Answer[Address]:
@@ -59,7 +56,7 @@ def is_ip_address(host: str) -> bool:
     return True
 
 
-class _Lookups(Generic[Name, ResolvedAddress]):
+class _Lookups[Name, ResolvedAddress]:
     """The cached DNS lookups of one event loop, either forward or reverse."""
 
     def __init__(self, resolve: Callable[[Name], Awaitable[tuple[ResolvedAddress, ...]]]) -> None:
@@ -136,7 +133,9 @@ class BlockingLookups:
                 self._changed.notify_all()
 
 
-def _note_failure(cache: AddressCache[Name, ResolvedAddress], name: Name, error: Exception) -> None:
+def _note_failure[Name, ResolvedAddress](
+    cache: AddressCache[Name, ResolvedAddress], name: Name, error: Exception
+) -> None:
     if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_NAME:
         cache.on_found(name, ())
     else:
@@ -147,7 +146,7 @@ _FORWARD: Final = trio.lowlevel.RunVar[_Lookups[Address, Address]]("lookups of n
 _REVERSE: Final = trio.lowlevel.RunVar[_Lookups[str, str]]("lookups of addresses")
 
 
-def _lookups_for_this_loop(
+def _lookups_for_this_loop[Name, ResolvedAddress](
     variable: trio.lowlevel.RunVar[_Lookups[Name, ResolvedAddress]],
     resolve: Callable[[Name], Awaitable[tuple[ResolvedAddress, ...]]],
 ) -> _Lookups[Name, ResolvedAddress]:

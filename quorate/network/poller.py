@@ -28,7 +28,7 @@ class Poller:
         self._waiting: dict[int, _SocketWaiter] = {}
 
     @staticmethod
-    def of_this_run() -> "Poller | None":
+    def of_this_run() -> Poller | None:
         """The shared poller of this trio run; None without epoll."""
         if not system.has_epoll():
             return None
@@ -84,7 +84,7 @@ class Poller:
             if waiting is not None:  # otherwise it was cancelled by the handler of another socket
                 self._read(descriptor, waiting)
 
-    def _read(self, descriptor: int, waiting: "_SocketWaiter") -> None:
+    def _read(self, descriptor: int, waiting: _SocketWaiter) -> None:
         try:
             data = os.read(descriptor, READ_BYTES)
         except BlockingIOError:
@@ -99,7 +99,7 @@ class Poller:
             self._unregister(descriptor)
             trio.lowlevel.reschedule(waiting.task)
 
-    def _deliver(self, data: bytes, waiting: "_SocketWaiter") -> bool:
+    def _deliver(self, data: bytes, waiting: _SocketWaiter) -> bool:
         try:
             if waiting.task.context.run(waiting.take, data):
                 return True

@@ -10,13 +10,11 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
 from quorate.network.workers import FREQUENT_SWITCHES
-
-T = TypeVar("T")
 
 _STALL_CHECKS: Final = 5
 """A stall must be seen this often in a row, so that a pause of the whole process does not count as one."""
@@ -36,7 +34,7 @@ class QueueThread:
         self._is_draining = False
         self._finished = 0
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Returns the result of `work`, or raises its error or `Stalled`. A cancelled caller leaves the queue."""
         future: Future[T] = Future()
         done = trio.Event()

@@ -15,18 +15,16 @@ import gc
 import sys
 import threading
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import trio
-
-T = TypeVar("T")
 
 _SWITCH_INTERVAL_S: Final = 0.0005
 _DEFERRED_COLLECTIONS: Final = 200
 """The most generation-1 collections for which a full one is deferred, so that constant work cannot leak garbage."""
 
 
-async def run_blocking(
+async def run_blocking[T](
     work: Callable[[], T], *, limiter: trio.CapacityLimiter | None = None, abandon_on_cancel: bool = False
 ) -> T:
     """Runs `work` in a thread. If no thread can be started, it runs inline, because a stall is better than a crash."""
@@ -53,7 +51,7 @@ class Worker(enum.Enum):
     READS = enum.auto()
     WRITES = enum.auto()
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Runs `work` in this thread and returns its result. If this is cancelled, `work` goes on unobserved."""
         try:
             limiters = _LIMITERS.get()
@@ -62,7 +60,7 @@ class Worker(enum.Enum):
             _LIMITERS.set(limiters)
         return await run_blocking(lambda: _work(work), limiter=limiters[self], abandon_on_cancel=True)
 
-    def submit(
+    def submit[T](
         self, work: Callable[[], T], then: Callable[[T], None], failed: Callable[[Exception], None]
     ) -> None:
         """Runs `work` in this worker, and calls `then` with its result in the event loop.
@@ -116,7 +114,7 @@ NO_FULL_COLLECTIONS: Final = _SharedSetting(
 )
 
 
-def _work(work: Callable[[], T]) -> T:
+def _work[T](work: Callable[[], T]) -> T:
     FREQUENT_SWITCHES.hold()
     NO_FULL_COLLECTIONS.hold()
     try:

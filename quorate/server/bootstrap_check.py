@@ -84,7 +84,7 @@ async def describe_quorums(
                     why=f"{address} has the cluster id {name:.100}, and this node has {cluster_id}",
                     what_to_do="remove it from controller.quorum.bootstrap.servers",
                 )
-        except (NoResponse, CallFailed, RequestRejected):
+        except NoResponse, CallFailed, RequestRejected:
             return  # a server that is down proves nothing
 
     async with (

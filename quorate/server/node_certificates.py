@@ -128,7 +128,7 @@ class NodeCertificates:
             self._clients[name], self.by_listener.get(name), account=self._accounts.get(name)
         )
 
-    def expiring(self, now_s: float) -> "Iterator[tuple[str, str, Certificate]]":
+    def expiring(self, now_s: float) -> Iterator[tuple[str, str, Certificate]]:
         """Yields each listener and store, with the certificate whose expiry makes that store stop working."""
         for name, contexts in self.by_listener.items():
             for store, certificate in contexts.expiring(now_s).items():

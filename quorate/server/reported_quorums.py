@@ -50,7 +50,7 @@ class ReportedQuorum:
     high_watermark: int = attrs.field(default=-1, eq=False)
 
     @classmethod
-    def from_response(cls, response: DescribeQuorumResponse) -> "ReportedQuorum | None":
+    def from_response(cls, response: DescribeQuorumResponse) -> ReportedQuorum | None:
         """Returns the quorum that a response describes, or None if it names no voters."""
         if not response.topics or not response.topics[0].partitions:
             return None
@@ -71,7 +71,7 @@ class ReportedQuorum:
             ),
         )
 
-    def is_consistent_with(self, other: "ReportedQuorum") -> bool:
+    def is_consistent_with(self, other: ReportedQuorum) -> bool:
         """Whether both reports can describe one quorum. An epoch has one leader, and voters change one at a time."""
         if self.epoch == other.epoch and self.leader_id != other.leader_id:
             return False

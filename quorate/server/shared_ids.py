@@ -149,7 +149,7 @@ def read_observed(value: str | None) -> dict[int, str]:
     """The problems by node id. The value comes from another process: whatever `observed` cannot write is ignored."""
     try:
         decoded: object = json.loads(value or "{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     if not isinstance(decoded, dict):
         return {}

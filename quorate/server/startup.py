@@ -89,7 +89,7 @@ class BoundListener:
     advertised: Endpoint
     sources: Sequence[trio.abc.Listener[Any]]
 
-    def advertising(self, endpoints: Iterable[Endpoint]) -> "BoundListener":
+    def advertising(self, endpoints: Iterable[Endpoint]) -> BoundListener:
         """Returns this listener with the host that `endpoints` has for it."""
         host = next(endpoint.host for endpoint in endpoints if endpoint.name == self.name)
         return attrs.evolve(self, advertised=attrs.evolve(self.advertised, host=host))
@@ -129,7 +129,7 @@ class Running:
     """The address of the metrics endpoint."""
 
     @classmethod
-    def of(cls, cluster_id: str, bound: Iterable[BoundListener], metrics: BoundMetrics | None) -> "Running":
+    def of(cls, cluster_id: str, bound: Iterable[BoundListener], metrics: BoundMetrics | None) -> Running:
         endpoints = {listener.name: listener.advertised for listener in bound}
         return cls(cluster_id=cluster_id, endpoints=endpoints, metrics=metrics.address if metrics else None)
 

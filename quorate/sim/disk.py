@@ -160,6 +160,6 @@ class Disk:
         self.election = election
         self.log = log
 
-    def copy(self) -> "Disk":
+    def copy(self) -> Disk:
         """Returns a backup, including unflushed writes."""
         return Disk(self.election, self.log.copy())

@@ -18,11 +18,11 @@ and the first that began too late.
 import enum
 import itertools
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
-TopicState: TypeAlias = tuple[int, str] | None
+type TopicState = tuple[int, str] | None
 """The partition count and config value, or None if the topic does not exist."""
 
 
@@ -55,7 +55,7 @@ class Observed(enum.Enum):
 
 
 FOR_EVER: Final = 1 << 60
-Effect: TypeAlias = str
+type Effect = str
 """One record in the log: "created", "deleted", "partition", or the value that a config was given."""
 
 

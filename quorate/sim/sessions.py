@@ -104,7 +104,7 @@ class Client:
 
     incarnation = 1
 
-    def __init__(self, number: int, sessions: "Sessions", *, at_broker: bool, rng: random.Random) -> None:
+    def __init__(self, number: int, sessions: Sessions, *, at_broker: bool, rng: random.Random) -> None:
         self.id = NodeId(FIRST_CLIENT + number)
         self.pending_operation: Operation | None = None
         self.at_broker = at_broker

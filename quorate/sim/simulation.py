@@ -48,10 +48,10 @@ class Simulation:
     clients: Clients
     """The clients of a bare quorum, which propose records directly to its leader."""
     writers: Writers
-    sessions: "Sessions | None"
+    sessions: Sessions | None
     """The Kafka clients of a whole cluster. Only such a cluster has `images` and `rpcs`."""
     images: ImageInvariants
-    rpcs: "RpcConnections"
+    rpcs: RpcConnections
 
     @property
     def brokers(self) -> list[SimNode]:

@@ -142,7 +142,7 @@ class World(Simulation):
     def _voter_keys(self) -> list[ReplicaKey]:
         return [ReplicaKey(key.id) if self.options.is_static else key for key in self.first_voters]
 
-    def _availability_phase(self) -> "AvailabilityPhase":
+    def _availability_phase(self) -> AvailabilityPhase:
         from quorate.sim.availability import AvailabilityPhase
 
         return AvailabilityPhase(self)
@@ -178,7 +178,7 @@ class World(Simulation):
             if rng.random() < self.options.narrow_links:
                 self.network.narrow[link] = int(50 * 40 ** rng.random())
 
-    def _whole_cluster(self) -> "Sessions":
+    def _whole_cluster(self) -> Sessions:
         """Builds the image checks, connections and clients of a whole cluster."""
         from quorate.sim.payloads import EnvelopePayloads
         from quorate.sim.sessions import Sessions
@@ -202,12 +202,12 @@ class World(Simulation):
         self.network.clients = [client.id for client in sessions.clients]
         return sessions
 
-    def _ensemble(self) -> "Ensemble":
+    def _ensemble(self) -> Ensemble:
         from quorate.sim.ensemble.ensemble import Ensemble
 
         return Ensemble(self.options, self.network, self.schedule, self.marks, self._fork_rng())
 
-    def _failover(self) -> "FailoverScenario":
+    def _failover(self) -> FailoverScenario:
         from quorate.sim.failover.scenario import FailoverScenario
 
         return FailoverScenario(self)
@@ -500,7 +500,7 @@ def _network_class(options: WorldOptions) -> type[Network]:
     return MixedNetwork
 
 
-def _controller_class(node: SimNode) -> "type[SimController]":
+def _controller_class(node: SimNode) -> type[SimController]:
     from quorate.sim.controllers import SimController
     from quorate.sim.failover.hosts import ProbingController
     from quorate.sim.mixed.controllers import KafkaController, MixedController

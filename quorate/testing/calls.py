@@ -6,15 +6,12 @@ import contextlib
 import os
 import pathlib
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import TypeVar
 
 import trio
 
 from quorate.local.scratch import scratch_directory
 from quorate.metadata.explained import ExplainedError
 from quorate.testing.isolation import call
-
-T = TypeVar("T")
 
 
 class ClusterError(Exception):
@@ -29,7 +26,7 @@ def as_cluster_error() -> Iterator[None]:
         raise ClusterError(error.text()) from None
 
 
-def call_cluster(
+def call_cluster[T](
     token: trio.lowlevel.TrioToken, function: Callable[..., Awaitable[T]], *arguments: object
 ) -> T:
     with as_cluster_error():

@@ -8,13 +8,11 @@ import pathlib
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
-from typing import Final, TextIO, TypeVar
+from typing import Final, TextIO
 
 import structlog
 import trio
 from structlog.typing import EventDict
-
-T = TypeVar("T")
 
 _LOG: Final = trio.lowlevel.RunVar[TextIO | None]("cluster log", default=None)
 _TIMESTAMP: Final = structlog.processors.TimeStamper(fmt="iso", utc=True)
@@ -24,7 +22,7 @@ _RENDER: Final = structlog.dev.ConsoleRenderer(
 
 
 @contextlib.contextmanager
-def in_thread(
+def in_thread[T](
     manager: contextlib.AbstractAsyncContextManager[T],
 ) -> Iterator[tuple[T, trio.lowlevel.TrioToken]]:
     """Enters `manager` in a new trio thread, and cancels it at the end of the block, also while it still enters."""
@@ -61,7 +59,7 @@ def in_thread(
         raise failures[0]
 
 
-def call(token: trio.lowlevel.TrioToken, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
+def call[T](token: trio.lowlevel.TrioToken, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
     """Runs an async function in the cluster's thread. Unlike `trio.from_thread.run`, it also works from trio code."""
     result: Future[T] = Future()
 

@@ -9,7 +9,7 @@ import pathlib
 import ssl
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 import trio
@@ -26,7 +26,6 @@ from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, 
 from quorate.testing.isolation import in_thread
 from quorate.testing.launcher import KafkaBrokers, Node, Nodes, launch
 
-T = TypeVar("T")
 Config = Mapping[str, str | int | float | bool]
 
 _MAX_CONTROLLERS: Final = 9
@@ -156,7 +155,7 @@ class LocalCluster:
             raise ClusterError("This cluster has no users: create it with secure=True.")
         return security
 
-    def _call(self, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
+    def _call[T](self, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
         return call_cluster(self._token, function, *arguments)
 
 

@@ -7,7 +7,7 @@ import contextlib
 import os
 import pathlib
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 import trio
 
@@ -17,8 +17,6 @@ from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, 
 from quorate.testing.ensemble_faults import Faults, launch_ensemble
 from quorate.testing.isolation import in_thread
 from quorate.zookeeper.client.kazoo_changes import reconnects_paused
-
-T = TypeVar("T")
 
 
 class Client(Protocol):
@@ -125,7 +123,7 @@ class LocalEnsemble:
             raise ValueError(f"There is no member {member_id!r}; the ids are {list(self.members)}.")
         return self._faults.ensemble.members[member_id]
 
-    def _call(self, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
+    def _call[T](self, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
         return call_cluster(self._token, function, *arguments)
 
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 _FIXTURES: Final = "quorate-fixtures"
 
 
-def pytest_configure(config: "Config") -> None:
+def pytest_configure(config: Config) -> None:
     """The pytest hook that registers the fixtures `quorate_cluster` and `quorate_ensemble`.
 
     Each test gets a new `LocalCluster` or `LocalEnsemble`. `@pytest.mark.quorate(...)` takes the arguments of
@@ -45,7 +45,7 @@ def pytest_configure(config: "Config") -> None:
     config.pluginmanager.register(Fixtures(), _FIXTURES)
 
 
-def _run(kind: str, marker_name: str, request: "FixtureRequest", paths: "TempPathFactory") -> Iterator[Any]:
+def _run(kind: str, marker_name: str, request: FixtureRequest, paths: TempPathFactory) -> Iterator[Any]:
     import pytest
 
     from quorate import testing

@@ -87,7 +87,7 @@ async def _body(request: Request) -> dict[str, Any]:
                         "The request is too large.", why=f"the limit is {MAX_BODY_BYTES:,} bytes"
                     )
         value = json.loads(data)
-    except (ValueError, RecursionError, ClientDisconnect):
+    except ValueError, RecursionError, ClientDisconnect:
         value = None
     if not isinstance(value, dict):
         raise WrongUsage("The request is not a JSON object.")

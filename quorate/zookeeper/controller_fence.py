@@ -33,7 +33,7 @@ class Fence:
         """The op that ends this epoch."""
         return SetData(CONTROLLER_EPOCH, encode_controller_epoch(min(epoch, INT32_MAX)), self.version)
 
-    async def take_over(self, zookeeper: ZooKeeper, epoch: int, ops: Sequence[Op]) -> "Fence":
+    async def take_over(self, zookeeper: ZooKeeper, epoch: int, ops: Sequence[Op]) -> Fence:
         """Begins a new epoch, together with the ops that take `/controller`.
 
         Raises:

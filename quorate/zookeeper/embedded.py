@@ -6,7 +6,7 @@ A migration is rehearsed on it. Time stands still, so no session expires.
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 import trio
@@ -33,14 +33,13 @@ from quorate.zookeeper.znodes import (
     op_bytes,
 )
 
-T = TypeVar("T")
 _FIRST_SESSION: Final = 0x1000
 _START_MS: Final = 1_700_000_000_000
 
 
 @attrs.frozen(eq=False)
 class Watch:
-    client: "EmbeddedZooKeeper"
+    client: EmbeddedZooKeeper
     callback: Watcher
 
 
@@ -62,7 +61,7 @@ class EmbeddedServer:
         """The time in the stats of znodes."""
         return _START_MS + self.now_ms
 
-    def connect(self, timeout_ms: int = 18_000) -> "EmbeddedZooKeeper":
+    def connect(self, timeout_ms: int = 18_000) -> EmbeddedZooKeeper:
         """Returns a new client with its own session."""
         return EmbeddedZooKeeper(self, timeout_ms)
 
@@ -177,13 +176,13 @@ class EmbeddedZooKeeper:
     async def _pause(self) -> None:
         await trio.lowlevel.checkpoint()
 
-    async def _call(self, name: str, paths: tuple[str, ...], execute: Callable[[], T], size: int = 0) -> T:
+    async def _call[T](self, name: str, paths: tuple[str, ...], execute: Callable[[], T], size: int = 0) -> T:
         await self._pause()
         result = self._attempt(name, paths, execute, size)
         await self._pause()
         return result
 
-    async def _each(self, name: str, paths: Sequence[str], read: Callable[[str], T]) -> list[T | None]:
+    async def _each[T](self, name: str, paths: Sequence[str], read: Callable[[str], T]) -> list[T | None]:
         """One call per path; None: no such znode. Yields to other tasks every `READS_PER_REQUEST` calls."""
         contents: list[T | None] = []
         for first in range(0, len(paths), READS_PER_REQUEST):
@@ -201,14 +200,14 @@ class EmbeddedZooKeeper:
 
         return await self._call(name, (op.path,), execute, op_bytes(op))
 
-    def _attempt(self, name: str, paths: tuple[str, ...], execute: Callable[[], T], size: int = 0) -> T:
+    def _attempt[T](self, name: str, paths: tuple[str, ...], execute: Callable[[], T], size: int = 0) -> T:
         if self._state is not SessionState.CONNECTED:
             raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, paths[0])
         if size > JUTE_MAXBUFFER:  # a server closes the connection of such a request
             raise self._lose_connection(paths[0])
         return self._execute(name, paths, execute)
 
-    def _execute(self, name: str, paths: tuple[str, ...], execute: Callable[[], T]) -> T:
+    def _execute[T](self, name: str, paths: tuple[str, ...], execute: Callable[[], T]) -> T:
         """Executes a call of the method `name`. Errors report the requested path, without a sequence number."""
         try:
             return execute()
@@ -252,7 +251,7 @@ def _result(applied: Applied) -> Result:
     return applied[0] if isinstance(applied, tuple) else applied
 
 
-def _or_none(read: Callable[[str], T], path: str) -> T | None:
+def _or_none[T](read: Callable[[str], T], path: str) -> T | None:
     try:
         return read(path)
     except ZooKeeperError as e:
@@ -261,7 +260,7 @@ def _or_none(read: Callable[[str], T], path: str) -> T | None:
         raise
 
 
-def _checked(result: Result, kind: type[T]) -> T:
+def _checked[T](result: Result, kind: type[T]) -> T:
     if not isinstance(result, kind):
         raise TypeError(result)
     return result

@@ -134,26 +134,26 @@ class Writer:
     def done(self) -> bytes:
         return bytes(self._parts)
 
-    def raw(self, data: bytes) -> "Writer":
+    def raw(self, data: bytes) -> Writer:
         self._parts += data
         return self
 
-    def byte(self, value: int) -> "Writer":
+    def byte(self, value: int) -> Writer:
         self._parts.append(value)
         return self
 
-    def flag(self, value: bool) -> "Writer":
+    def flag(self, value: bool) -> Writer:
         return self.byte(1 if value else 0)
 
-    def i32(self, value: int) -> "Writer":
+    def i32(self, value: int) -> Writer:
         self._parts += _INT.pack(value)
         return self
 
-    def i64(self, value: int) -> "Writer":
+    def i64(self, value: int) -> Writer:
         self._parts += _LONG.pack(value)
         return self
 
-    def buffer(self, data: bytes | None) -> "Writer":
+    def buffer(self, data: bytes | None) -> Writer:
         if data is None:
             self._parts += _NULL
         else:
@@ -161,10 +161,10 @@ class Writer:
             self._parts += data
         return self
 
-    def text(self, value: str) -> "Writer":
+    def text(self, value: str) -> Writer:
         return self.buffer(value.encode())
 
-    def acl(self, acl: tuple[Acl, ...]) -> "Writer":
+    def acl(self, acl: tuple[Acl, ...]) -> Writer:
         if acl is OPEN:
             self._parts += _OPEN_ACL
             return self
@@ -173,7 +173,7 @@ class Writer:
             self.i32(entry.permissions).text(entry.scheme).text(entry.id)
         return self
 
-    def stat(self, s: Stat) -> "Writer":
+    def stat(self, s: Stat) -> Writer:
         self._parts += encoded_stat(s)
         return self
 

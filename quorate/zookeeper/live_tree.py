@@ -5,7 +5,7 @@ snapshot: a second read detects concurrent writes (`differences`).
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import attrs
 
@@ -14,8 +14,6 @@ from quorate.zookeeper.interface import ZooKeeper
 from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper.kafka_znodes.categories import category_of
 from quorate.zookeeper.znodes import Tree, Znode
-
-T = TypeVar("T")
 
 ROOTS: Final = (
     "/cluster",
@@ -130,7 +128,7 @@ class _Traversal:
             self.progress(category, self._done[category], self._total[category])
 
 
-async def _read_in_batches(
+async def _read_in_batches[T](
     read: Callable[[Sequence[str]], Awaitable[list[T]]], znode_paths: Sequence[str]
 ) -> list[T]:
     responses: list[T] = []

@@ -215,7 +215,7 @@ def read_single_write(data: bytes) -> Request | None:
             return None
         kind = _KINDS[number]
         return Request(xid, kind, _write(kind, reader))
-    except (RemoteProtocolError, ZooKeeperError):
+    except RemoteProtocolError, ZooKeeperError:
         return None
 
 

@@ -5,7 +5,7 @@ and applied at once. Between the steps of a transaction, the caller must not rea
 """
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import attrs
 
@@ -32,9 +32,7 @@ from quorate.zookeeper.tree import Applied, Node, ZnodeTree
 from quorate.zookeeper.watches import WatchKind, WatchTable
 from quorate.zookeeper.znodes import ErrorCode, EventType, Stat, WatchEvent, Znode, ZooKeeperError
 
-W = TypeVar("W", bound=Hashable)
-
-Notify = Callable[[Iterable[W], WatchEvent, tuple[Acl, ...]], None]
+type Notify[W: Hashable] = Callable[[Iterable[W], WatchEvent, tuple[Acl, ...]], None]
 """Tells watchers of an event. The ACL is that of the event's znode."""
 
 _PATH_ITEM_CHARACTERS: Final = 32
@@ -48,7 +46,7 @@ _EVENT_TYPES: Final = {
 
 
 @attrs.frozen
-class Committed(Generic[W]):
+class Committed[W: Hashable]:
     """An applied write."""
 
     transaction: Transaction
@@ -58,7 +56,7 @@ class Committed(Generic[W]):
     """(watcher, event), to be sent in this order, before any response with the new state."""
 
 
-class ServerState(Generic[W]):
+class ServerState[W: Hashable]:
     """A server's tree, sessions and watches. `W` is the caller's type of watchers, such as connections."""
 
     def __init__(self, tree: ZnodeTree | None = None, *, last_zxid: int = 0) -> None:

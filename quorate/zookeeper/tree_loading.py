@@ -8,7 +8,7 @@ import enum
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import attrs
 
@@ -29,8 +29,6 @@ from quorate.zookeeper.znodes import (
     ZooKeeperError,
     op_bytes,
 )
-
-T = TypeVar("T")
 
 COUNTER_STEPS: Final = 1_000_000
 """The default limit of `counter_steps`."""
@@ -82,7 +80,7 @@ async def read_tree(
     return tree
 
 
-async def _read_permitted(
+async def _read_permitted[T](
     read: Callable[[Sequence[str]], Awaitable[list[T | None]]], paths: Sequence[str], denied: set[str] | None
 ) -> list[T | None]:
     """Reads the paths, and adds unreadable ones to `denied`. One denial fails a whole read, so it bisects the list."""

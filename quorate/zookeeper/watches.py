@@ -6,15 +6,12 @@ a znode and all below it. A watcher gets one event for a change, however many of
 """
 
 import enum
-from collections.abc import Callable, Iterator, Sequence
-from typing import Final, Generic, TypeVar
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from typing import Final
 
 from quorate.metadata.steps import Steps, finish, is_step_end
 from quorate.zookeeper.paths import ROOT, parent_of
 from quorate.zookeeper.znodes import EventType, path_bytes
-
-W = TypeVar("W")
-"""A watcher; hashable."""
 
 _WATCH_OVERHEAD: Final = 400
 
@@ -33,7 +30,7 @@ def watch_bytes(path: str) -> int:
     return _WATCH_OVERHEAD + path_bytes(path)
 
 
-class WatchTable(Generic[W]):
+class WatchTable[W: Hashable]:
     """A server's watches, by path and by watcher. Those of one kind fire in the order in which they were set."""
 
     def __init__(self) -> None:

@@ -164,7 +164,7 @@ class ZooKeeperController:
         return self._serving is not None
 
     @property
-    def _serving(self) -> "_ActiveState | None":
+    def _serving(self) -> _ActiveState | None:
         active = self._active
         return None if active is None or active.is_over else active
 

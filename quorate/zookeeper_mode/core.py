@@ -271,7 +271,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
         waiting = (*self._single_retries.take_all(), *self.queue.take_all())
         return tuple(pending.reject_for(Situation.NOT_ACTIVE) for pending in waiting)
 
-    def hand_over(self, successor: "ZooKeeperCore") -> None:
+    def hand_over(self, successor: ZooKeeperCore) -> None:
         """Moves the queued requests to the new core after a reload in the same controller epoch."""
         successor.retry_singly(self._single_retries.take_all())
         for pending in self.queue.take_all():

@@ -43,7 +43,7 @@ def claim_directory(config: ZooKeeperBrokerConfig, cluster_id: str, rng: random.
         meta = read_meta(RealFiles(), directory)
         check_identity(meta, directory, node_id=config.node_id, cluster_id=cluster_id)
         _delete_log(directory, meta)
-    except (NotFormatted, HalfFormatted):
+    except NotFormatted, HalfFormatted:
         plan = FormatPlan(
             directory=directory,
             cluster_id=cluster_id,

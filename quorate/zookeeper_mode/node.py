@@ -5,7 +5,7 @@ import pathlib
 import random
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 import trio
@@ -26,8 +26,6 @@ from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.controller import ControllerFactory, ZooKeeperController
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.directory import check_directory
-
-Loaded = TypeVar("Loaded")
 
 _KEYS: Final = ZooKeeperBrokerConfig.known_keys() | ZooKeeperControllerConfig.known_keys()
 
@@ -81,7 +79,7 @@ def zookeeper_node(
     return ZooKeeperNode(broker[0], controller[0]), tuple(warnings)
 
 
-def _read(problems: list[SettingProblem], load: Callable[[], Loaded]) -> Loaded | None:
+def _read[Loaded](problems: list[SettingProblem], load: Callable[[], Loaded]) -> Loaded | None:
     try:
         return load()
     except InvalidSettings as error:

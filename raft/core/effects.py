@@ -37,7 +37,7 @@ class Effects:
     """The new epoch, leader and vote. The quorum-state file is replaced and synced before the next effect begins."""
     truncate_to: Offset | None = None
     """Removes the records from this offset on, because the leader's log does not have them."""
-    snapshot_chunk: "SnapshotChunk | None" = None
+    snapshot_chunk: SnapshotChunk | None = None
     """Stores a part of the leader's snapshot."""
     install_snapshot: OffsetAndEpoch | None = None
     """Replaces the log with that snapshot, which is now complete."""
@@ -45,13 +45,13 @@ class Effects:
     """Writes these batches to the log. They are not durable until a flush has ended."""
     flushed_to: Offset = FIRST_OFFSET
     """Written before each appended batch: the end offset that is known to be durable."""
-    send: "list[Outgoing]" = attrs.Factory(list)
-    flush: "Flush | None" = None
+    send: list[Outgoing] = attrs.Factory(list)
+    flush: Flush | None = None
     """Starts an fsync of the log. The event `LogFlushed` reports its end."""
     committed: Offset | None = None
     """The new high watermark: everything below is committed and may be applied."""
-    reads: "list[ReadResult]" = attrs.Factory(list)
-    drop_prefix: "DropPrefix | None" = None
+    reads: list[ReadResult] = attrs.Factory(list)
+    drop_prefix: DropPrefix | None = None
     """Deletes old records and snapshots, which a newer snapshot covers."""
     superseded_by: uuid.UUID | None = None
     """The recovery that replaced this node's log: the node stops, and restarts without its copy of the log."""

@@ -49,6 +49,6 @@ class ElectionState:
         return BEGAN_UNKNOWN if self.origin is None else NOT_BEGUN
 
     @classmethod
-    def primordial(cls) -> "ElectionState":
+    def primordial(cls) -> ElectionState:
         """Returns the state of a new directory: epoch 0, which never has a leader or records."""
         return cls(Epoch(0))

@@ -21,7 +21,7 @@ class EpochHistory:
     starts: tuple[EpochStart, ...] = ()
 
     @classmethod
-    def of(cls, starts: Iterable[EpochStart]) -> "EpochHistory":
+    def of(cls, starts: Iterable[EpochStart]) -> EpochHistory:
         history = cls()
         for start in starts:
             history = history.with_append(start.epoch, start.offset, start.time_ms)
@@ -31,7 +31,7 @@ class EpochHistory:
     def last_epoch(self) -> Epoch:
         return self.starts[-1].epoch if self.starts else Epoch(0)
 
-    def with_append(self, epoch: Epoch, offset: Offset, time_ms: int | None = None) -> "EpochHistory":
+    def with_append(self, epoch: Epoch, offset: Offset, time_ms: int | None = None) -> EpochHistory:
         """Returns the history after a batch of `epoch` was appended at `offset`."""
         starts = self.starts
         if starts and epoch == starts[-1].epoch:
@@ -40,10 +40,10 @@ class EpochHistory:
         check(epoch >= last, f"epoch {epoch} is appended behind epoch {last}")
         return EpochHistory((*self.starts, EpochStart(epoch, offset, time_ms)))
 
-    def truncated_to(self, end: Offset) -> "EpochHistory":
+    def truncated_to(self, end: Offset) -> EpochHistory:
         return EpochHistory(tuple(start for start in self.starts if start.offset < end))
 
-    def from_start(self, start: Offset, log_end: Offset) -> "EpochHistory":
+    def from_start(self, start: Offset, log_end: Offset) -> EpochHistory:
         """Removes epochs that ended at or before `start`; the epoch that spans it now starts there.
 
         A log that is empty from `start` on has no epochs: its next record shows whether the last one continues.

@@ -29,7 +29,7 @@ class LeaderAndEpoch:
     directory_id: uuid.UUID | None = attrs.field(default=None, eq=False)
     """The leader's directory id, if the sender knows it."""
 
-    def for_kafka(self, receiver_id: NodeId | None) -> "LeaderAndEpoch":
+    def for_kafka(self, receiver_id: NodeId | None) -> LeaderAndEpoch:
         """Omits a leader that has no endpoint or is the receiver itself. Either would make a Kafka node exit."""
         if self.endpoint is None or self.leader_id == receiver_id:
             return LeaderAndEpoch(self.epoch)

@@ -33,7 +33,7 @@ class Progress:
     leader_end_at_last_fetch: Offset = FIRST_OFFSET
     high_watermark_sent: Offset | None = None
     read_round_sent: int = 0
-    parked: "Parked | None" = None
+    parked: Parked | None = None
     size: ResponseSize = attrs.Factory(ResponseSize)
 
 

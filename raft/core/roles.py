@@ -43,7 +43,7 @@ class Prospective:
     rejected: set[NodeId] = attrs.Factory(set)
     resend_at_ms: dict[NodeId, int] = attrs.Factory(dict)
     """Peers whose request failed, and the time of the retry."""
-    leader: "Follower | None" = None
+    leader: Follower | None = None
     """The former Follower role, to which the replica returns unless that leader is down."""
     awaits_leader: bool = False
     """Whether the replica still waits for its leader's response, whatever pre-votes are granted.

@@ -163,7 +163,7 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
 def _existing_meta(files: Files, plan: FormatPlan) -> MetaProperties | None:
     try:
         return read_meta(files, plan.directory, plan.format)
-    except (NotFormatted, HalfFormatted):
+    except NotFormatted, HalfFormatted:
         return None
 
 

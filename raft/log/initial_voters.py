@@ -42,7 +42,7 @@ class InitialVoter:
     directory_id: uuid.UUID
 
     @classmethod
-    def parse(cls, text: str) -> "InitialVoter":
+    def parse(cls, text: str) -> InitialVoter:
         """Parses ID@HOST:PORT:DIRECTORY_ID. Raises ValueError with a message for operators."""
         node, at, rest = text.strip().partition("@")
         address, colon, directory = rest.rpartition(":")

@@ -138,7 +138,7 @@ def _decode(content: bytes) -> ElectionState:
     """Parses the quorum-state file. Raises ValueError with the reason if it is invalid."""
     try:
         fields = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ValueError("its content is not JSON") from None
     if not isinstance(fields, dict) or fields.get("data_version") != DATA_VERSION:
         raise ValueError(f"its data_version is not {DATA_VERSION}")

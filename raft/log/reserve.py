@@ -6,12 +6,9 @@ import contextlib
 import errno
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from quorate.metadata.files import Files
 from quorate.raft.log.layout import RESERVE
-
-_T = TypeVar("_T")
 
 
 class Reserve:
@@ -55,7 +52,7 @@ class Reserve:
         self._files.sync_directory(self._directory)  # only then the file system reuses the blocks
         return True
 
-    def retry_if_full(self, write: Callable[[], _T]) -> _T:
+    def retry_if_full[T](self, write: Callable[[], T]) -> T:
         """Calls `write`, and again without the reserve if the disk is full. `write` must be repeatable."""
         try:
             return write()

@@ -66,7 +66,7 @@ class MetSuccessors:
             if stored["quorum"] != self._own_quorum:
                 return {}
             return {address: str(name) for address, name in stored["successors"].items()}
-        except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        except ValueError, KeyError, TypeError, AttributeError, RecursionError:
             raise StorageRefused(
                 f"The file {SUCCESSOR} is damaged",
                 where=self._path,

@@ -109,7 +109,7 @@ class SteppedController:
         self.effects.append(effects)
         return effects
 
-    def lead(self, epoch: int = 1) -> "SteppedController":
+    def lead(self, epoch: int = 1) -> SteppedController:
         """Elects this node, commits its LeaderChange, activates it and takes the first turn."""
         self.elect(epoch)
         self.commit()

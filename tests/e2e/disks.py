@@ -94,7 +94,7 @@ class FaultyFsync:
     told: pathlib.Path
 
     @classmethod
-    def build(cls, directory: pathlib.Path) -> "FaultyFsync":
+    def build(cls, directory: pathlib.Path) -> FaultyFsync:
         """Compiles it.
 
         Raises:

@@ -9,7 +9,7 @@ import tempfile
 import time
 import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 import trio
@@ -17,10 +17,9 @@ import trio
 from quorate.metadata.command_errors import Refused, TimedOut
 
 DECK: Final = 12
-_T = TypeVar("_T")
 
 
-def deal(seed: int, trait: str, cards: Sequence[_T]) -> _T:
+def deal[T](seed: int, trait: str, cards: Sequence[T]) -> T:
     """The seed's card. Twelve seeds from a multiple of twelve share one shuffled deck, so they get every card."""
     deck = [cards[at % len(cards)] for at in range(DECK)]
     random.Random(f"{trait} {seed // DECK}").shuffle(deck)

@@ -53,7 +53,7 @@ class Caller:
             self.socket.sendall(encode_request(request, version, 1, "stranger"))
             head = self._exactly(4)
             return decode_response(request.api_key, version, self._exactly(*struct.unpack(">i", head)))
-        except (ConnectionError, ssl.SSLError, EOFError):
+        except ConnectionError, ssl.SSLError, EOFError:
             return None
 
     def _exactly(self, size: int) -> bytes:

@@ -47,7 +47,7 @@ async def fill(node, nursery):
     for count in range(LIMIT):
         try:
             await (await client_of(node, nursery)).call(DESCRIBE_QUORUM, WITHIN_MS)
-        except (CallFailed, ConnectFailed):
+        except CallFailed, ConnectFailed:
             return count
     pytest.fail("no client was refused")
 

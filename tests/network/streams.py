@@ -19,13 +19,13 @@ class MemorySource(trio.abc.Listener[Stream | trio.SocketStream]):
         self._send, self._receive = trio.open_memory_channel[Stream | trio.SocketStream | OSError](100)
         self.closed = False
 
-    def connect(self) -> "Client":
+    def connect(self) -> Client:
         """A new connection, seen from the client's side."""
         ours, theirs = trio.testing.memory_stream_pair()
         self._send.send_nowait(theirs)
         return Client(ours, theirs)
 
-    def connect_over_socket(self, buffer_bytes: int | None = None) -> "Client":
+    def connect_over_socket(self, buffer_bytes: int | None = None) -> Client:
         """A new connection through the kernel."""
         ours, theirs = socket_pair(buffer_bytes)
         self._send.send_nowait(theirs)

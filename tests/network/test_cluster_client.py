@@ -45,7 +45,7 @@ READ = MetadataRequest(topics=())
 class Node:
     """One node of a cluster in memory, as the test wants it."""
 
-    cluster: "Cluster"
+    cluster: Cluster
     id: int
     has_metadata: bool = True
     is_up: bool = True

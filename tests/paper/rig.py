@@ -2,7 +2,6 @@
 
 import random
 import uuid
-from typing import TypeVar
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, random_uuid
 from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VersionRange, Voter, VotersRecord
@@ -42,8 +41,6 @@ LOG = OffsetAndEpoch(Offset(10), Epoch(3))
 """The default log end of the replica under test."""
 
 FIVE = (1, 2, 3, 4, 5)
-
-Kind = TypeVar("Kind")
 
 
 def endpoint(node: int) -> Endpoint:
@@ -134,7 +131,7 @@ class CoreRig:
         assert deadline is not None
         return self.step(TimePassed(), max(0, deadline - self.now_ms))
 
-    def sent(self, kind: type[Kind]) -> list[tuple[SendRequest, Kind]]:
+    def sent[Kind](self, kind: type[Kind]) -> list[tuple[SendRequest, Kind]]:
         """The requests of a kind in the last effects."""
         return [
             (one, one.request)
@@ -142,7 +139,7 @@ class CoreRig:
             if isinstance(one, SendRequest) and isinstance(one.request, kind)
         ]
 
-    def answered(self, kind: type[Kind]) -> Kind:
+    def answered[Kind](self, kind: type[Kind]) -> Kind:
         """The last response, of this kind."""
         found = [one.response for one in self.last.send if isinstance(one, SendResponse)]
         assert isinstance(found[-1], kind), found

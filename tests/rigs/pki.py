@@ -37,7 +37,7 @@ class Issued:
         )
         return self.private_key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, encryption).decode()
 
-    def keystore(self, *chain: "Issued") -> str:
+    def keystore(self, *chain: Issued) -> str:
         return "".join(issued.pem for issued in (self, *chain)) + self.key()
 
 

@@ -98,7 +98,7 @@ class _Scheduler:
         self._shares[node] = self._vacant.pop()
         node.workerinput["share"] = (self._shares[node], self._count)
 
-    def pytest_xdist_make_scheduler(self) -> "_Scheduler":
+    def pytest_xdist_make_scheduler(self) -> _Scheduler:
         return self
 
     def pytest_testnodedown(self) -> None:

@@ -32,7 +32,7 @@ class Reply(NamedTuple):
     body: bytes
 
     @classmethod
-    def of(cls, message: bytes) -> "Reply":
+    def of(cls, message: bytes) -> Reply:
         reader = Reader(message)
         return cls(reader.i32(), reader.i64(), reader.i32(), message[16:])
 

@@ -96,7 +96,7 @@ _SEED = 3070
 class ScriptedNode:
     """One node: up, paused or down; its log and its vote outlive it. What `carry_out` acts upon."""
 
-    def __init__(self, world: "ScriptedCluster", config: QuorumConfig, log: SimLog) -> None:
+    def __init__(self, world: ScriptedCluster, config: QuorumConfig, log: SimLog) -> None:
         self.world = world
         self.config = config
         self.log = log
@@ -243,7 +243,7 @@ class ScriptedNode:
         self._wishes[token] = text
         self.deliver(RequestReceived(token, request, CLUSTER_ID))
 
-    def take(self, token: Token, asker: "ScriptedNode", request: SendRequest) -> None:
+    def take(self, token: Token, asker: ScriptedNode, request: SendRequest) -> None:
         if isinstance(request.request, VoteRequest) and request.request.pre_vote and not self.knows_pre_votes:
             failed = RequestFailed(request.correlation, PeerFailure.UNSUPPORTED)
             self.world.after(MESSAGE_MS, lambda: asker.deliver(failed))

@@ -75,7 +75,7 @@ class Disk:
             return UNKNOWN_TIME
         return next((batch.append_time_ms for batch in self.batches if batch.end_offset == offset), -1)
 
-    def after(self, effects: Effects, high_watermark: int) -> "Disk":
+    def after(self, effects: Effects, high_watermark: int) -> Disk:
         """Returns the disk after a step. As in the real log, the high watermark is stored only with new batches."""
         disk = self
         if effects.election is not None:
@@ -127,7 +127,7 @@ class Process:
         self.core._last_correlation = FIRST_CORRELATION
         self._handle(events.Started())
 
-    def fork(self) -> "Process":
+    def fork(self) -> Process:
         fork = copy.copy(self)
         fork.core, fork.responses = clone(self.core, {}), []
         return fork

@@ -82,7 +82,7 @@ class Voter:
         )
         self.is_active = self.facts.leads and any(batch.epoch == self.epoch for batch in self.facts.committed)
 
-    def covers(self, other: "Voter") -> bool:
+    def covers(self, other: Voter) -> bool:
         """Whether this state can do all that the other one can, because it differs only by more open requests."""
         return self.form == other.form and self.awaited >= other.awaited
 

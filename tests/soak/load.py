@@ -60,7 +60,7 @@ class Load(abc.ABC):
     def tolerating_failure(self) -> Iterator[None]:
         try:
             yield
-        except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+        except OSError, trio.BrokenResourceError, trio.TooSlowError:
             self.counts["failed requests"] += 1
 
     async def open_until_reset(self, port: int, stack: contextlib.ExitStack) -> trio.SocketStream:

@@ -23,7 +23,7 @@ def measure(pid: int, directory: pathlib.Path) -> dict[str, float]:
             THREADS: float(status["Threads"]),
             DIRECTORY: _bytes_in(directory) / MIB,
         }
-    except (OSError, KeyError):
+    except OSError, KeyError:
         return {}
 
 

@@ -60,7 +60,7 @@ class FaultyServer(EmbeddedServer):
         self.clients: dict[int, FaultyZooKeeper] = {}
         self._expiry = ExpiryQueue()
 
-    def connect(self, timeout_ms: int = 18_000) -> "FaultyZooKeeper":
+    def connect(self, timeout_ms: int = 18_000) -> FaultyZooKeeper:
         return FaultyZooKeeper(self, timeout_ms)
 
     def advance(self, ms: int) -> None:
@@ -91,7 +91,7 @@ class FaultyServer(EmbeddedServer):
         if client is not None and not client.is_disconnected:
             client.reconnect()
 
-    def client_of(self, session: int) -> "FaultyZooKeeper":
+    def client_of(self, session: int) -> FaultyZooKeeper:
         return self.clients[session]
 
     def close_session(self, session: int) -> None:

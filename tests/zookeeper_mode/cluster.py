@@ -65,7 +65,7 @@ class Broker:
     registration: Registration
     scope: trio.CancelScope
 
-    def submit(self, request: Any, version: int | None = None) -> "SentRequest":
+    def submit(self, request: Any, version: int | None = None) -> SentRequest:
         """Sends a request to this broker's controller, as a broker forwards a client's request."""
         api = APIS[request.api_key]
         version = api.last if version is None else version

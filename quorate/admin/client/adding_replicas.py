@@ -1,7 +1,7 @@
 """Finds the replicas that reassignments are adding. Metadata lists them like any other, but no ISR lacks them."""
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.admin.client.session import Session
 from quorate.metadata.errors import RequestRejected
@@ -11,7 +11,7 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.network.cluster_client import NoResponse
 
-AddingReplicas: TypeAlias = Mapping[tuple[str, int], tuple[int, ...]]
+type AddingReplicas = Mapping[tuple[str, int], tuple[int, ...]]
 """Broker ids, by topic and partition."""
 
 _TIMEOUT_MS: Final = 2_000
@@ -31,5 +31,5 @@ async def try_read_adding_replicas(session: Session) -> AddingReplicas:
     request = ListPartitionReassignmentsRequest(timeout_ms=min(session.timeout_ms, _TIMEOUT_MS))
     try:
         return adding_replicas(await session.client.call_controller(request, request.timeout_ms))
-    except (NoResponse, RequestRejected):
+    except NoResponse, RequestRejected:
         return {}

@@ -4,7 +4,7 @@ messages: those of the configs in `LOSSES` (pure).
 
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource
 from quorate.metadata.configs.java_values import BLANKS, MAX_LONG, split_list, whole_number
@@ -20,8 +20,8 @@ from quorate.metadata.configs.losses import (
 )
 from quorate.metadata.protocol.configs import IncrementalAlterableConfig
 
-Values: TypeAlias = Mapping[str, str]
-Layers: TypeAlias = Mapping[int, Values]
+type Values = Mapping[str, str]
+type Layers = Mapping[int, Values]
 """A broker's configs, by their source."""
 
 _SOURCES_BY_PRECEDENCE: Final = (

@@ -5,7 +5,7 @@ cluster needs more elections than that, so they are then requested in batches.
 """
 
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.admin.client.marks import read_preferred_leaders
 from quorate.admin.client.partitions import by_topic, read_partitions
@@ -21,7 +21,7 @@ SUCCESSES: Final = (ErrorCode.none, ErrorCode.election_not_needed)
 NO_CANDIDATE: Final = (ErrorCode.eligible_leaders_not_available, ErrorCode.preferred_leader_not_available)
 _BATCH_SIZE: Final = 5_000
 
-Outcomes: TypeAlias = dict[TopicPartition, tuple[ErrorCode, str | None]]
+type Outcomes = dict[TopicPartition, tuple[ErrorCode, str | None]]
 
 
 async def elect_all(session: Session, election_type: int) -> Outcomes:

@@ -120,7 +120,7 @@ def listed_registrations(brokers: BrokerList) -> dict[int, Registration]:
     }
 
 
-def logged_registrations(image: "MetadataImage") -> dict[int, Registration]:
+def logged_registrations(image: MetadataImage) -> dict[int, Registration]:
     return {
         broker.id: Registration(
             broker.fenced, [Address(listener.host, listener.port) for listener in broker.listeners]

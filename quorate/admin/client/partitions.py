@@ -36,7 +36,7 @@ def topics_request(topics: Iterable[str | uuid.UUID], *, with_operations: bool =
 
 async def read_partitions(
     session: Session, topics: Iterable[str] | None = None
-) -> dict["TopicPartition", MetadataResponsePartition]:
+) -> dict[TopicPartition, MetadataResponsePartition]:
     """Returns the partitions of these topics, or of all. A topic that does not exist is left out."""
     return partitions_of(await read_topics(session, topics))
 
@@ -54,7 +54,7 @@ async def read_topics(
 
 def partitions_of(
     topics: Mapping[str, MetadataResponseTopic],
-) -> dict["TopicPartition", MetadataResponsePartition]:
+) -> dict[TopicPartition, MetadataResponsePartition]:
     return {
         (name, partition.partition_index): partition
         for name, topic in topics.items()
@@ -92,7 +92,7 @@ async def same_topics(session: Session, names: Collection[str]) -> AsyncIterator
             )
 
 
-def by_topic(topic_partitions: Iterable["TopicPartition"]) -> dict[str, list[int]]:
+def by_topic(topic_partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     """Groups partitions as requests list them."""
     indexes_by_topic: dict[str, list[int]] = {}
     for topic, partition in topic_partitions:

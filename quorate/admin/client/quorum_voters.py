@@ -216,7 +216,7 @@ async def _is_only_broker(session: Session, report: VoterReport, node_id: int) -
         response, _ = await session.brokers()
         is_broker = any(broker.broker_id == node_id for broker in response.brokers)
         return is_broker and node_id not in await registered_controllers(session, report)
-    except (cluster_client.NoResponse, RequestRejected):
+    except cluster_client.NoResponse, RequestRejected:
         return False
 
 
@@ -477,7 +477,7 @@ async def apply_step(session: Session, step: Step, report: Callable[[str], None]
 async def _is_applied(session: Session, step: Step) -> bool:
     try:
         return step.done_in(await describe_voters(session))
-    except (cluster_client.NoResponse, RequestRejected):
+    except cluster_client.NoResponse, RequestRejected:
         return False
 
 

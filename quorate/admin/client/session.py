@@ -7,7 +7,7 @@ async with open_session(parse_servers(["localhost:9092"]), reporter=CollectedWar
 
 import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import Any, Final, Protocol, TypeVar, cast
+from typing import Any, Final, Protocol, cast
 
 import attrs
 import trio
@@ -39,10 +39,7 @@ _LEADERLESS: Final = (
 )
 
 
-Response = TypeVar("Response", covariant=True)
-
-
-class Request(Protocol[Response]):
+class Request[Response](Protocol):
     """A request that declares the class of its response, for type checkers."""
 
     def response_type(self) -> type[Response]: ...
@@ -61,7 +58,7 @@ class Session(Access):
         except RequestRejected:
             return await self.read(DescribeClusterRequest()), False
 
-    async def call_each(
+    async def call_each[Response](
         self, nodes: Mapping[int, Address], request_for: Callable[[int], Request[Response]]
     ) -> dict[int, Response | Failure]:
         """Calls these nodes concurrently, without retries. Returns the response or the `Failure` of each."""
@@ -74,7 +71,7 @@ class Session(Access):
             if is_zookeeper_server(await self.client.call_any(API_VERSIONS, self.timeout_ms)):
                 raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
 
-    async def read(self, request: Request[Response]) -> Response:
+    async def read[Response](self, request: Request[Response]) -> Response:
         """Sends a request to any node, and returns its response. Warns if that node knows no active controller."""
         response: Response
         response, leaderless = await self.client.read_from_node_with_leader(request, self.timeout_ms)
@@ -82,7 +79,7 @@ class Session(Access):
             self.reporter.warn([f"{leaderless} {_LEADERLESS}"])
         return response
 
-    async def write(self, request: Request[Response]) -> Response:
+    async def write[Response](self, request: Request[Response]) -> Response:
         """Sends a request to the active controller, directly or through a broker, and returns its response.
 
         Reads use this too if they should see the latest changes, because other nodes may lag. That is no guarantee

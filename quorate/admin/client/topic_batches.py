@@ -3,14 +3,12 @@ request them in batches (pure).
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 ITEMS_PER_READ: Final = 500
 
-_Item = TypeVar("_Item")
 
-
-def in_parts(items: Sequence[_Item], size: int = ITEMS_PER_READ) -> Iterator[Sequence[_Item]]:
+def in_parts[Item](items: Sequence[Item], size: int = ITEMS_PER_READ) -> Iterator[Sequence[Item]]:
     """Yields consecutive slices of at most `size` items."""
     for first in range(0, len(items), size):
         yield items[first : first + size]

@@ -14,7 +14,7 @@ import pathlib
 import re
 from collections.abc import Iterator, Mapping
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import attrs
 
@@ -23,9 +23,9 @@ from quorate.metadata.configs.spelling import closest
 from quorate.server.config.files import PLAN_LIMITS, read_text
 from quorate.server.config.settings import InvalidSettings
 
-TopicPartition: TypeAlias = tuple[str, int]
+type TopicPartition = tuple[str, int]
 """A topic name and a partition index."""
-Assignments: TypeAlias = Mapping[TopicPartition, tuple[int, ...]]
+type Assignments = Mapping[TopicPartition, tuple[int, ...]]
 
 _CURRENT: Final = "Current partition replica assignment"
 """The first words of what `generate` and `execute` print."""

@@ -1,9 +1,9 @@
 """Formats client quotas as text and as JSON (pure). An entity's user comes before its client id."""
 
 from collections.abc import Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
-_Parts: TypeAlias = Iterable[tuple[str, str | None]]
+type _Parts = Iterable[tuple[str, str | None]]
 
 
 def entity_document(parts: _Parts) -> list[dict[str, Any]]:

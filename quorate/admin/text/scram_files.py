@@ -38,7 +38,7 @@ def read_credentials(path: pathlib.Path | None, file_format: FileFormat | None) 
     content = files.read_text(path)
     try:
         in_java = _from_properties(files.parse_as_kafka(content, str(path)))
-    except (InvalidSettings, WrongUsage):
+    except InvalidSettings, WrongUsage:
         in_java = []
     lines = (line.lstrip() for line in content.splitlines())
     try:

@@ -200,7 +200,7 @@ def _bytes(option: str, name: str, key: str, text: str | None) -> bytes | None:
         return None
     try:
         decoded = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise _unreadable(option, name, f"{key} is not base64") from None
     if not decoded:
         raise _unreadable(option, name, f"{key} is empty")

@@ -28,12 +28,12 @@ class Table:
         cells = [list(self.titles), *self.cells()]
         widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
         for row in cells:
-            yield _GAP.join(map(str.ljust, row, widths)).rstrip()
+            yield _GAP.join(map(str.ljust, row, widths, strict=False)).rstrip()
 
     def has_config_keys(self) -> bool:
         return any(_CONFIG_KEY.search(cell) for row in self.cells() for cell in row)
 
-    def wrapped(self, width: int) -> "Table | None":
+    def wrapped(self, width: int) -> Table | None:
         """Wraps cells between words until the columns add up to `width`. Returns None if that is impossible."""
         rows = [list(self.titles), *self.cells()]
         columns = ["\n".join(column) for column in zip(*rows, strict=True)]
@@ -44,7 +44,7 @@ class Table:
         for _ in range(sum(widths) - width):
             spare = [current - floor for current, floor in zip(widths, floors, strict=True)]
             widths[spare.index(max(spare))] -= 1
-        titles, *cells = (tuple(map(_wrapped, row, widths)) for row in rows)
+        titles, *cells = (tuple(map(_wrapped, row, widths, strict=False)) for row in rows)
         return Table(titles, cells)
 
     def stacked_lines(self) -> Iterator[str]:

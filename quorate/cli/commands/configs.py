@@ -3,7 +3,7 @@
 import pathlib
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import attrs
 import typer
@@ -86,7 +86,6 @@ _SOURCES: Final = {
 }
 """The names that Kafka's tools print for config sources."""
 _Row = tuple[str | None, ...]
-_Kept = TypeVar("_Kept")
 
 
 @attrs.frozen
@@ -202,13 +201,13 @@ async def describe_configs(
     check_items("described", [errors[entity] for entity in entities if entity in errors], len(entities))
 
 
-async def _describe(
+async def _describe[Kept](
     session: CommandSession,
     entities: Sequence[_Entity],
-    keep: Callable[[_Entity, DescribeConfigsResult], _Kept],
+    keep: Callable[[_Entity, DescribeConfigsResult], Kept],
     *,
     documentation: bool,
-) -> list[_Kept]:
+) -> list[Kept]:
     """Describes the entities' configs. Each broker is asked for its own, because only it knows its static configs.
 
     `keep` reduces each result as it arrives, since the defaults and synonyms of all topics would fill the memory.
@@ -227,7 +226,7 @@ async def _describe(
     if any(entity.type is ResourceType.BROKER and entity.name for entity in entities):
         view = await session.client.describe(session.timeout_ms)
         brokers = {str(node.id): node.address for node in view.nodes}
-    results: dict[_Entity, _Kept] = {}
+    results: dict[_Entity, Kept] = {}
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
     if any(entity.type is ResourceType.BROKER and entity.name for entity in elsewhere):
         # A Kafka controller lists only controllers. This request finds a broker, or reports that one is needed.

@@ -260,7 +260,7 @@ async def _ready(session: CommandSession, processes: Sequence[KafkaProcess]) -> 
 async def _unfenced(session: CommandSession) -> set[int]:
     try:
         response = await session.read(ALL_BROKERS)
-    except (NoResponse, RequestRejected):  # no leader at the moment; retried
+    except NoResponse, RequestRejected:  # no leader at the moment; retried
         return set()
     if response.error_code is not ErrorCode.none:
         return set()

@@ -141,7 +141,7 @@ def _read_cluster(printer: Printer, common: dict[str, Any]) -> ReadState:
 
     try:
         return trio.run(read)
-    except (DiscoveryDenied, LeaderUnreachable):
+    except DiscoveryDenied, LeaderUnreachable:
         raise
     except NoResponse:
         printer.warn(

@@ -159,7 +159,7 @@ async def describe_tokens(session: CommandSession, owner_principal: OwnerOption 
 def _hmac(text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise WrongUsage("Invalid --hmac.", why="it is not base64") from None
 
 

@@ -12,7 +12,7 @@ import re
 import sys
 import time
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import attrs
 import trio
@@ -32,8 +32,6 @@ from quorate.zookeeper.interface import ConnectSettings
 from quorate.zookeeper.paths import child_of
 from quorate.zookeeper.tree_loading import ensure_path
 from quorate.zookeeper.znodes import Znode
-
-T = TypeVar("T")
 
 _TIMEOUT_S: Final = 180.0
 _POLL_S: Final = 0.05
@@ -139,7 +137,7 @@ class _Demo:
             await trio.sleep(_POLL_S)
         return (await self._show_leader()).token
 
-    async def _kill_worker(self, first_token: int) -> tuple["_Leader", float]:
+    async def _kill_worker(self, first_token: int) -> tuple[_Leader, float]:
         dead = next(worker for worker in self.workers if worker.events("leads"))
         chapter(f"3. The leading worker is killed: kill -9 {dead.pid}")
         killed_at = time.monotonic()
@@ -153,7 +151,7 @@ class _Demo:
         say("The token has risen, so a store that remembers the highest one can refuse the former leader.")
         return leader, leader.since - killed_at
 
-    async def _kill_member(self, before: "_Leader") -> float:
+    async def _kill_member(self, before: _Leader) -> float:
         """Kills the leading member, and returns the longest pause in a worker's writes."""
         dead = await self.ensemble.ready(within_s=READY_WITHIN_S)
         chapter(f"4. The leading member is killed: kill -9 {dead.pid}")
@@ -187,7 +185,7 @@ class _Demo:
         say("The same worker leads, with the same token. The other members resent their clients' writes.")
         return max(pauses)
 
-    async def _show_leader(self) -> "_Leader":
+    async def _show_leader(self) -> _Leader:
         """Waits for a leading worker, checks that it is the only one and has the lowest znode, and prints the
         queue.
         """
@@ -225,7 +223,7 @@ class _Leader(NamedTuple):
     since: float
 
 
-async def _until(poll: Callable[[], T]) -> T:
+async def _until[T](poll: Callable[[], T]) -> T:
     while not (outcome := poll()):  # noqa: ASYNC110
         await trio.sleep(_POLL_S)
     return outcome

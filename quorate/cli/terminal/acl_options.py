@@ -17,7 +17,7 @@ class Target:
     type: Resource
     name: str
 
-    def trimmed(self) -> "Target":
+    def trimmed(self) -> Target:
         """Trims the name as kafka-acls does, which leaves transactional ids as they are."""
         return self if self.type is Resource.TRANSACTIONAL_ID else Target(self.type, parsing.trim(self.name))
 

@@ -14,7 +14,7 @@ import functools
 import os
 import pathlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Annotated, Any, Concatenate, Final, ParamSpec
+from typing import Annotated, Any, Concatenate, Final
 
 import attrs
 import trio
@@ -31,8 +31,6 @@ from quorate.metadata.command_errors import TimedOut
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import ClientSecurity
 from quorate.network.failures import CallFailed
-
-P = ParamSpec("P")
 
 CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     ("bootstrap", options.BootstrapOption, None),
@@ -59,7 +57,7 @@ class CommandSession(Session):
     """The value of --timeout. A command that waits without a limit by default gives up after it."""
 
 
-def cluster_command(
+def cluster_command[**P](
     function: Callable[Concatenate[CommandSession, P], Awaitable[None]],
 ) -> Callable[..., None]:
     """Turns an async function that sends requests to a cluster into a command.
@@ -117,7 +115,7 @@ async def command_session(
             yield CommandSession(
                 **attrs.asdict(session, recurse=False), printer=printer, given_timeout_s=common["timeout"]
             )
-        except (NoResponse, CallFailed, TimedOut):
+        except NoResponse, CallFailed, TimedOut:
             warn(connection.forgotten_profile_warnings(common))
             raise
 

@@ -5,12 +5,10 @@ Typer's own descriptions differ between its releases, and recent ones show Pytho
 
 import re
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import typer
 import typer.core
-
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 _RANGES: Final = (
     (r"([-\d.]+)<=x<=([-\d.]+)", r"\1 to \2"),
@@ -43,7 +41,9 @@ class _Command(PlainHelp, typer.core.TyperCommand):
 class App(typer.Typer):
     """A typer application whose commands have plain help."""
 
-    def command(self, *args: Any, **settings: Any) -> Callable[[_Function], _Function]:
+    def command[Function: Callable[..., Any]](
+        self, *args: Any, **settings: Any
+    ) -> Callable[[Function], Function]:
         return super().command(*args, cls=_Command, **settings)
 
 

@@ -10,7 +10,7 @@ may be set in every shell.
 
 import pathlib
 from collections.abc import Awaitable, Callable
-from typing import Any, Concatenate, ParamSpec
+from typing import Any, Concatenate
 
 import trio
 
@@ -23,10 +23,8 @@ from quorate.disks.metadata_logs.backup_file import is_backup
 from quorate.disks.metadata_logs.log_source import ClusterSource, DirectorySource, LogSource
 from quorate.procedures.backups.log_source import BackupSource
 
-P = ParamSpec("P")
 
-
-def log_command(
+def log_command[**P](
     function: Callable[Concatenate[Printer, LogSource, P], Awaitable[None]],
 ) -> Callable[..., None]:
     """Turns an async function that reads a log, from a directory or a cluster, into a command."""

@@ -14,7 +14,7 @@ import inspect
 import pathlib
 import sys
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Concatenate, Final, ParamSpec
+from typing import Any, Concatenate, Final
 
 import typer
 
@@ -22,8 +22,6 @@ from quorate.admin.text.table import Table
 from quorate.cli.terminal.options import OutputOption
 from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.metadata.command_errors import Refused, WrongUsage
-
-P = ParamSpec("P")
 
 Common = tuple[str, Any, Any]
 """An option that many commands share, as its parameter name, annotation and default."""
@@ -35,7 +33,7 @@ class OptionGroup:
     """The base of attrs classes whose fields are options. A parameter of such a class stands for all of them."""
 
 
-def offline_command(function: Callable[Concatenate[Printer, P], None]) -> Callable[..., None]:
+def offline_command[**P](function: Callable[Concatenate[Printer, P], None]) -> Callable[..., None]:
     """Turns a function that needs no cluster into a command."""
 
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:

@@ -70,7 +70,10 @@ class Layout:
         widths = [max(map(_length, column)) for column in zip(titles, *rows, strict=True)]
         if len(indent) + sum(widths) + 2 * (len(widths) - 1) <= self.width:
             rules = ["-" * width for width in widths]
-            return [indent + "  ".join(map(_padded, row, widths)).rstrip() for row in (titles, rules, *rows)]
+            return [
+                indent + "  ".join(map(_padded, row, widths, strict=False)).rstrip()
+                for row in (titles, rules, *rows)
+            ]
         return _separated(self._labelled(titles, row, indent) for row in rows)
 
     def _labelled(self, titles: list[str], row: list[str], indent: str) -> list[str]:

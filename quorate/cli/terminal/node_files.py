@@ -9,7 +9,7 @@ import os
 import pathlib
 import socket
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from quorate.admin.text.shell import quote, secret_placeholder
 from quorate.broker.config import BrokerConfig
@@ -26,8 +26,6 @@ from quorate.server.config.settings import InvalidSettings, RawSettings, environ
 if TYPE_CHECKING:
     from quorate.zookeeper_mode.node import ZooKeeperNode
 
-_Config = TypeVar("_Config", bound=NodeConfig)
-
 
 def load_controller(path: pathlib.Path) -> ControllerConfig:
     """Loads a controller's configuration, with overrides from the environment. Warnings go to stderr.
@@ -43,7 +41,7 @@ def load_broker(raw: RawSettings) -> BrokerConfig:
     return _validated(BrokerConfig, raw)
 
 
-def load_in_zookeeper_mode(raw: RawSettings) -> "ZooKeeperNode":
+def load_in_zookeeper_mode(raw: RawSettings) -> ZooKeeperNode:
     """Validates the configuration of a broker in ZooKeeper mode. Warnings go to stderr."""
     from quorate.zookeeper_mode.node import load_zookeeper_node  # imports kazoo
 
@@ -107,7 +105,7 @@ def warn_of_jvm_flags(*, uses_zookeeper: bool = False) -> None:
             warn([f"{flag.origin}: {flag.key}: it is ignored for ZooKeeper; use quorate.zookeeper.sasl.*"])
 
 
-def _validated(kind: type[_Config], raw: RawSettings) -> _Config:
+def _validated[Config: NodeConfig](kind: type[Config], raw: RawSettings) -> Config:
     warn_of_jvm_flags()
     config, warnings = kind.from_file(raw, os.environ, socket.gethostname())
     warn(warnings)

@@ -1,7 +1,7 @@
 """Defines the options that name the entities of client quotas, which are those of kafka-configs."""
 
 from itertools import product
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import attrs
 import typer
@@ -13,7 +13,7 @@ USER: Final = "user"
 CLIENT: Final = "client-id"
 IP: Final = "ip"
 
-Parts: TypeAlias = tuple[tuple[str, str | None], ...]
+type Parts = tuple[tuple[str, str | None], ...]
 """A quota entity as (type, name) pairs. A name of None means the default entity of that type."""
 
 

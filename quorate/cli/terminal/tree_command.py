@@ -9,7 +9,7 @@ HOST:PORT,…/CHROOT.
 
 import pathlib
 from collections.abc import Callable, Mapping
-from typing import Annotated, Any, Concatenate, Final, ParamSpec
+from typing import Annotated, Any, Concatenate, Final
 
 import trio
 import typer
@@ -26,8 +26,6 @@ from quorate.cli.terminal.options import OutputOption, TimeoutOption
 from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.cli.terminal.zookeeper_option import ZooKeeperOption
 from quorate.metadata.command_errors import WrongUsage
-
-P = ParamSpec("P")
 
 DumpOption = Annotated[
     pathlib.Path | None,
@@ -57,7 +55,7 @@ _OFFLINE_OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
 )
 
 
-def tree_command(function: Callable[Concatenate[Printer, LoadedTree, P], None]) -> Callable[..., None]:
+def tree_command[**P](function: Callable[Concatenate[Printer, LoadedTree, P], None]) -> Callable[..., None]:
     """Turns a function that only reads a znode tree into a command."""
 
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:

@@ -11,7 +11,7 @@ import hashlib
 import json
 import pathlib
 from collections.abc import Hashable
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from quorate.disks.kafka_disks.typed_json import Mismatch, MissingMember, decoder, plain
 from quorate.metadata.bounded_json import read_json
@@ -22,7 +22,6 @@ FINISH_WITH_OLD_RELEASE: Final = "finish or revert this migration with Quorate 0
 """The remedy for a migration that a release before 0.4.0 began. Its files lack values that later steps need."""
 
 _VERSION: Final = 1
-_T = TypeVar("_T")
 
 
 def content_digest(value: object) -> str:
@@ -50,10 +49,10 @@ def has_file_header(path: pathlib.Path, noun: str) -> bool:
         return file.read(len(beginning)) == beginning
 
 
-def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) -> _T:
+def read_checked[T](path: pathlib.Path, noun: str, kind: type[T], command: str) -> T:
     """Reads a file, and raises `Refused` unless it is intact and of this kind. `command` writes such files."""
     try:
-        decoded: _T = decoder(cast(Hashable, kind))(_content(read_json(path), noun))
+        decoded: T = decoder(cast(Hashable, kind))(_content(read_json(path), noun))
     except OSError as error:
         raise invalid_file(path, noun, command, error.strerror or str(error)) from None
     except MissingMember as error:  # the checksum is right, so it was written that way

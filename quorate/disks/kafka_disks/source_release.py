@@ -22,13 +22,13 @@ class Releases(NamedTuple):
     end: Release = (4, 0, 0)
 
     @classmethod
-    def only(cls, release: Release) -> "Releases":
+    def only(cls, release: Release) -> Releases:
         return cls(release, (release[0], release[1], release[2] + 1))
 
-    def overlaps(self, other: "Releases") -> bool:
+    def overlaps(self, other: Releases) -> bool:
         return self.first < other.end and other.first < self.end
 
-    def includes(self, other: "Releases") -> bool:
+    def includes(self, other: Releases) -> bool:
         return self.first <= other.first and other.end <= self.end
 
 

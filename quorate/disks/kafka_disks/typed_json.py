@@ -29,7 +29,7 @@ class Mismatch(ValueError):
         self.why = why
         self.json_path = ""
 
-    def within(self, step: str) -> "Mismatch":
+    def within(self, step: str) -> Mismatch:
         self.json_path = step + self.json_path
         return self
 
@@ -58,6 +58,8 @@ def plain(value: Any) -> dict[str, Any]:
 @functools.cache
 def decoder(kind: Any) -> Decoder:
     """Returns a function that converts parsed JSON to this type, or raises `Mismatch`."""
+    if isinstance(kind, typing.TypeAliasType):
+        return decoder(kind.__value__)
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if origin is Annotated:
         return _narrowed(decoder(arguments[0]), arguments[1])
@@ -131,7 +133,7 @@ def _row(kind: Any, fields: Mapping[str, Decoder]) -> Decoder:
     def decode(value: Any) -> Any:
         if len(_exactly(list, value)) != len(fields):
             raise Mismatch(f"it has {len(value)} values instead of {len(fields)}: {', '.join(fields)}")
-        return kind(*map(_member, fields, fields.values(), value))
+        return kind(*map(_member, fields, fields.values(), value, strict=False))
 
     return decode
 

@@ -98,7 +98,7 @@ def _begins_with_batch(path: Path) -> bool:
     try:
         with path.open("rb") as file:
             return kafka_format.is_header(file.read(kafka_format.HEADER_BYTES))
-    except (FileNotFoundError, IsADirectoryError, NotADirectoryError):
+    except FileNotFoundError, IsADirectoryError, NotADirectoryError:
         return False
 
 
@@ -163,7 +163,7 @@ def position_before(path: Path, offset: int) -> int:
     target_offset = offset - (segment_base(path.name) or 0)
     try:
         entries = struct.iter_unpack(">II", path.with_suffix(".index").read_bytes())
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return 0
     position: int = 0
     for relative_offset, entry_position in entries:
@@ -243,7 +243,7 @@ def running_on(directory: Path) -> str | None:
     try:
         with (node_directory(directory) / LOCK).open("rb") as file:
             holder = system.lock_holder(file.fileno())
-    except (FileNotFoundError, IsADirectoryError):  # the latter in a retired directory
+    except FileNotFoundError, IsADirectoryError:  # the latter in a retired directory
         return None
     return None if holder is None else str(holder or "(in another container)")
 
@@ -289,7 +289,7 @@ def read_election(directory: Path) -> tuple[ElectionState | None, VoterSet]:
             else ReplicaKey(voted, None if voted_directory_id == ZERO_UUID else voted_directory_id),
         )
         ids = {NodeId(_int32(voter["voterId"])) for voter in state.get("currentVoters") or ()}
-    except (FileNotFoundError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except FileNotFoundError, ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return None, VoterSet.empty()
     return election, VoterSet.of(
         Voter(voter_id=id, voter_directory_id=ZERO_UUID, endpoints=(), kraft_version_feature=KRAFT_VERSIONS)

@@ -9,7 +9,6 @@ log verify` does not report them (pure).
 
 import uuid
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 import attrs
 from immutables import Map
@@ -21,8 +20,6 @@ from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import AnyRecord, ConfigRecord, MigrationState, RemoveTopicRecord, TopicRecord
-
-_Node = TypeVar("_Node", BrokerRegistration, ControllerRegistration)
 
 
 class KafkaAllowances:
@@ -71,7 +68,9 @@ def _dropped_configs(log: MetadataImage, snapshot: MetadataImage) -> Iterator[Co
                 yield ConfigRecord(resource_type=kind, resource_name=resource, name=name, value=None)
 
 
-def _reordered(log: Map[NodeId, _Node], snapshot: Map[NodeId, _Node]) -> Map[NodeId, _Node]:
+def _reordered[Node: (BrokerRegistration, ControllerRegistration)](
+    log: Map[NodeId, Node], snapshot: Map[NodeId, Node]
+) -> Map[NodeId, Node]:
     """The log's nodes, with their lists in the snapshot's order where they have the same elements."""
     for node_id, node in log.items():
         for name in ("listeners", "log_dirs", "cordoned_log_dirs"):

@@ -10,7 +10,7 @@ import contextlib
 import pathlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 import attrs
 
@@ -32,8 +32,6 @@ from quorate.raft.log.directory import DirectoryInfo, describe_directory
 from quorate.raft.log.errors import StorageRefused, with_ensemble_remedies
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, read_meta, refuse_retired
 from quorate.raft.log.layout import BOOTSTRAP, segment_base, snapshot_id_of
-
-Read = TypeVar("Read")
 
 _FILES: Final = RealFiles()
 _MAX_READS: Final = 10
@@ -113,7 +111,7 @@ def refuse_kafka_directory(directory: pathlib.Path) -> None:
         )
 
 
-def read_consistently(directory: pathlib.Path, read: Callable[[], Read]) -> Read:
+def read_consistently[Read](directory: pathlib.Path, read: Callable[[], Read]) -> Read:
     """Calls `read` and returns its result. While the node runs, it retries until the same error occurs twice."""
     previous_failure = None
     for _ in range(_MAX_READS):

@@ -72,7 +72,7 @@ def flushed_to(directory: pathlib.Path) -> Offset:
 def read_election(directory: pathlib.Path) -> tuple[ElectionState | None, VoterSet]:
     try:
         return QuorumStateFile(_FILES, directory).read(), VoterSet.empty()
-    except (QuorumStateRefused, StorageFailed):
+    except QuorumStateRefused, StorageFailed:
         return None, VoterSet.empty()
 
 

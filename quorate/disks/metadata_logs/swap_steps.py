@@ -250,7 +250,7 @@ class Swap:
 def readable_identity(directory: Path) -> MetaProperties | None:
     try:
         return read_identity(directory) if is_kafka_directory(directory) else read_meta(_FILES, directory)
-    except (StorageRefused, Refused):
+    except StorageRefused, Refused:
         return None
 
 

@@ -8,7 +8,7 @@ import contextlib
 import pathlib
 from collections import deque
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.errors import InvariantViolated
@@ -20,7 +20,7 @@ from quorate.metadata.records import AnyRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 
-Names: TypeAlias = Iterator[tuple[bytes, str]]
+type Names = Iterator[tuple[bytes, str]]
 """A lazy search, which yields the ids and names of topics."""
 
 _MAX_DELETED: Final = 100_000

@@ -108,5 +108,5 @@ def _is_servers_jaas_file(request: Requested, section: str) -> bool:
             if os.path.isfile(path)
             else request.is_own
         )
-    except (InvalidSettings, ValueError):
+    except InvalidSettings, ValueError:
         return request.is_own

@@ -14,7 +14,7 @@ import pathlib
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import attrs
 
@@ -33,8 +33,6 @@ _SECRET: Final = re.compile(r"passw(or)?d$|superDigest|secret", re.IGNORECASE)
 """The value of a key that matches is never shown."""
 _MAX_SHOWN: Final = 200
 """A message shows at most this many characters of a key or a value."""
-
-_Value = TypeVar("_Value")
 
 
 class NumberKey(NamedTuple):
@@ -119,13 +117,13 @@ class KeyReader:
         """Returns the keys that match a pattern, without marking them as used."""
         return [key for key in self.texts if re.fullmatch(pattern, key)]
 
-    def read(
+    def read[Value](
         self,
         key: str,
-        parse: Callable[[str], _Value],
+        parse: Callable[[str], Value],
         default: Any,
         on_error: Callable[[str, str], None] | None = None,
-    ) -> _Value | Any:
+    ) -> Value | Any:
         """Marks a key as used, and returns its parsed value, or `default` if it is missing, empty or invalid.
 
         An invalid value is reported to `on_error`, which is `problem` by default.

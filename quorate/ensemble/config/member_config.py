@@ -103,7 +103,7 @@ class MemberConfig:
         endpoint = self.endpoint(member_id)
         return Address(endpoint.host, endpoint.port)
 
-    def with_own_host(self, host: str) -> "MemberConfig":
+    def with_own_host(self, host: str) -> MemberConfig:
         """Returns a copy in which peers reach this member under `host`. The member still listens where it did."""
         own_line = attrs.evolve(self.settings.servers[self.member_id], host=host)
         servers = {**self.settings.servers, self.member_id: own_line}

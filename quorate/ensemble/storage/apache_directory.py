@@ -110,7 +110,7 @@ def _list_files(files: Files, directory: Path, pattern: re.Pattern[str]) -> list
     """Returns the snapshots or the logs in a directory, the oldest first."""
     try:
         names = files.names(directory)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
     matching_files = []
     for name in names:

@@ -254,7 +254,7 @@ def _check_is_not_version_2(files: Files, directory: Path) -> None:
 def _make_directory(files: Files, directory: Path) -> None:
     try:
         files.make_directory(directory)
-    except (FileExistsError, NotADirectoryError):
+    except FileExistsError, NotADirectoryError:
         raise SourceRefused(
             "The directory cannot be created",
             where=directory,
@@ -271,7 +271,7 @@ def _has_run(names: Sequence[str]) -> bool:
 def _names(files: Files, directory: Path) -> list[str]:
     try:
         return list(files.names(directory))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
 
 

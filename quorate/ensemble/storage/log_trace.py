@@ -30,7 +30,7 @@ def traced_directory(files: Files, data_dir: Path) -> Path | None:
     try:
         if TRACE not in files.names(data_dir):
             return None
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return None
     content = read_whole(files, data_dir / TRACE)[:_MAX_PATH_BYTES]
     return Path(os.fsdecode(content.removesuffix(b"\n").replace(b"\0", b"")))
@@ -103,7 +103,7 @@ def _is_ahead(previous_dir: Path, configured_dir: Path, files: Files) -> bool:
     try:
         original = describe_directory(previous_dir, files, form=ENSEMBLE_FORMAT)
         configured = describe_directory(configured_dir, files, form=ENSEMBLE_FORMAT)
-    except (StorageRefused, StorageFailed):
+    except StorageRefused, StorageFailed:
         return False
     is_copy = original.meta == configured.meta  # a restored or recovered directory has another identity
     return is_copy and original.log.end.offset > configured.log.end.offset

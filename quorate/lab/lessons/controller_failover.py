@@ -25,7 +25,7 @@ _SLIDERS: Final = (
 )
 
 
-def _kraft(seed: int, options: Options) -> "KRaftFailover":
+def _kraft(seed: int, options: Options) -> KRaftFailover:
     """Builds the KRaft model. The late import lets the lab start without loading the controller."""
     from quorate.lab.models.kraft_failover import KRaftFailover
 
@@ -36,7 +36,7 @@ def _describe_cost(takeover: Takeover) -> str:
     return f"{takeover.node} is active after {takeover.requests} requests and {takeover.bytes_read:,} bytes."
 
 
-def _kraft_script(run: Run["KRaftFailover"]) -> None:
+def _kraft_script(run: Run[KRaftFailover]) -> None:
     model = run.model
     run.until(lambda: all(model.in_memory(name) == model.partitions for name in model.voters))
     run.wait(200)
@@ -55,7 +55,7 @@ def _kraft_script(run: Run["KRaftFailover"]) -> None:
     run.wait(300)
 
 
-def _zookeeper_script(run: Run["ZooKeeperFailover"]) -> None:
+def _zookeeper_script(run: Run[ZooKeeperFailover]) -> None:
     model = run.model
     run.until(lambda: model.takeovers and model.settled())
     run.begin()
@@ -78,7 +78,7 @@ def _measure_kraft(partitions: int) -> tuple[Takeover, MetadataImage]:
     return run.model.takeovers[0], run.model.controller(run.model.leader()).image
 
 
-def _zookeeper_mode(seed: int, options: Options) -> "ZooKeeperFailover":
+def _zookeeper_mode(seed: int, options: Options) -> ZooKeeperFailover:
     """Builds the ZooKeeper mode model with the KRaft model's topics. The late import keeps startup short."""
     from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
 

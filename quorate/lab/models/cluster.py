@@ -7,7 +7,7 @@ import abc
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import attrs
 
@@ -28,15 +28,13 @@ from quorate.sim.options import WorldOptions
 from quorate.sim.schedule import Schedule
 from quorate.sim.trace import Trace
 
-P = TypeVar("P", bound=Process)
-
 CALM: Final = WorldOptions(delay_ms=(40, 50), flush_ms=(5, 5))
 DUPLICATE: Final = Action("duplicate", "Duplicated messages, %", choices=("0", "30", "60"))
 REORDER: Final = Action("reorder", "Random delay, ms", choices=("0", "100", "300"))
 
 
 @attrs.define(eq=False)
-class Host(Generic[P]):
+class Host[P: Process]:
     """A simulated machine that runs one process. Only its disk survives a crash."""
 
     id: NodeId
@@ -51,7 +49,7 @@ class Host(Generic[P]):
     alarm_ms: int | None = None
 
 
-class Cluster(Model, Generic[P]):
+class Cluster[P: Process](Model):
     """The base class of models that run protocol cores on simulated hosts.
 
     A subclass boots the processes, checks their effects, and draws the scene. Node ids count from 1.

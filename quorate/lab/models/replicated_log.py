@@ -9,7 +9,8 @@ from collections.abc import Callable
 import attrs
 
 from quorate.lab.model import FAULTS, WRITE, Click, Options
-from quorate.lab.models.cluster import CALM, DUPLICATE, REORDER, Cluster, Host, P
+from quorate.lab.models.cluster import CALM, DUPLICATE, REORDER, Cluster, Host
+from quorate.lab.protocols.process import Process
 from quorate.lab.scene import Outcome, Scene
 from quorate.sim.options import WorldOptions
 from quorate.sim.schedule import Schedule
@@ -21,7 +22,7 @@ class _Written(str):
     __slots__ = ()
 
 
-class ReplicatedLog(Cluster[P]):
+class ReplicatedLog[P: Process](Cluster[P]):
     """A cluster that replicates a log, with or without consensus. The option `nodes` is its size."""
 
     actions = (*FAULTS, WRITE, DUPLICATE, REORDER)

@@ -4,7 +4,7 @@ away from unresponsive servers, limits concurrent requests, and rate-limits warn
 
 import math
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -13,8 +13,6 @@ from quorate.metadata import system
 from quorate.zookeeper.client.queue_client import QueueClient
 from quorate.zookeeper.lock_queue import Alarms
 from quorate.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
-
-T = TypeVar("T")
 
 SILENCE_SHARE: Final = 1 / 8
 """The client switches servers after waiting for a response for this fraction of the session timeout."""
@@ -61,7 +59,7 @@ class Session:
         """The session timeout that the server has granted."""
         return self.zookeeper.granted_timeout_ms / 1000
 
-    async def retrying(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def retrying[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Repeats `step` until the ensemble responds. The time for one try doubles, since all servers may be slow.
 
         Raises:

@@ -56,7 +56,7 @@ class ShieldedWork:
                 step.set_result(None)
                 on_end()
 
-    def count_until_done(self, future: "asyncio.Future[Any]", on_end: Callable[[], None]) -> None:
+    def count_until_done(self, future: asyncio.Future[Any], on_end: Callable[[], None]) -> None:
         """Counts a future as a step, even if nobody awaits it."""
         step: Pending[None] = Pending()
 

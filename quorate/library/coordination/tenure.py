@@ -6,14 +6,12 @@ import contextlib
 import threading
 from collections.abc import Awaitable
 from types import TracebackType
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from quorate.library.coordination.attempts import HeldLock
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.ticket import Ticket
 from quorate.metadata.explained import error_text
-
-T = TypeVar("T")
 
 _NOT_ENTERED: Final = error_text(
     "A tenure of `async for` is used outside of `async with tenure:`.",
@@ -100,7 +98,7 @@ class Tenure:
         self._require_block()
         self._ticket.check(self._held)
 
-    async def shield(self, work: Awaitable[T]) -> T:
+    async def shield[T](self, work: Awaitable[T]) -> T:
         """Awaits `work` and returns its result, delaying any cancellation until it has finished.
 
         While `work` runs, the lock is not released and its async block does not exit, whichever task awaits this call.

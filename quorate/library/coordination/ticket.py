@@ -14,7 +14,7 @@ import socket
 import sys
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -33,8 +33,6 @@ from quorate.library.errors import LockLost
 from quorate.library.loop_thread import Job, LoopThread
 from quorate.library.unlisted_tasks import gathered
 from quorate.metadata import system
-
-T = TypeVar("T")
 
 _RELEASE_S: Final = 10
 """The longest that a holder waits for its release, even if the Coordinator's thread is stuck."""
@@ -90,7 +88,7 @@ class Ticket:
         if why is not None:
             raise self._loss(why)
 
-    async def shield(self, held: HeldLock, work: Awaitable[T]) -> T:
+    async def shield[T](self, held: HeldLock, work: Awaitable[T]) -> T:
         """Keeps the znode while `work` runs. Raises: LockLost: another task starts a step after the end of the block.
 
         Without that refusal, a forgotten task that loops over shielded steps would keep the lock for ever.

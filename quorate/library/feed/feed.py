@@ -78,7 +78,7 @@ class Feed:
         self._thread = LoopThread("Feed", self._connect)
 
     @contextlib.asynccontextmanager
-    async def _connect(self) -> AsyncIterator["Subscription"]:
+    async def _connect(self) -> AsyncIterator[Subscription]:
         from quorate.library.feed.subscription import open_subscription  # slow, so not in the caller's thread
 
         async with open_subscription(self._servers, self._stored, self._config, self._timeout_ms) as opened:

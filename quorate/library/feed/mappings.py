@@ -4,15 +4,12 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sized
 from itertools import islice
-from typing import Final, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
+from typing import Final
 
 _SHOWN: Final = 5
 
 
-class LazyMapping(Mapping[K, V]):
+class LazyMapping[K, V](Mapping[K, V]):
     """A read-only mapping whose values are computed on access.
 
     `find` receives only keys of type `kind`, and returns None for a missing key.
@@ -52,7 +49,7 @@ def is_pair(key: Sized) -> bool:
     return len(key) == 2
 
 
-def by_partition(
+def by_partition[V](
     indexes: Mapping[str, Collection[int]], size: int, make: Callable[[str, int], V]
 ) -> Mapping[tuple[str, int], V]:
     """Returns a mapping by topic and partition number. `indexes` has the numbers of each topic, `size` in all."""
@@ -69,7 +66,7 @@ def by_partition(
     return LazyMapping(tuple, size, keys, find)
 
 
-def selection(keys: Iterable[K], make: Callable[[K], V]) -> Mapping[K, V]:
+def selection[K, V](keys: Iterable[K], make: Callable[[K], V]) -> Mapping[K, V]:
     """Returns a mapping with these keys, in their order."""
     chosen = dict.fromkeys(keys)
     return LazyMapping(object, len(chosen), chosen.keys, lambda key: make(key) if key in chosen else None)

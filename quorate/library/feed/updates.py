@@ -6,7 +6,6 @@ cost of an update grows with the batch, not with the cluster.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import TypeVar
 
 import attrs
 
@@ -27,9 +26,6 @@ from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.topics import TopicImage
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 @attrs.frozen(kw_only=True)
@@ -110,7 +106,7 @@ def _written_keys(deltas: Sequence[MetadataDelta], after: MetadataImage) -> _Key
     return keys
 
 
-def _compared(old: Mapping[K, V], new: Mapping[K, V], keys: Iterable[K]) -> Changes[K, V]:
+def _compared[K, V](old: Mapping[K, V], new: Mapping[K, V], keys: Iterable[K]) -> Changes[K, V]:
     created = []
     changed = []
     deleted = []
@@ -128,7 +124,7 @@ def _compared(old: Mapping[K, V], new: Mapping[K, V], keys: Iterable[K]) -> Chan
     return _changes(old, new, created=created, changed=changed, deleted=deleted)
 
 
-def _changes(
+def _changes[K, V](
     old: Mapping[K, V], new: Mapping[K, V], *, created: list[K], changed: list[K], deleted: list[K]
 ) -> Changes[K, V]:
     return Changes(
@@ -152,7 +148,7 @@ class _ChangeGroup:
             range(len(topic.rows)) if has_all_numbers else dict.fromkeys(topic.indexes())
         )
 
-    def partitions(self, make: Callable[[tuple[str, int]], V]) -> Mapping[tuple[str, int], V]:
+    def partitions[V](self, make: Callable[[tuple[str, int]], V]) -> Mapping[tuple[str, int], V]:
         size = sum(map(len, self.indexes.values()))
         return by_partition(self.indexes, size, lambda name, index: make((name, index)))
 

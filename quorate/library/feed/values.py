@@ -3,17 +3,14 @@
 """
 
 from collections.abc import Mapping
-from typing import Generic, Literal, TypeAlias, TypeVar
+from typing import Literal
 
 import attrs
 
-K = TypeVar("K")
-V = TypeVar("V")
-
-Reason: TypeAlias = Literal["start", "resume", "change", "progress", "compacted", "restored", "other_cluster"]
-ConfigResource: TypeAlias = tuple[str, str]
+type Reason = Literal["start", "resume", "change", "progress", "compacted", "restored", "other_cluster"]
+type ConfigResource = tuple[str, str]
 """A type such as "TOPIC" or "BROKER", and a name. The default of all brokers has the name ""."""
-QuotaEntity: TypeAlias = tuple[tuple[str, str | None], ...]
+type QuotaEntity = tuple[tuple[str, str | None], ...]
 """The type and the name of each part, sorted by type. The name None is the default of that type."""
 
 
@@ -128,7 +125,7 @@ class View:
 
 
 @attrs.frozen(kw_only=True)
-class Changes(Generic[K, V]):
+class Changes[K, V]:
     """The differences in one mapping between the previous `View` and the current one. It is false if there are none.
 
     A topic that was deleted and recreated appears in both `deleted` and `created`, and so do its partitions.

@@ -5,7 +5,6 @@ partitions, brokers, configurations, ACLs and quotas (pure). Creating a view tak
 import enum
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import TypeVar
 
 from quorate.library.feed.mappings import LazyMapping, by_partition, is_pair
 from quorate.library.feed.values import Acl, Broker, ConfigResource, Partition, QuotaEntity, Topic, View
@@ -19,8 +18,6 @@ from quorate.metadata.image.security import AclsImage
 from quorate.metadata.image.settings import QuotasImage
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.network.addresses import Address
-
-V = TypeVar("V")
 
 
 def view_of(cluster_id: str, image: MetadataImage) -> View:
@@ -125,7 +122,7 @@ def _quotas(quotas: QuotasImage) -> Mapping[QuotaEntity, Mapping[str, float]]:
     )
 
 
-def _sorted(settings: Mapping[str, V]) -> Mapping[str, V] | None:
+def _sorted[V](settings: Mapping[str, V]) -> Mapping[str, V] | None:
     """Returns a sorted, read-only copy, or None if it is empty. The image's own order differs between processes."""
     return MappingProxyType(dict(sorted(settings.items()))) if settings else None
 
@@ -134,7 +131,7 @@ def _acls(acls: AclsImage) -> Mapping[str, Acl]:
     def find(acl_id: str) -> Acl | None:
         try:
             acl = acls.by_id[uuid_from_text(acl_id)]
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return None
         return Acl(
             resource_type=_name(permissions.Resource, acl.resource_type),

@@ -8,7 +8,7 @@ import enum
 import re
 import warnings
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 from cryptography import x509
@@ -28,8 +28,6 @@ _UNREADABLE: Final = (
     x509.DuplicateExtension,
     x509.UnsupportedGeneralNameType,
 )
-
-_Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
 
 class FaultKind(enum.Enum):
@@ -77,7 +75,7 @@ class Certificate:
     def is_valid(self, now_s: float) -> bool:
         return self.not_before_s <= now_s <= self.not_after_s
 
-    def issued(self, other: "Certificate") -> bool:
+    def issued(self, other: Certificate) -> bool:
         """Whether `other` names this certificate as its issuer."""
         same_key = None in (self.key_id, other.issuer_key_id) or self.key_id == other.issuer_key_id
         return self.subject == other.issuer and same_key
@@ -117,7 +115,9 @@ def _parse(block: bytes) -> Certificate | None:
         return None
 
 
-def _extension(certificate: x509.Certificate, kind: type[_Extension]) -> _Extension | None:
+def _extension[Extension: x509.ExtensionType](
+    certificate: x509.Certificate, kind: type[Extension]
+) -> Extension | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

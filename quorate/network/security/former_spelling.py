@@ -85,7 +85,7 @@ def former_rewriting(pattern: str, replacement: str) -> Callable[[str], str | No
             warnings.simplefilter("ignore")  # of Java's nested classes
             compiled = re.compile(pattern)
         compiled.sub(template, "")
-    except (re.error, OverflowError, RecursionError):
+    except re.error, OverflowError, RecursionError:
         return None
     return partial(_rewritten, compiled, template)
 

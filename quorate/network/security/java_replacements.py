@@ -2,11 +2,11 @@
 
 import re
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.network.security.java_patterns import JavaPattern
 
-Replacement: TypeAlias = tuple[str | int, ...]
+type Replacement = tuple[str | int, ...]
 """A parsed replacement: literal texts and group numbers, in order."""
 
 _NUMBER: Final = re.compile(r"\$([1-9][0-9]*)")

@@ -85,7 +85,7 @@ class JavaStore:
         try:
             listed = {alias: keys[alias] for alias in hashtable_order(self._entries) if alias in keys}
             return choose_key(listed, self._source)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             raise _damaged("a certificate is malformed") from None
 
     def _private_key(self) -> Block:
@@ -100,7 +100,7 @@ class JavaStore:
         mask = data[:_SHA1_BYTES]
         while len(mask) < len(data):
             mask += _sha1(password, mask[-_SHA1_BYTES:])
-        key = bytes(map(int.__xor__, data, mask))[_SHA1_BYTES:-_SHA1_BYTES]
+        key = bytes(map(int.__xor__, data, mask, strict=False))[_SHA1_BYTES:-_SHA1_BYTES]
         if _sha1(password, key) != data[-_SHA1_BYTES:]:
             if source.store_password is None:
                 raise UnusableStore("this JKS store needs a password", f"set {source.keys.store_password}")

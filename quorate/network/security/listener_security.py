@@ -8,7 +8,7 @@ and the connection is closed. Other clients are never affected.
 import secrets
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 import trio
@@ -41,8 +41,6 @@ from quorate.network.security.tls_stream import TlsStream
 _READ_BYTES: Final = 16 * 1024
 _MAX_ELEMENTS: Final = 100
 """The element limit for a request before authentication. SASL requests have no lists."""
-
-_Response = TypeVar("_Response")
 
 
 class NotAuthenticated(RemoteProtocolError):
@@ -218,7 +216,9 @@ class _SaslReauthentication:
         return failure
 
 
-async def _run_step(thread: QueueThread, exchange: SaslServer, step: Callable[[], _Response]) -> _Response:
+async def _run_step[Response](
+    thread: QueueThread, exchange: SaslServer, step: Callable[[], Response]
+) -> Response:
     """Runs one SASL step, in the thread if it may block. Such a step is abandoned if authentication times out."""
     return await thread.run(step) if exchange.may_block else step()
 

@@ -49,7 +49,7 @@ class _Fields:
     critical: frozenset[str]
 
     @classmethod
-    def of(cls, certificate: bytes) -> "_Fields":
+    def of(cls, certificate: bytes) -> _Fields:
         _serial, algorithm, issuer, _validity, subject, key, *rest = certificate_fields(certificate)
         kind, *parameters = elements(next(elements(key.content)).content)
         lists = [
@@ -93,7 +93,7 @@ def chain_rejection_reason(presented: Sequence[bytes], verified: Sequence[bytes]
         if any(fields[der].signature not in _SIGNATURES for der in presented):
             return "its chain has a signature that TLS 1.3 does not have, such as DSA, MD5 or SHA-224"
         return next(_rejection_reasons(list(fields.values()), [fields[der] for der in verified]), None)
-    except (ValueError, LookupError, StopIteration):
+    except ValueError, LookupError, StopIteration:
         return "a certificate of its chain is not in DER"
 
 

@@ -51,7 +51,7 @@ class VerifyingContext(ssl.SSLContext):
         else:
             try:
                 chains = _chains(tls)
-            except (AttributeError, TypeError):
+            except AttributeError, TypeError:
                 return "this build of Python does not show the chain, so it cannot be checked; use CPython"
             why = chain_rejection_reason(*chains)
         if why is None and tls.server_side:

@@ -7,7 +7,7 @@ certificate, the result carries that spelling too (`acls/spellings.py`).
 import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
@@ -17,7 +17,7 @@ from quorate.network.security.former_spelling import Subject, former_name, forme
 from quorate.network.security.java_patterns import JavaPattern, compile_java
 from quorate.network.security.java_replacements import Replacement, parse_replacement
 
-_Rewriting: TypeAlias = Callable[[str], str | None]
+type _Rewriting = Callable[[str], str | None]
 """Gives the user for a name; None: the rule does not match."""
 
 
@@ -31,7 +31,7 @@ class ClientName:
     """The subject as release 0.1.0 formatted it."""
 
     @classmethod
-    def of(cls, certificate: bytes, subject: Subject) -> "ClientName":
+    def of(cls, certificate: bytes, subject: Subject) -> ClientName:
         """Builds both spellings of a subject, from the binary and the parsed result of `getpeercert`.
 
         Raises:

@@ -188,7 +188,7 @@ class ScramServer:
             return Identity(principal=f"User:{name}"), credential
         raise self._invalid_credentials()
 
-    def _handle_client_final(self, text: str, challenge: "_Challenge") -> str:
+    def _handle_client_final(self, text: str, challenge: _Challenge) -> str:
         message = _CLIENT_FINAL.fullmatch(text)
         if message is None:
             raise self._invalid_credentials()

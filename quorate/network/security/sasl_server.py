@@ -45,7 +45,7 @@ class SaslServer:
         mechanisms: Mechanisms,
         *,
         lifetime_ms: Callable[[str, Identity], int],
-        before: "SaslSession | None" = None,
+        before: SaslSession | None = None,
     ) -> None:
         """Starts an authentication.
 

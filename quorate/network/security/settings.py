@@ -63,7 +63,7 @@ class StoreSource:
     text: str | None = attrs.field(default=None, repr=False)
     store_password: str | None = attrs.field(default=None, repr=False)
     key_password: str | None = attrs.field(default=None, repr=False)
-    reread: "Callable[[StoreSource], StoreSource] | None" = attrs.field(default=None, repr=False, eq=False)
+    reread: Callable[[StoreSource], StoreSource] | None = attrs.field(default=None, repr=False, eq=False)
     """Returns this source with its passwords read again from their files. May raise ValueError."""
     keys: StoreKeys = StoreKeys()
     as_zookeeper: bool = False

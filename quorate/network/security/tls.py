@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -135,9 +135,6 @@ class Stores:
     truststore: Truststore | None = None
 
 
-_Store = TypeVar("_Store", bound=Store)
-
-
 def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
     """Reads the keystore and the truststore. A pipe can be read only once, so its store is taken from `in_use`.
 
@@ -151,7 +148,7 @@ def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
     )
 
 
-def _read(kind: type[_Store], source: StoreSource | None, in_use: _Store | None) -> _Store | None:
+def _read[S: Store](kind: type[S], source: StoreSource | None, in_use: S | None) -> S | None:
     """Reads one store with its current passwords. Returns None if the store is not configured."""
     if source is None:
         return None
@@ -269,11 +266,11 @@ def kafka_key(choice: KeyChoice, stores: Stores, *, serves: bool) -> str:
     )
 
 
-def _chain(choice: KeyChoice, alias: str) -> "list[Certificate]":
+def _chain(choice: KeyChoice, alias: str) -> list[Certificate]:
     return _certificates(b"".join(Block("CERTIFICATE", der).pem for der in choice.chains[alias]))
 
 
-def _certificates(pem: bytes) -> "list[Certificate]":
+def _certificates(pem: bytes) -> list[Certificate]:
     from quorate.network.security.certificates import parse_certificates  # imports an X.509 parser
 
     return list(filter(None, parse_certificates(pem)))

@@ -51,7 +51,7 @@ class Inspection:
     """The truststore's certificates; empty if nothing is verified with it."""
 
     @classmethod
-    def of(cls, stores: Stores, settings: TlsSettings, use: TlsUse) -> "Inspection":
+    def of(cls, stores: Stores, settings: TlsSettings, use: TlsUse) -> Inspection:
         chain = [] if stores.keystore is None else parse_certificates(stores.keystore.pem)
         truststore = stores.truststore if use.connects or settings.client_auth != "none" else None
         authorities = [] if truststore is None else parse_certificates(truststore.pem)

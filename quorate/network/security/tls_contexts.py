@@ -61,7 +61,7 @@ class _RejectedRenewal:
 class _RenewalRejectedError(Exception):
     """Raised when renewed stores fail their checks."""
 
-    def __init__(self, faults: "Sequence[Fault]") -> None:
+    def __init__(self, faults: Sequence[Fault]) -> None:
         reasons = "; ".join(fault.why for fault in faults)
         super().__init__(f"{reasons}. Correct that before the next restart, which loads them as they are")
         self.ends_s = [fault.ends_s for fault in faults if fault.ends_s is not None]
@@ -132,13 +132,13 @@ class TlsContexts:
     def has_refused_renewal(self) -> bool:
         return self._refusal is not None
 
-    def faults(self, now_s: float) -> "list[Fault]":
+    def faults(self, now_s: float) -> list[Fault]:
         """Returns the problems of the stores in use."""
         from quorate.network.security.tls_checks import faults_of
 
         return faults_of(self._current_inspection(), self.settings, self.use, now_s)
 
-    def expiring(self, now_s: float) -> "dict[str, Certificate]":
+    def expiring(self, now_s: float) -> dict[str, Certificate]:
         """Returns, for each store, the certificate whose expiry makes that store stop working."""
         return self._current_inspection().expiring(now_s)
 
@@ -265,7 +265,7 @@ class TlsContexts:
             client=make_context(self.settings, stores, serves=False) if self.use.connects else None,
         )
 
-    def _current_inspection(self) -> "Inspection":
+    def _current_inspection(self) -> Inspection:
         from quorate.network.security.tls_checks import Inspection
 
         if self._inspection is None:

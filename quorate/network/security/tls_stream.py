@@ -175,7 +175,7 @@ class TlsStream(trio.abc.Stream):
             return self._tls.read(max_bytes)
         except ssl.SSLWantReadError:
             return None
-        except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
+        except ssl.SSLZeroReturnError, ssl.SSLEOFError:
             return b""  # frames have a length, so a truncated stream is detected anyway
         except ssl.SSLError as error:
             raise trio.BrokenResourceError("TLS failed") from error

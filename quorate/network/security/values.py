@@ -47,7 +47,7 @@ class SecurityValues:
         """Returns the value of exactly this key. Unlike `text`, it does not try the prefixes."""
         return self._texts.get(key, "").strip() or None
 
-    def within(self, prefix: str) -> "SecurityValues":
+    def within(self, prefix: str) -> SecurityValues:
         """Returns a view in which the keys under a further prefix take precedence."""
         view = copy.copy(self)
         view._prefixes = (self._prefixes[0] + prefix, *self._prefixes)

@@ -97,7 +97,7 @@ class Rotation:
         for path in self.beyond(keep):
             try:
                 is_removable = supersedes(new, read_backup_header(path)) and not _has_shrunk(self.path, path)
-            except (Refused, OSError):
+            except Refused, OSError:
                 is_removable = False
             if is_removable:
                 path.unlink(missing_ok=True)

@@ -28,7 +28,7 @@ class TreeSummary:
     ephemerals: int
 
     @classmethod
-    def of(cls, state: ServerState[Any]) -> "TreeSummary":
+    def of(cls, state: ServerState[Any]) -> TreeSummary:
         return cls(
             zxid=state.last_zxid,
             znodes=len(state.tree),

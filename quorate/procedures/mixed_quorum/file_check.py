@@ -197,7 +197,7 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
     settings = file.settings
     try:
         report = await describe_voters(session)
-    except (NoResponse, RequestRejected, ConnectFailed, CallFailed):
+    except NoResponse, RequestRejected, ConnectFailed, CallFailed:
         # A wrong protocol keeps the cluster from responding, and the files can say so.
         verdict = _compare(settings, [], kafka_files)
         if verdict.allows(voting=False):

@@ -87,7 +87,7 @@ def _certificates(one_store: TlsSettings) -> list[Certificate]:
         if store is None:
             return []
         parsed = parse_certificates(_pem(store))
-    except (TlsConfigError, UnusableStore, ValueError):
+    except TlsConfigError, UnusableStore, ValueError:
         return []
     readable = [certificate for certificate in parsed if certificate is not None]
     return readable if len(readable) == len(parsed) else []

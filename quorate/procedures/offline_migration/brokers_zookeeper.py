@@ -5,7 +5,7 @@ also reads the broker's password encoder secrets.
 import contextlib
 import pathlib
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 import trio
@@ -22,7 +22,6 @@ from quorate.zookeeper.interface import ZooKeeper
 from quorate.zookeeper.znodes import ZooKeeperError
 
 _CONNECT_S: Final = 5.0
-_T = TypeVar("_T")
 
 
 @attrs.frozen
@@ -42,7 +41,7 @@ class BrokersZooKeeper:
         if self.hosts:
             check_hosts(self.hosts)
 
-    def ask(self, otherwise: str, work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T | None:
+    def ask[T](self, otherwise: str, work: Callable[[ZooKeeper], Awaitable[T]]) -> T | None:
         """Runs `work` in a new session. On failure it warns, beginning with `otherwise`, and returns None.
 
         Raises:
@@ -56,7 +55,7 @@ class BrokersZooKeeper:
             self.warn([f"{otherwise}: {error}"])
             return None
 
-    async def _in_session(self, work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T:
+    async def _in_session[T](self, work: Callable[[ZooKeeper], Awaitable[T]]) -> T:
         hosts = self.hosts
         if not hosts and self.config is not None:
             hosts = log_dirs.read_settings(self.config).get("zookeeper.connect", "")

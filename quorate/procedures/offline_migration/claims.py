@@ -93,7 +93,7 @@ def claim_in(tree: Tree) -> Claim | None:
             backup_sha256=decoder(str)(members.get(_BACKUP, "")),
             reports={int(id): report for id, report in reports.items()},
         )
-    except (ZnodeFormatError, Mismatch, ValueError):
+    except ZnodeFormatError, Mismatch, ValueError:
         return None
 
 

@@ -15,7 +15,7 @@ import os
 import pathlib
 import shutil
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import attrs
 
@@ -49,13 +49,12 @@ from quorate.zookeeper.interface import ZooKeeper
 
 _KNOWS_STRAYS: Release = (3, 7, 0)
 """The first Kafka release that starts with a -stray directory in its log directory."""
-_T = TypeVar("_T")
 
 
 class ZooKeeperRunner(Protocol):
     """Runs a function in a session with the broker's ZooKeeper. Returns None if ZooKeeper is unavailable."""
 
-    def __call__(self, work: Callable[[ZooKeeper], Awaitable[_T]], /) -> _T | None: ...
+    def __call__[T](self, work: Callable[[ZooKeeper], Awaitable[T]], /) -> T | None: ...
 
 
 @attrs.frozen(kw_only=True)

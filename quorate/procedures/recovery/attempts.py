@@ -74,7 +74,7 @@ class HighestCounters:
     broker_epoch: int = 0
 
     @classmethod
-    def of(cls, image: MetadataImage, end: OffsetAndEpoch) -> "HighestCounters":
+    def of(cls, image: MetadataImage, end: OffsetAndEpoch) -> HighestCounters:
         epochs = [max(page.epochs, default=0) for page in image.topics.table.pages]
         producer_ids = [image.producer_ids.next_producer_id]
         broker_epochs = [recovery.broker_epoch_at(image, end.offset)]
@@ -92,7 +92,7 @@ class HighestCounters:
         )
 
     @classmethod
-    def highest(cls, all_counters: Iterable["HighestCounters"]) -> "HighestCounters":
+    def highest(cls, all_counters: Iterable[HighestCounters]) -> HighestCounters:
         copies = [cls(), *all_counters]
         return cls(
             log_offset=max(counters.log_offset for counters in copies),

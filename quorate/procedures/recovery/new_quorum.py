@@ -46,7 +46,7 @@ class SourceChanged(StorageRefused):
     """The directory has changed since it was compared."""
 
     @classmethod
-    def of(cls, source: Path, end: OffsetAndEpoch, before: OffsetAndEpoch) -> "SourceChanged":
+    def of(cls, source: Path, end: OffsetAndEpoch, before: OffsetAndEpoch) -> SourceChanged:
         return cls(
             "The log has changed",
             where=source,

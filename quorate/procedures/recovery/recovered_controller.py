@@ -289,5 +289,5 @@ def _previous_recovery_id(choice: Choice) -> uuid.UUID:
 def _user() -> str:
     try:
         return getpass.getuser()
-    except (OSError, KeyError):  # a user id without a name, as in containers
+    except OSError, KeyError:  # a user id without a name, as in containers
         return "unknown"

@@ -72,7 +72,7 @@ class RecoverySource:
     """Whether an earlier command moved this log out of one of the given directories."""
 
     @classmethod
-    def of_backup(cls, path: pathlib.Path, backup: Backup) -> "RecoverySource":
+    def of_backup(cls, path: pathlib.Path, backup: Backup) -> RecoverySource:
         attempt = unserved_attempt(backup.image, backup.snapshot_id)
         return cls(directory=path, is_controller=False, backup=backup, attempt=attempt)
 

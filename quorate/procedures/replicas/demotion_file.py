@@ -4,7 +4,7 @@ demoted brokers and the original replica orders for an undo, because Kafka's met
 
 import json
 import pathlib
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 
@@ -15,7 +15,6 @@ from quorate.metadata.files import USER_FILES, replace_file
 from quorate.procedures.replicas.demotion_plan import Demotions, SavedOrder
 
 _VERSION: Final = 1
-_T = TypeVar("_T")
 
 
 @attrs.frozen
@@ -91,7 +90,7 @@ def _broker_ids(value: Any) -> tuple[int, ...]:
     return tuple(_typed(broker, int) for broker in _typed(value, list))
 
 
-def _typed(value: Any, expected: type[_T]) -> _T:
+def _typed[T](value: Any, expected: type[T]) -> T:
     if isinstance(value, bool) or not isinstance(value, expected):
         raise TypeError(f"expected {expected.__name__}, and found {value!r:.60}")
     return value

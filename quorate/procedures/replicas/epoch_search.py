@@ -5,7 +5,7 @@ receives the answers. `replica_queries` runs the searches of all partitions toge
 """
 
 from collections.abc import Generator, Iterable
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from quorate.metadata.protocol.raft import MAX_INT32
 
@@ -24,7 +24,7 @@ class EpochEnd(NamedTuple):
     end_offset: int
 
 
-Search: TypeAlias = Generator[EpochQuery, EpochEnd | None, int | None]
+type Search = Generator[EpochQuery, EpochEnd | None, int | None]
 """It receives None if the queried epoch is later than all that the replica knows."""
 
 

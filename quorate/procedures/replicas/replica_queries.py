@@ -7,7 +7,7 @@ the log, with no records but the end of the "last fetched" epoch. OffsetForLeade
 import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import attrs
 import trio
@@ -30,7 +30,7 @@ from quorate.network.addresses import Address
 from quorate.network.connection import Failure
 from quorate.procedures.replicas.epoch_search import EpochEnd, EpochQuery, Search
 
-Replica: TypeAlias = tuple[int, TopicPartition]
+type Replica = tuple[int, TopicPartition]
 
 _BEYOND_ANY_LOG: Final = 2**62
 _THROTTLE_PAUSE_MS: Final = 1_000

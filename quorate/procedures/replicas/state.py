@@ -13,7 +13,7 @@ import pathlib
 import re
 from collections.abc import AsyncIterator, Iterator
 from functools import partial
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias
+from typing import Annotated, Any, Final, NamedTuple
 
 import attrs
 import trio
@@ -41,8 +41,8 @@ _ADDED_MEMBERS: Final[dict[str, Any]] = {
 }
 """The defaults of the members that earlier releases did not write."""
 
-_Rate: TypeAlias = Annotated[str, Rule("a rate", re.compile(r"\s*[+-]?\d+\s*").fullmatch)]
-_Throttle: TypeAlias = Annotated[int | None, Rule("positive", lambda rate: rate is None or rate > 0)]
+type _Rate = Annotated[str, Rule("a rate", re.compile(r"\s*[+-]?\d+\s*").fullmatch)]
+type _Throttle = Annotated[int | None, Rule("positive", lambda rate: rate is None or rate > 0)]
 
 
 @attrs.frozen(kw_only=True)

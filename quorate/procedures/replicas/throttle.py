@@ -18,7 +18,7 @@ which a lagging broker still shows, for somebody else's.
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 import trio
@@ -54,7 +54,7 @@ _LOCK_WAIT_TIMEOUTS: Final = 5
 """How many request timeouts to wait for the directory lock, whose holder sends several requests."""
 _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
 
-_Lists: TypeAlias = Mapping[tuple[str, str], set[str]]
+type _Lists = Mapping[tuple[str, str], set[str]]
 """The entries of each list of throttled replicas, by topic and key."""
 
 

@@ -67,7 +67,7 @@ async def read_moves(session: Session, ongoing: Ongoing) -> dict[TopicPartition,
     return moves
 
 
-def logged_moves(image: "MetadataImage") -> Iterator[tuple[TopicPartition, Moving]]:
+def logged_moves(image: MetadataImage) -> Iterator[tuple[TopicPartition, Moving]]:
     from quorate.metadata.image.patterns import Trait  # slow to import
 
     for topic in image.topics if image.topics.table.count(Trait.REASSIGNING) else ():
@@ -149,7 +149,7 @@ class _Throttles:
     lists: dict[tuple[str, str], set[str]]
 
     @classmethod
-    def of(cls, response: DescribeConfigsResponse) -> "_Throttles":
+    def of(cls, response: DescribeConfigsResponse) -> _Throttles:
         throttles = cls({}, {})
         for result in response.results:
             if result.resource_type == ResourceType.BROKER:

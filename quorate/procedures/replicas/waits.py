@@ -74,7 +74,7 @@ def copying(move: Moving, lags: Collection[int] | None, rates: Collection[int | 
     )
 
 
-def logged_move(image: "MetadataImage", partition: "PartitionRegistration") -> Moving:
+def logged_move(image: MetadataImage, partition: PartitionRegistration) -> Moving:
     leader = partition.leader if partition.leader >= 0 else None
     return Moving(
         leader,
@@ -86,7 +86,7 @@ def logged_move(image: "MetadataImage", partition: "PartitionRegistration") -> M
     )
 
 
-def on_offline_disks(image: "MetadataImage", partition: "PartitionRegistration") -> list[int]:
+def on_offline_disks(image: MetadataImage, partition: PartitionRegistration) -> list[int]:
     return [
         id
         for id, directory in zip(partition.replicas, partition.directories, strict=True)
@@ -94,7 +94,7 @@ def on_offline_disks(image: "MetadataImage", partition: "PartitionRegistration")
     ]
 
 
-def logged_wait(image: "MetadataImage", partition: "PartitionRegistration") -> Wait:
+def logged_wait(image: MetadataImage, partition: PartitionRegistration) -> Wait:
     """Returns what a move waits for, as far as the metadata log shows it without asking any broker."""
 
     def why_stopped(id: int) -> str | None:

@@ -26,13 +26,13 @@ class Scope(NamedTuple):
     is_prefix: bool
 
     @classmethod
-    def of(cls, acl: Acl) -> "Scope":
+    def of(cls, acl: Acl) -> Scope:
         if acl.pattern_type == Pattern.PREFIXED:
             return cls(acl.resource_type, acl.resource_name, True)
         is_wildcard = acl.resource_name == WILDCARD
         return cls(acl.resource_type, "" if is_wildcard else acl.resource_name, is_wildcard)
 
-    def enclosing(self) -> list["Scope"]:
+    def enclosing(self) -> list[Scope]:
         prefixes = (Scope(self.type, self.name[:length], True) for length in range(len(self.name) + 1))
         return [*prefixes] if self.is_prefix else [*prefixes, self]
 

@@ -2,7 +2,7 @@
 
 import uuid
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import attrs
 
@@ -58,7 +58,7 @@ class Selection:
         )
 
 
-Changes: TypeAlias = Mapping[str, tuple[Any, Any]]
+type Changes = Mapping[str, tuple[Any, Any]]
 """The current and the earlier value of each key. None means that it is not set."""
 
 
@@ -73,7 +73,7 @@ class QuotaStep(NamedTuple):
     changes: Changes
 
 
-Step: TypeAlias = TopicStep | QuotaStep | AclStep
+type Step = TopicStep | QuotaStep | AclStep
 
 
 @attrs.define

@@ -113,11 +113,11 @@ class RawSettings:
     """Problems found by `cleaned`. These keys are still validated, and a problem found then takes precedence."""
 
     @classmethod
-    def of(cls, values: Mapping[str, str], file: str = "settings") -> "RawSettings":
+    def of(cls, values: Mapping[str, str], file: str = "settings") -> RawSettings:
         """Builds raw settings as if a file of this name held these values."""
         return cls(file=file, texts={key: Text(value, file) for key, value in values.items()})
 
-    def cleaned(self, is_strict: Callable[[str], bool]) -> "RawSettings":
+    def cleaned(self, is_strict: Callable[[str], bool]) -> RawSettings:
         """Removes comments and quotation marks from values that cannot contain them, and adds a problem for each.
 
         `is_strict` selects these keys. Others take any text: a password may contain ` #`.

@@ -28,7 +28,7 @@ _MAX_KAFKA_BATCH_BYTES: Final = MAX_BATCH_BYTES * 3 // 2
 """The largest batch that is buffered. Kafka writes up to `MAX_BATCH_BYTES`."""
 
 
-def choose_converter(snapshot_id: OffsetAndEpoch, first_chunk: bytes) -> "SnapshotFromKafka | None":
+def choose_converter(snapshot_id: OffsetAndEpoch, first_chunk: bytes) -> SnapshotFromKafka | None:
     """Returns a converter if the snapshot is in Kafka's record format."""
     return SnapshotFromKafka(snapshot_id) if kafka_format.is_header(first_chunk) else None
 
@@ -63,7 +63,7 @@ class SnapshotFromKafka:
             converted = [batch.data for batch in self._convert_buffer()]
             if self._has_footer and self._buffer:
                 raise BadSnapshot("there is data after the footer")
-        except (MalformedRecord, CorruptBatch, BadSnapshot):
+        except MalformedRecord, CorruptBatch, BadSnapshot:
             self._is_damaged = True
             self._buffer.clear()
             return b"\xff"  # an invalid batch, so the snapshot is rejected even if it has its footer

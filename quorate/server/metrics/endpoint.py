@@ -144,7 +144,7 @@ class HttpServer(abc.ABC):
         except RemoteProtocolError as error:
             self.closed_for_errors += 1
             self._warnings.connection_closed(client, str(error))
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass  # the client disconnected
         except Exception as error:  # noqa: BLE001  a bug here must not end the node
             _log.error("unexpected error", operation=f"serving {client}", exc_info=error)

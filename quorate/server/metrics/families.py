@@ -41,7 +41,7 @@ class Family:
     kafka: str = ""
     """The name of a similar Kafka metric, unless controllers serve that metric itself (`controller.jmx.mbeans`)."""
 
-    def of(self, value: "float | str | Histogram", *labels: str) -> "Sample":
+    def of(self, value: float | str | Histogram, *labels: str) -> Sample:
         """Returns a sample of this metric. `labels` are in the order of their declaration."""
         return Sample(self, value, labels)
 

@@ -66,7 +66,7 @@ class DescribingNode:
     log_levels: Callable[[], Mapping[str, str]] | None = None
     """Returns the level of each logger. It is None if this node's levels can be neither listed nor changed."""
 
-    def on_behalf_of(self, node_id: NodeId, static: Mapping[str, str]) -> "DescribingNode":
+    def on_behalf_of(self, node_id: NodeId, static: Mapping[str, str]) -> DescribingNode:
         """The node on whose behalf this one responds: a broker in ZooKeeper mode, which has no image."""
         return DescribingNode(node_id=node_id, static=static, own_keys=self.own_keys)
 

@@ -96,7 +96,7 @@ class PartitionView:
                 self._statuses[broker, directory] = _STATUSES.index(status)
             return self.statuses(page)
 
-    def assuming(self, partition: PartitionRegistration, statuses: bytes) -> "PartitionView":
+    def assuming(self, partition: PartitionRegistration, statuses: bytes) -> PartitionView:
         """Returns a view in which the replicas of a sample partition have these statuses, to derive a byte
         template.
         """

@@ -90,7 +90,7 @@ class _Key:
     client_key: Hashable
 
     @classmethod
-    def of(cls, call: Call, sources: Sources) -> "_Key":
+    def of(cls, call: Call, sources: Sources) -> _Key:
         body = memoryview(call.frame)[decode_header(call.frame)[1] :]
         return cls(
             call.api_key, call.api_version, call.own_tags, hashlib.sha256(body).digest(), sources.client_key

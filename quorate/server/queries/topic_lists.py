@@ -9,7 +9,7 @@ the response size limit.
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import chain, islice
-from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
+from typing import Any, Final, cast
 
 from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.byte_templates import (
@@ -32,14 +32,13 @@ from quorate.server.queries.partitions import INTERNAL_TOPICS, PartitionView
 LONG_LIST_PARTITIONS: Final = 200
 """A list with more partitions is written with byte templates."""
 
-_T = TypeVar("_T")
-_RowKind: TypeAlias = tuple[Pattern, bytes]
+type _RowKind = tuple[Pattern, bytes]
 """A pattern, and the status of each replica."""
-_TopicKind: TypeAlias = tuple[int, bool, int, int]
+type _TopicKind = tuple[int, bool, int, int]
 """The bytes of a name, whether the topic is internal, its number of partitions, and the authorized operations."""
 
 
-class TopicListFormat(Generic[_T]):
+class TopicListFormat[T]:
     """Builds topic lists for one response version.
 
     All responses share its byte templates, which do not depend on any image.
@@ -49,7 +48,7 @@ class TopicListFormat(Generic[_T]):
         self,
         response: type,
         version: int,
-        make_topic: Callable[..., _T],
+        make_topic: Callable[..., T],
         make_partition: Callable[[PartitionView, int, PartitionRegistration], Any],
     ) -> None:
         self._make_topic = make_topic
@@ -61,11 +60,11 @@ class TopicListFormat(Generic[_T]):
 
     def listed(
         self,
-        entries: Sequence[Topic | _T],
+        entries: Sequence[Topic | T],
         table: Table,
         view: PartitionView,
         operations: Callable[[str], int],
-    ) -> tuple[_T, ...]:
+    ) -> tuple[T, ...]:
         """Returns the response's field `topics`. If the list is long, only the writer of this version can read it.
 
         An entry is a topic with the rows to show, or the finished structure of an error. `operations` takes the name of
@@ -73,13 +72,13 @@ class TopicListFormat(Generic[_T]):
         """
         if sum([entry.count for entry in entries if isinstance(entry, Topic)]) > LONG_LIST_PARTITIONS:
             encoded = Encoded(len(entries), partial(self._pieces, entries, table, view, operations))
-            return cast("tuple[_T, ...]", encoded)
+            return cast("tuple[T, ...]", encoded)
         return tuple([
             self._structure(entry, table, view, operations(entry.name)) if isinstance(entry, Topic) else entry
             for entry in entries
         ])  # fmt: skip
 
-    def _structure(self, topic: Topic, table: Table, view: PartitionView, operations: int) -> _T:
+    def _structure(self, topic: Topic, table: Table, view: PartitionView, operations: int) -> T:
         partitions = [
             self._partition(view, table.pages[row // PAGE_ROWS], row % PAGE_ROWS)
             for row in topic.rows
@@ -89,7 +88,7 @@ class TopicListFormat(Generic[_T]):
             topic.name, topic.key, topic.name in INTERNAL_TOPICS, tuple(partitions), operations
         )
 
-    def _topic(self, name: str, key: bytes, is_internal: bool, partitions: object, operations: int) -> _T:
+    def _topic(self, name: str, key: bytes, is_internal: bool, partitions: object, operations: int) -> T:
         return self._make_topic(
             name=name,
             topic_id=uuid_from_bytes(key),
@@ -103,7 +102,7 @@ class TopicListFormat(Generic[_T]):
 
     def _pieces(
         self,
-        entries: Sequence[Topic | _T],
+        entries: Sequence[Topic | T],
         table: Table,
         view: PartitionView,
         operations: Callable[[str], int],

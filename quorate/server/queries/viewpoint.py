@@ -8,7 +8,7 @@ there a client sees the unfenced brokers, with their first listener if they have
 controller, which takes writes.
 """
 
-from typing import TypeAlias, assert_never
+from typing import assert_never
 
 import attrs
 
@@ -39,7 +39,7 @@ class AtController:
     listener_name: str
 
 
-Viewpoint: TypeAlias = AtBroker | AtController
+type Viewpoint = AtBroker | AtController
 
 
 @attrs.frozen(kw_only=True)

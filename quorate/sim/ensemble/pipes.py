@@ -31,7 +31,7 @@ class Pipe:
         node: SimNode,
         bytes_per_s: int,
         rng: random.Random,
-        receive: Callable[["Pipe", bytes | None], None],
+        receive: Callable[[Pipe, bytes | None], None],
     ) -> None:
         """`bytes_per_s` limits the traffic to the client, unless it is 0. `receive` gets each message, then None."""
         self.node: Final = node

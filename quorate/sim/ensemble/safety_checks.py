@@ -8,7 +8,7 @@ and the clients' reads are compared with it.
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from quorate.ensemble.records import Entry
 from quorate.metadata.errors import check
@@ -21,7 +21,7 @@ from quorate.zookeeper.transactions import Change, Created, DataSet, Deleted, Se
 from quorate.zookeeper.watches import WatchKind
 from quorate.zookeeper.znodes import ErrorCode, ZooKeeperError
 
-View: TypeAlias = dict[str, tuple[bytes | None, tuple[int, ...], tuple[str, ...]]]
+type View = dict[str, tuple[bytes | None, tuple[int, ...], tuple[str, ...]]]
 """Maps each path to the znode's data, stat fields and children."""
 
 

@@ -72,7 +72,7 @@ class FirewallRule:
 class _CheckedEngine(ActiveController):
     """The real engine, which shows each early fence to the invariants."""
 
-    hosts: "Hosts"
+    hosts: Hosts
 
     def step(self, event: ControllerEvent, now_ms: int) -> ControllerEffects:
         if isinstance(event, BrokerFetched):

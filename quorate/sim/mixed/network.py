@@ -7,7 +7,7 @@ Quorate nodes pass through the same functions as on a real connection.
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 
@@ -56,8 +56,6 @@ _QUORATE_ONLY_FIELDS: Final[dict[type, tuple[str, ...]]] = {
 _DIALECT: Final = KafkaDialect(lambda: True)
 _FOR_OPERATORS: Final = (messages.VersionsResponse, messages.AddVoterResponse, messages.RemoveVoterResponse)
 """The responses that cannot crash Kafka's Raft client, whatever they contain."""
-
-_Message = TypeVar("_Message")
 
 
 class MixedNetwork(Network):
@@ -159,13 +157,13 @@ def _is_removed(node: SimNode) -> bool:
     return not node.core.is_voter and not node.is_voter
 
 
-def _without_quorate_fields(message: _Message) -> _Message:
+def _without_quorate_fields[Message](message: Message) -> Message:
     old: Any = message
     fields = attrs.fields_dict(type(old))
     changes = {name: fields[name].default for name in _QUORATE_ONLY_FIELDS.get(type(old), ())}
     if "leader" in fields:
         changes.setdefault("leader", attrs.evolve(old.leader, directory_id=None))
-    new: _Message = attrs.evolve(old, **changes)
+    new: Message = attrs.evolve(old, **changes)
     return new
 
 

@@ -32,7 +32,7 @@ class Response:
         self._outcomes.append((None, error))
         self._call_back()
 
-    def rawlink(self, callback: Callable[["Response"], object]) -> None:
+    def rawlink(self, callback: Callable[[Response], object]) -> None:
         """Registers a callback that is called once, in either thread, when there is an outcome."""
         self._callbacks.append(callback)
         self._call_back()

@@ -84,7 +84,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
     wake_up: WakeUp
     """Wakes kazoo's thread. `Client.start_thread` sets it."""
 
-    def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None") -> None:
+    def __init__(self, settings: ConnectSettings, tls: TlsContexts | None) -> None:
         super().__init__()
         self._settings = settings
         self._tls = tls

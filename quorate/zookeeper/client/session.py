@@ -8,7 +8,7 @@ once, and the caller decides. kazoo reconnects, and opens a new session after an
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 import trio
@@ -78,8 +78,6 @@ _EVENTS: Final = {
     KazooEventType.CHILD: EventType.CHILDREN_CHANGED,
 }
 
-_Session = TypeVar("_Session", bound="KazooZooKeeper")
-
 
 class CannotConnect(ExplainedError):
     """No session was established. `kind` distinguishes a timeout, a rejection and unusable settings."""
@@ -87,8 +85,8 @@ class CannotConnect(ExplainedError):
 
 @contextlib.asynccontextmanager
 async def connected(
-    settings: ConnectSettings, tls: "TlsContexts | None" = None
-) -> AsyncIterator["KazooZooKeeper"]:
+    settings: ConnectSettings, tls: TlsContexts | None = None
+) -> AsyncIterator[KazooZooKeeper]:
     """A session for the duration of the block.
 
     `tls`: a node's checked certificates. Without them the files are read again for each connection.
@@ -101,7 +99,7 @@ async def connected(
 
 
 @contextlib.asynccontextmanager
-async def started(session: _Session) -> AsyncIterator[_Session]:
+async def started[Session: "KazooZooKeeper"](session: Session) -> AsyncIterator[Session]:
     """Starts a client that the caller has created, and closes it when the block ends."""
     try:
         await session.start()
@@ -129,7 +127,7 @@ class _Watch:
 class KazooZooKeeper:
     """A session with a real ensemble, which implements `interface.ZooKeeper` on kazoo. `connected` creates it."""
 
-    def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None" = None) -> None:
+    def __init__(self, settings: ConnectSettings, tls: TlsContexts | None = None) -> None:
         self._settings = settings
         self._tls = tls
         self._run_in_loop = LoopCalls().put
@@ -608,7 +606,7 @@ class KazooZooKeeper:
                 contents.append(None)
         return contents
 
-    def _watcher(self, watch: Watcher | None) -> "_Watch | None":
+    def _watcher(self, watch: Watcher | None) -> _Watch | None:
         return None if watch is None else _Watch(watch, self._run_in_loop)
 
     def _on_kazoo_state(self, state: Any) -> None:

@@ -197,7 +197,7 @@ def decode_credential(value: str) -> ScramCredential:
         salt, stored, server = (
             base64.b64decode(parts[name], validate=True) for name in ("salt", "stored_key", "server_key")
         )
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise ZnodeFormatError("bad-credential", "a part of a credential is not valid base64") from None
     return ScramCredential(
         salt=salt, stored_key=stored, server_key=server, iterations=int(parts["iterations"])

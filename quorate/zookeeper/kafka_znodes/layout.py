@@ -44,7 +44,7 @@ class WriteOptions:
     kept: PreservedData = NOTHING_PRESERVED
     """Data that writes preserve in ZooKeeper."""
 
-    def for_broker(self, name: str) -> "WriteOptions":
+    def for_broker(self, name: str) -> WriteOptions:
         return attrs.evolve(self, secret=self.own_secrets.get(name, self.secret))
 
 

@@ -8,7 +8,7 @@ features, brokers, requests of old tools, notifications and consumer offsets are
 """
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import attrs
 
@@ -32,8 +32,6 @@ from quorate.zookeeper.kafka_znodes.read_security import SecurityReader
 from quorate.zookeeper.kafka_znodes.read_topics import TopicsReader
 from quorate.zookeeper.kafka_znodes.reading import BrokerNode, Reading, ReadOptions
 from quorate.zookeeper.znodes import Tree
-
-T = TypeVar("T")
 
 _DEFAULT_MAX_BYTES: Final = 1_048_576
 """A znode with more data than this is beyond ZooKeeper's default limit (jute.maxbuffer)."""
@@ -94,7 +92,7 @@ class _ClusterReader:
     child_index: ChildIndex
     issues: FindingCollector
 
-    def _decoded(
+    def _decoded[T](
         self,
         path: str,
         decode: Callable[[bytes | None], T],
@@ -123,7 +121,7 @@ class _ClusterReader:
             missing = "The controller epoch is missing, although topics exist", _EPOCH_REMEDY
         return self._decoded(paths.CONTROLLER_EPOCH, decode_controller_epoch, _EPOCH_REMEDY, missing)
 
-    def _optional(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
+    def _optional[T](self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
         """Decodes a znode, or returns None if it is missing or invalid.
 
         It adds no issue, because `controller.migration.ownership` checks these znodes.

@@ -9,7 +9,7 @@ that partition again.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from quorate.metadata.findings import Category
 from quorate.metadata.image.configs import BROKER, TOPIC
@@ -61,8 +61,6 @@ from quorate.zookeeper.kafka_znodes.writer import (
 from quorate.zookeeper.kafka_znodes.writes import Notify, Put, Remove, Step, Write, Writer
 from quorate.zookeeper.znodes import Tree
 
-T = TypeVar("T")
-
 _PAIR_DEPTH: Final = 5
 """Slashes in `/config/users/<user>/clients/<client>`."""
 
@@ -96,7 +94,7 @@ class _Reconciler:
         yield from self._acls()
         yield from self._tokens()
 
-    def _decoded(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
+    def _decoded[T](self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
         """Decodes a znode. Returns None if it is missing or undecodable."""
         node = self._child_index.get(path)
         if node is None:

@@ -72,7 +72,7 @@ def decode_secret(value: str, secret: str) -> str:
         raise ZnodeFormatError(
             "unknown-cipher", f"it is encrypted by {cipher!r}; only {CBC} and {GCM} are supported"
         ) from None
-    except (ValueError, InvalidTag):
+    except ValueError, InvalidTag:
         raise ZnodeFormatError("wrong-secret", "password.encoder.secret does not decrypt it") from None
     return _checked(clear, parts)
 
@@ -171,7 +171,7 @@ def _number(parts: Mapping[str, str], name: str) -> int:
 def _bytes(parts: Mapping[str, str], name: str) -> bytes:
     try:
         return base64.b64decode(parts[name], validate=True)
-    except (KeyError, binascii.Error, ValueError):
+    except KeyError, binascii.Error, ValueError:
         raise ZnodeFormatError("bad-secret", f"its {name} is missing, or not valid base64") from None
 
 

@@ -79,7 +79,7 @@ class Write:
         """The roots of the subtrees that it removes."""
         return tuple(step.path for step in self.steps if isinstance(step, Remove))
 
-    def resolved(self, tree: Tree) -> "Write":
+    def resolved(self, tree: Tree) -> Write:
         """The same write, with ops for the actual znodes.
 
         `tree` must have all existing znodes of `paths`, their ancestors, and the descendants of `removes`.

@@ -277,7 +277,7 @@ class Migration:
     crashes: Crashes = attrs.Factory(Crashes)
     formatted_for: str | None = None
     """The quorum's cluster id, where it is not ZooKeeper's."""
-    beside: "Migration | None" = None
+    beside: Migration | None = None
     """Another quorum's, on the same ZooKeeper."""
     server: FaultyServer = attrs.field(init=False)
     quorum: Quorum = attrs.field(init=False)
@@ -412,7 +412,7 @@ class Migration:
             yield
             nursery.cancel_scope.cancel()
 
-    async def completes(self, scenario: Callable[["Migration"], Awaitable[None]]) -> bool:
+    async def completes(self, scenario: Callable[[Migration], Awaitable[None]]) -> bool:
         """Runs a scenario; returns False if the process was killed during it."""
         try:
             await scenario(self)

@@ -44,7 +44,9 @@ async def until_more_is_written(servers, clients):
         return [len(clients.journal.writes.get(name, ())) for name in clients.orders]
 
     before = counts()
-    await servers.until(lambda: all(map(int.__gt__, counts(), before)), "each partition is written to")
+    await servers.until(
+        lambda: all(map(int.__gt__, counts(), before, strict=False)), "each partition is written to"
+    )
 
 
 async def roll(servers, clients, launcher):

@@ -133,7 +133,7 @@ class Contender:
                 for _ in self._steps(tenure):
                     await anyio.sleep(_STEP_S)
                     self.note("stepped", tenure.token)
-            except (asyncio.CancelledError, trio.Cancelled):
+            except asyncio.CancelledError, trio.Cancelled:
                 self.note("cancelled", tenure.token)
                 raise
 

@@ -107,7 +107,7 @@ class Witness:
     def _noting_failure(self) -> Iterator[None]:
         try:
             yield
-        except (KazooException, KazooTimeoutError):
+        except KazooException, KazooTimeoutError:
             self.stall_s = math.inf
 
 

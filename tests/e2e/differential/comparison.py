@@ -3,7 +3,7 @@
 import contextlib
 import random
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 import trio
@@ -21,7 +21,6 @@ from tests.e2e.differential.plan import Plan
 from tests.e2e.differential.side import Key, Side
 from tests.e2e.differential.wire import Route
 
-T = TypeVar("T")
 _SHOWN_FIELDS: Final = 8
 KAFKA_FAILED: Final = "Kafka's controller had an internal error"
 
@@ -144,7 +143,7 @@ class Comparison:
         self._plan, self._rng = plan, random.Random(f"routes {plan.seed}")
         self._image, self._partitions = ours.image, ours.partitions
 
-    async def on_both(self, action: Callable[[Side], Awaitable[T]]) -> tuple[T, T]:
+    async def on_both[T](self, action: Callable[[Side], Awaitable[T]]) -> tuple[T, T]:
         results: dict[Side, T] = {}
 
         async def run(side: Side) -> None:

@@ -4,7 +4,7 @@ import enum
 import functools
 import random
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 
@@ -21,8 +21,6 @@ from tests.e2e.disasters.mishaps import (
     Step,
     moments,
 )
-
-_T = TypeVar("_T")
 
 SERIES: Final = 30
 """So many seeds, from a multiple of this number, have every trait. The odd ones and the last six recover live."""
@@ -214,8 +212,8 @@ class _Dealer:
         self.rng = random.Random(series)
         self._piles: dict[object, list[Any]] = {}
 
-    def deal(self, trait: object, cards: Sequence[_T], fits: Callable[[_T], bool] = lambda _: True) -> _T:
-        pile: list[_T] = self._piles.setdefault(trait, [])
+    def deal[T](self, trait: object, cards: Sequence[T], fits: Callable[[T], bool] = lambda _: True) -> T:
+        pile: list[T] = self._piles.setdefault(trait, [])
         if not any(map(fits, pile)):
             pile += self.rng.sample(cards, len(cards))
         card = next(filter(fits, pile))

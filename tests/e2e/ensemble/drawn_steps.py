@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import make_digest_acl_credential
@@ -11,8 +11,6 @@ from quorate.zookeeper.jute import Writer
 from quorate.zookeeper.messages import OpCode
 from tests.e2e.ensemble.sides import SECRETS, Ask, Move, Step, auth
 from tests.rigs.zookeeper_requests import WHO_AM_I, Raw, create, multi
-
-_T = TypeVar("_T")
 
 _NAMES: Final = (b"a", b"b", b"c", b"a0000000001", "é x".encode())
 _ODD_ENDS: Final = (
@@ -144,7 +142,7 @@ class _Draw:
             request = Raw(request.type, request.body[: rng.randrange(len(request.body))])
         return Ask(client, request, self._usually([1, 7], [0, -2, -4, -8, 2**31 - 1, -(2**31)]))
 
-    def _usually(self, usual: Sequence[_T], odd: Sequence[_T]) -> _T:
+    def _usually[T](self, usual: Sequence[T], odd: Sequence[T]) -> T:
         return self._rng.choice(odd if self._rng.random() < 0.08 else usual)
 
     def _request(self) -> Raw:

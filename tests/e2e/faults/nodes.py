@@ -63,7 +63,7 @@ class PipedNode(NodeProcess):
         try:
             async with await trio.open_tcp_stream(self.address.host, self.address.port) as stream:
                 await stream.send_all(data)
-        except (OSError, trio.BrokenResourceError):
+        except OSError, trio.BrokenResourceError:
             return False
         return True
 

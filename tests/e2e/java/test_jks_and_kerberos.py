@@ -55,7 +55,7 @@ def user(text, principal):
     try:
         rules = parse_kafka_rules(BROKER_KEYS.by_name[KERBEROS_RULES].parse(text))
         return KafkaNames("A.COM", rules).identity(principal)
-    except (ValueError, InvalidConfigValue):
+    except ValueError, InvalidConfigValue:
         return "(rejected)"
 
 

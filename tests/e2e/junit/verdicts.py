@@ -33,7 +33,7 @@ class Result:
     seconds: float = 0.0
 
     @classmethod
-    def of(cls, method: str, events: Sequence[tuple[str, str]], seconds: float) -> "Result":
+    def of(cls, method: str, events: Sequence[tuple[str, str]], seconds: float) -> Result:
         """The worst variant decides."""
         kinds = [kind for kind, _ in events]
         outcome = next((one for one in _WORST_FIRST if one in kinds), "not applicable")

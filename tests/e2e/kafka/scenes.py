@@ -3,7 +3,7 @@
 import functools
 import pathlib
 from collections.abc import Awaitable, Callable
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 import pytest
 import trio
@@ -14,13 +14,11 @@ from tests.e2e.kafka.messages import NotDelivered, Stream, consume, everything, 
 from tests.rigs.jvms import FLAGS
 
 Scene = Callable[[KafkaCluster], Awaitable[None]]
-P = ParamSpec("P")
-T = TypeVar("T")
 
 PARTITIONS: Final = 3
 
 
-async def in_thread(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def in_thread[**P, T](work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Runs a blocking call in a thread."""
     return await trio.to_thread.run_sync(functools.partial(work, *args, **kwargs))
 

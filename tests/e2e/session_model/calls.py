@@ -43,7 +43,7 @@ class Call:
     user: str | None = None
     """It logs in, or becomes the znode's owner. Only the owner may read the znode and set its data."""
     watches: bool = False
-    parts: tuple["Call", ...] = ()
+    parts: tuple[Call, ...] = ()
     mark: str | None = None
     """A multi also creates this znode, which shows its fate if the response is lost."""
 

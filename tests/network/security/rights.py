@@ -2,14 +2,13 @@
 
 import uuid
 from collections.abc import Iterable, Iterator
-from typing import TypeAlias
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Pattern, Permission, Resource
 from quorate.metadata.records import AccessControlEntryRecord
 
 ALICE = "User:alice"
 """The principal of the rights that a test grants."""
-Right: TypeAlias = tuple[Operation, Resource, str]
+type Right = tuple[Operation, Resource, str]
 
 
 def on_cluster(operation: Operation) -> Right:

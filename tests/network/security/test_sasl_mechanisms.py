@@ -24,7 +24,7 @@ from tests.network.security.fake_credentials import FakeCredentials
 PASSWORDS = {PLAIN: "secret", **dict.fromkeys(SCRAM, "pencil")}
 
 
-def nonces() -> "itertools.count[int]":
+def nonces() -> itertools.count[int]:
     return itertools.count(1)
 
 

@@ -131,15 +131,15 @@ class LaggingCluster:
     # ---- for the engine ------------------------------------------------------------------------------
 
     @property
-    def client(self) -> "LaggingCluster":
+    def client(self) -> LaggingCluster:
         return self
 
     @property
-    def reporter(self) -> "LaggingCluster":
+    def reporter(self) -> LaggingCluster:
         return self
 
     @property
-    def printer(self) -> "LaggingCluster":
+    def printer(self) -> LaggingCluster:
         return self
 
     def show(self, document: Any, *_text: object) -> None:

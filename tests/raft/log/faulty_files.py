@@ -74,7 +74,7 @@ class _Inode:
 
 
 class FaultyFile:
-    def __init__(self, disk: "FaultyFiles", inode: _Inode, path: Path) -> None:
+    def __init__(self, disk: FaultyFiles, inode: _Inode, path: Path) -> None:
         self._disk = disk
         self._inode = inode
         self._path = path

@@ -42,7 +42,7 @@ Answers = dict[Address, Report | str]
 class Host:
     """Its process is down, waiting for its peers, or running Raft."""
 
-    def __init__(self, node_id: NodeId, world: "BootstrapWorld", rng: random.Random) -> None:
+    def __init__(self, node_id: NodeId, world: BootstrapWorld, rng: random.Random) -> None:
         self.id = node_id
         self.name = f"n{node_id}"
         self.address = Address("host", FIRST_PORT + node_id)
@@ -151,7 +151,7 @@ class Host:
             self._world.send(self, peer, partial(peer._on_query, self, query, answers))
         self._world.schedule.after(_QUERY_TIMEOUT_MS, partial(self._end_round, answers))
 
-    def _on_query(self, sender: "Host", query: Query, answers: Answers) -> None:
+    def _on_query(self, sender: Host, query: Query, answers: Answers) -> None:
         answer: Report | str = "the connection was refused"
         if self._machine is not None:
             answer = self._machine.on_query(query)

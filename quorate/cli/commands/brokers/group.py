@@ -206,7 +206,7 @@ async def _controller_reports(session: CommandSession) -> dict[str, dict[int, st
         quorum = await session.client.call_controller(
             DESCRIBE_QUORUM, min(session.timeout_ms, _PROBE_TIMEOUT_MS)
         )
-    except (NoResponse, RequestRejected):
+    except NoResponse, RequestRejected:
         return {}
     leader = quorum.topics[0].partitions[0].leader_id if quorum.topics else None
     listeners = [node.listeners[0] for node in quorum.nodes if node.node_id == leader and node.listeners]

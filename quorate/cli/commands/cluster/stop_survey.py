@@ -51,7 +51,7 @@ class Stop:
     racks: Set[str] = frozenset()
     accepted: Set[str] = frozenset()
 
-    def completed(self, racks: Mapping[int, str | None], may_be_combined: Set[int]) -> "Stop":
+    def completed(self, racks: Mapping[int, str | None], may_be_combined: Set[int]) -> Stop:
         """Adds the brokers of its racks, and the other role of each controller that is also a registered broker."""
         if unknown := self.racks - {*racks.values()}:
             known = first_names(sorted({*filter(None, racks.values())})) or "none"
@@ -123,7 +123,7 @@ async def _read_brokers(session: Session) -> _Brokers:
     return _Brokers(listed_registrations(listing), racks, at_controller=listing.is_complete)
 
 
-async def _read_log(session: Session) -> "MetadataImage":
+async def _read_log(session: Session) -> MetadataImage:
     from quorate.admin.client.live_image import committed_image  # a slow import
 
     return await committed_image(session)
@@ -187,7 +187,7 @@ def _described_partitions(response: MetadataResponse) -> Iterator[Partition]:
             yield Partition(topic.name or "", part.partition_index, part.leader_id, part.replica_nodes, isr)
 
 
-def logged_partitions(image: "MetadataImage") -> Iterator[Partition]:
+def logged_partitions(image: MetadataImage) -> Iterator[Partition]:
     for topic in image.topics:
         for index, part in topic.partitions():
             yield Partition(

@@ -98,7 +98,7 @@ class Survey:
     """Each broker that lacks a SCRAM user, with that user."""
     warnings: list[str] = attrs.Factory(list)
     """The warnings besides the quorum's."""
-    logged: "MetadataImage | None" = None
+    logged: MetadataImage | None = None
     """The metadata, if the log was read."""
     is_from_log: bool = False
     has_topic_apis: bool = True
@@ -283,7 +283,7 @@ async def _read_log(session: Session, survey: Survey, listed: Mapping[int, Regis
     survey.totals = totals
 
 
-def logged_setting(image: "MetadataImage", topic: str) -> min_isr.Setting:
+def logged_setting(image: MetadataImage, topic: str) -> min_isr.Setting:
     for source, configs in (
         (ConfigSource.TOPIC, image.configs.of(ResourceType.TOPIC, topic)),
         (ConfigSource.DYNAMIC_DEFAULT_BROKER, image.configs.of(ResourceType.BROKER, "")),

@@ -163,7 +163,7 @@ class _LiveFiles:
     brokers: Mapping[int, Texts] = attrs.field(repr=False)
 
     @classmethod
-    def read(cls, controllers: Sequence[pathlib.Path], brokers: Sequence[pathlib.Path]) -> "_LiveFiles":
+    def read(cls, controllers: Sequence[pathlib.Path], brokers: Sequence[pathlib.Path]) -> _LiveFiles:
         configs = map(load_controller, controllers)
         return cls(
             {config.node_id: ComparedSettings.of_config(config) for config in configs},

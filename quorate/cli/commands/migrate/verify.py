@@ -6,7 +6,7 @@ import enum
 import json
 import pathlib
 from collections.abc import Callable, Iterator
-from typing import Annotated, Any, Concatenate, ParamSpec
+from typing import Annotated, Any, Concatenate
 
 import attrs
 import trio
@@ -37,8 +37,6 @@ from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.zookeeper.kafka_znodes.nodes import decode_migration
 from quorate.zookeeper.znodes import Tree
 
-P = ParamSpec("P")
-
 _MAX_SHOWN = 50
 _MAX_COMPARISONS = 3
 """The maximum number of comparisons of running systems. During writes, only a persistent difference counts."""
@@ -61,11 +59,11 @@ class BothSides:
     image: MetadataImage
     cluster_id: str | None
     """The cluster id of the log, or None if it is unknown."""
-    reread: "Callable[[], BothSides] | None" = None
+    reread: Callable[[], BothSides] | None = None
     """A function that reads both sides again, or None if either comes from files."""
 
 
-def _reads_both(function: Callable[Concatenate[BothSides, P], None]) -> Callable[..., None]:
+def _reads_both[**P](function: Callable[Concatenate[BothSides, P], None]) -> Callable[..., None]:
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         async def both() -> BothSides:
             image, cluster_id = await _read_log(printer, common)

@@ -127,7 +127,7 @@ def _lacks_min_isr(description: _TopicDescription, defaults: BrokerDefaults) -> 
 
 
 def _matching(
-    described: Sequence[_TopicDescription], partition_filter: "_PartitionFilter"
+    described: Sequence[_TopicDescription], partition_filter: _PartitionFilter
 ) -> Iterator[_TopicDescription]:
     """Yields the topics that have an error or matching partitions, with only those partitions."""
     for description in described:
@@ -181,7 +181,7 @@ def _id(text: str) -> uuid.UUID:
 
 
 async def _describe(
-    session: CommandSession, names: Sequence[str], candidates: "_PartitionFilter | None"
+    session: CommandSession, names: Sequence[str], candidates: _PartitionFilter | None
 ) -> list[_TopicDescription]:
     """Describes the topics that have a partition that matches `candidates`, and those with an error.
 
@@ -199,7 +199,7 @@ async def _describe(
     return [described[name] for name in names if name in kept]
 
 
-def _has_any(topic: _TopicDescription, partition_filter: "_PartitionFilter | None") -> bool:
+def _has_any(topic: _TopicDescription, partition_filter: _PartitionFilter | None) -> bool:
     return partition_filter is None or any(
         partition_filter(topic, partition) for partition in topic.partitions
     )

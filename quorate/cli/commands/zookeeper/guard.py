@@ -203,7 +203,7 @@ def guard(connection: socket.socket) -> int:
     try:
         with connection.makefile("rb") as file:
             command, environment, mask, mark = marshal.load(file)
-    except (EOFError, OSError):  # the holder is gone
+    except EOFError, OSError:  # the holder is gone
         return 1
     system.adopt_orphans()
     descendants = Descendants(mark)

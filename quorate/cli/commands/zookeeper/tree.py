@@ -9,7 +9,7 @@ import gzip
 import pathlib
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
-from typing import Annotated, Any, Concatenate, Final, ParamSpec
+from typing import Annotated, Any, Concatenate, Final
 
 import attrs
 import trio
@@ -54,8 +54,6 @@ from quorate.zookeeper.tree_loading import (
     read_dump,
 )
 from quorate.zookeeper.znodes import Create, ErrorCode, Stat, Znode, ZooKeeperError
-
-P = ParamSpec("P")
 
 _WITHOUT_ACLS: Final = "or add --no-acls, which opens the znodes to all clients"
 
@@ -149,7 +147,7 @@ def ensemble_settings(
     return load_zookeeper_settings(hosts, command_config, timeout_s, warn=warn)
 
 
-def reading_command(function: Callable[Concatenate[Reading, P], Awaitable[None]]) -> Callable[..., None]:
+def reading_command[**P](function: Callable[Concatenate[Reading, P], Awaitable[None]]) -> Callable[..., None]:
     """Makes a command of an async function that reads znodes from an ensemble or from --directory.
 
     --directory takes precedence, since QUORATE_ZOOKEEPER may be set in every shell.

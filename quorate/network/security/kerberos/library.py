@@ -212,7 +212,7 @@ class _Context:
 
 
 class _ServerContext(_Context):
-    def __init__(self, key: "ServerKey") -> None:
+    def __init__(self, key: ServerKey) -> None:
         super().__init__()
         self._key = key
 
@@ -368,7 +368,7 @@ class _ProcessTickets:
         with self._lock:
             return self._guards.setdefault(principal, LockoutGuard())
 
-    def use(self, key: "ClientKey", keytab: str, server: Any) -> RenewedTicket:
+    def use(self, key: ClientKey, keytab: str, server: Any) -> RenewedTicket:
         """Returns the ticket for this server, which is renewed for `key` from now on."""
         server_text = _name_text(server)
         names = (keytab, key.principal, server_text)
@@ -382,7 +382,7 @@ class _ProcessTickets:
             self._tickets[names].add_user(key)
             return self._tickets[names]
 
-    def of(self, key: "ClientKey") -> list[RenewedTicket]:
+    def of(self, key: ClientKey) -> list[RenewedTicket]:
         with self._lock:
             return [
                 ticket for names, ticket in self._tickets.items() if names[:2] == (key.keytab, key.principal)

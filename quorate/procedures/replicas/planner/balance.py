@@ -6,13 +6,13 @@ have to be in every rack, but only by being uneven themselves. The caller says w
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.procedures.replicas.planner import flow
 from quorate.procedures.replicas.planner.layout import Layout
 from quorate.procedures.replicas.planner.levelling import Leveller
 
-_Zones: TypeAlias = Sequence[set[int]]
+type _Zones = Sequence[set[int]]
 """Groups of brokers. Replicas move only within a group."""
 
 EXACT_LIMIT: Final = 20_000

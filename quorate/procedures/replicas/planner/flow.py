@@ -12,7 +12,7 @@ the counts are even, times a weight that ranks the aims. A flow is the cheapest 
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from itertools import count
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
@@ -35,7 +35,7 @@ class _Arc:
     """The arc costs `price * flow + weight * flow ** 2`."""
 
 
-_Parents: TypeAlias = dict[int, tuple[int, _Arc]]
+type _Parents = dict[int, tuple[int, _Arc]]
 """For a node, the node and the arc by which the cheapest known walk reaches it."""
 
 

@@ -4,11 +4,11 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import chain
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
-Replicas: TypeAlias = tuple[int, ...]
+type Replicas = tuple[int, ...]
 
 _LARGE_TOPIC: Final = 16
 """The partition count from which a topic's replica counts are cached. Caching all would take too much memory."""

@@ -10,11 +10,11 @@ from bisect import bisect_left, insort
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, MutableSequence, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorate.procedures.replicas.planner.layout import Layout, replaced
 
-_Path: TypeAlias = tuple[tuple[int, int, int], ...]
+type _Path = tuple[tuple[int, int, int], ...]
 """A sequence of replica moves, each a partition, its source broker (giver) and its destination broker (taker)."""
 
 _FIRST_SAMPLE: Final = 128

@@ -58,7 +58,7 @@ class State:
         topic = self.image.topics.by_id(topic_id)
         return MISSING if topic is None else topic.name
 
-    def after(self, records: Sequence[AnyDataRecord], offset: int) -> "State":
+    def after(self, records: Sequence[AnyDataRecord], offset: int) -> State:
         """`offset` is that of the first record."""
         if not records:
             return self

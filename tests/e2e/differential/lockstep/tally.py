@@ -51,7 +51,7 @@ class Tally:
         if self.unexplained[kind] == 1:
             self.examples.append(f"seed {self.seeds[-1]}, {kind}\n    {text}")
 
-    def add(self, other: "Tally") -> None:
+    def add(self, other: Tally) -> None:
         self.seeds += other.seeds
         self.examples += other.examples
         for name in ("counts", "levels", "rows", "unexplained"):

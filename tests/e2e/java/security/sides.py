@@ -203,7 +203,7 @@ def _admits(context, tls, rules, peer):
         if not serves:
             return CONNECTED
         name = client_name(own)
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         return None
     if tls.check_caller and caller_mismatch(own.getpeercert(), peer.host, CALLERS.get(peer.host)):
         return None

@@ -65,7 +65,7 @@ class Counters:
 def _or_none(function, *arguments):
     try:
         return function(*arguments)
-    except (Refused, ValueError):
+    except Refused, ValueError:
         return None
 
 

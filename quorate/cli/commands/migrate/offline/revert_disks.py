@@ -3,7 +3,7 @@
 import pathlib
 import shlex
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import typer
 
@@ -16,7 +16,6 @@ from quorate.procedures.offline_migration.disk_revert import Reversal, revert_br
 from quorate.zookeeper.interface import ZooKeeper
 
 _UNREPORTED: Final = "These disks cannot be reported to the claim in ZooKeeper"
-_T = TypeVar("_T")
 
 ServerPropertiesArgument = Annotated[
     pathlib.Path | None,
@@ -44,7 +43,7 @@ def revert_disks(
 ) -> None:
     """Reverts one broker's log directories to ZooKeeper mode, and prints the result and the next step."""
 
-    def ask(work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T | None:
+    def ask[T](work: Callable[[ZooKeeper], Awaitable[T]]) -> T | None:
         return ensemble.ask(_UNREPORTED, work)
 
     reversal = revert_broker(config, release, ask=ask, dry_run=dry_run, progress=printer.progress)
