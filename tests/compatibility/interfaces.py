@@ -6,7 +6,7 @@ import re
 import shlex
 from collections.abc import Iterator
 
-from tests.rigs.json_examples import examples, members
+from tests.rigs.json_examples import examples, members, reference_text
 
 _OPTION = r"`(--?[\w-]+)"
 
@@ -37,7 +37,7 @@ def json_members(root: pathlib.Path) -> set[str]:
     """Each member of the JSON examples, after their heading: `acls list .acls[].host`."""
     return {
         f"{heading} {member}"
-        for heading, text in examples(_page(root, "json.md")).items()
+        for heading, text in examples(reference_text(root)).items()
         for member in members(json.JSONDecoder().raw_decode(text)[0])
     }
 

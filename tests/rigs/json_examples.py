@@ -1,5 +1,6 @@
-"""Reads the examples of docs/json.md."""
+"""Reads the JSON examples of the command reference."""
 
+import pathlib
 import re
 from typing import Any
 
@@ -16,6 +17,13 @@ def members(value: Any, path: str = "") -> set[str]:
             return members(first, f"{path}[]")
         case _:
             return set()
+
+
+def reference_text(root: pathlib.Path) -> str:
+    """The pages with the JSON of a release's commands. Each example's heading is reduced to its title."""
+    # Up to release 0.8.0, the examples had a page of their own.
+    pages = [*root.glob("docs/json.md"), *sorted(root.glob("docs/commands/*.md"))]
+    return "".join(page.read_text() for page in pages).replace("\n### JSON of ", "\n### ")
 
 
 def examples(page: str) -> dict[str, str]:

@@ -394,7 +394,7 @@ def export(printer: Printer, path: WholeDirectory, show_data: ShowDataOption = F
     """Exports a metadata directory as JSON.
 
     One record per line: the newest snapshot, then the log after it. Every line has a "kind": directory, snapshot,
-    record, or end (the last line); see docs/json.md. Secrets are omitted.
+    record, or end (the last line). Secrets are omitted.
     """
     note_running(path)
     info = describe_any_directory(path)

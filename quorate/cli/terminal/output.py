@@ -2,7 +2,7 @@
 
 A command builds its document first and the text from the same values. With `--output json` the
 document is the only thing on stdout, also when the command fails: then it has an "error" member. Everything
-else, progress and errors, goes to stderr. The shapes are described in docs/json.md.
+else, progress and errors, goes to stderr. The shapes are described in docs/commands/.
 """
 
 import contextlib

@@ -1,16 +1,16 @@
-"""Compares the JSON that a command prints with its example in docs/json.md."""
+"""Compares the JSON that a command prints with its example in the command reference."""
 
 import json
 import re
 
 from tests import ROOT
-from tests.rigs.json_examples import examples, members
+from tests.rigs.json_examples import examples, members, reference_text
 
-_PAGE = ROOT / "docs" / "json.md"
-EXAMPLES = examples(_PAGE.read_text())
+_REFERENCE = reference_text(ROOT)
+EXAMPLES = examples(_REFERENCE)
 EXAMPLES |= {
     command: EXAMPLES[title]
-    for title, sentence in re.findall(r"^### (.+)\n(.+?) prints? the same\.", _PAGE.read_text(), re.MULTILINE)
+    for title, sentence in re.findall(r"^### (.+)\n\n(.+?) prints? the same\.", _REFERENCE, re.MULTILINE)
     for command in re.findall(r"`(.+?)`", sentence)
 }
 """By title: a command, which may be followed by the case that the example shows."""

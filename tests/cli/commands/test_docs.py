@@ -141,7 +141,7 @@ def test_without_a_pager_the_section_is_printed(in_terminal, variables, title):
         ("    quorate topics  list --output json", ["    quorate topics  list --output json"]),
         ("Run `quorate topics list -o json`.", ["Run", "`quorate topics list -o json`."]),
         ("    cat <<EOF\n    EOF", ["cat <<EOF", "EOF"]),
-        ("<!-- hidden -->\n\n[JSON](../json.md#a)", ["JSON [json#a]"]),
+        ("<!-- hidden -->\n\n[JSON](../apis.md#a)", ["JSON [apis#a]"]),
         ("| a | b |\n|-|-|\n| one | two |", ["a    b", "---  ---", "one  two"]),
         ("| a | b |\n|-|-|\n| one | too wide for one table |", ["a: one", "b: too wide for one", "  table"]),
     ],

@@ -1,4 +1,4 @@
-"""The comparison with the examples of docs/json.md finds a difference in either direction."""
+"""The comparison with the documented JSON examples finds a difference in either direction."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The JSON of each command has the members that docs/json.md shows, at every depth."""
+"""The JSON of each command has the members that its reference page shows, at every depth."""
 
 import json
 import os
