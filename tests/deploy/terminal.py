@@ -7,24 +7,47 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple, Self
 
+from tests import ROOT
 from tests.deploy.site import WITHIN_S, wait_for_site
 
 _EXIT: Final = re.compile(r"<exit (\d+)>\n")
 _VARYING: Final = re.compile(r"([\w-]{22}|\d+)")
 """Cluster ids and numbers."""
+_STEP: Final = re.compile(r"^    \$ (.*)\n((?:\n*    (?!\$ ).*\n)*)", re.MULTILINE)
+_QUESTION: Final = "[y/N]:"
+
+
+class Step(NamedTuple):
+    """A command of a page, and the output that the page shows below it."""
+
+    command: str
+    shown: str
+
+    def replace(self, names: Mapping[str, object]) -> Self:
+        """Returns the step with a test's paths and addresses in place of the page's."""
+        pattern = "|".join(map(re.escape, names))
+        return self._make(re.sub(pattern, lambda name: str(names[name[0]]), text) for text in self)
+
+
+def steps_of(page: str, heading: str) -> list[Step]:
+    """Returns the lines that begin with `$`, from a heading of a page in docs/ to the next one of its level."""
+    text = (ROOT / "docs" / page).read_text()
+    (level,) = re.findall(rf"^(#+) {re.escape(heading)}$", text, re.MULTILINE)
+    section = re.split(rf"\n#{{1,{len(level)}}} ", text.partition(f"{level} {heading}\n")[2])[0]
+    return [Step(*step) for step in _STEP.findall(section)]
 
 
 def shows(output: str, shown: str) -> bool:
-    """Whether `output` has the words of `shown`, with any ids and numbers. `…` stands for any words."""
+    """Whether `output` has the words of `shown`, with any ids and numbers. `…` is any words, or a part of one."""
     pattern = ""
     for word in shown.split():
         if word == "…":
             pattern += r"(?:\S+ )*?"
         else:
-            pattern += r"[\w-]+".join(map(re.escape, _VARYING.split(word)[::2])) + " "
+            pattern += r"[\w-]+".join(map(re.escape, _VARYING.split(word)[::2])).replace("…", r"\S*") + " "
     return re.search(f" {pattern}", f" {' '.join(output.split())} ") is not None
 
 
@@ -63,6 +86,17 @@ class Terminal:
         self.type(commands)
         self._wait(lambda: _EXIT.search(self._printed()))
         assert _EXIT.findall(self._printed()) == [str(exit_code)], f"{commands}\n{self.output}"
+
+    def follow(self, step: Step) -> None:
+        """Runs a step, answers its question as the page does, and checks the output."""
+        if _QUESTION in step.shown:
+            keyboard, stdin = os.openpty()
+            with open(keyboard, "wb", buffering=0) as keys, open(stdin, "rb"):
+                keys.write(b"y\n")
+                self.run(f"{step.command} < {os.ttyname(stdin)}")
+        else:
+            self.run(step.command)
+        assert shows(self.output, step.shown.replace(f"{_QUESTION} y", _QUESTION)), (step, self.output)
 
     def wait_for(self, shown: str) -> None:
         self._wait(lambda: shows(self.output, shown))
