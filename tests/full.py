@@ -6,7 +6,7 @@
                  and each credential of an ensemble in each phase of its life, beside Apache's server
     simulator    thousands of fresh seeds; --first-seed repeats a run
     model        half as many fresh histories, on the controller and on its plain model
-    fuzzer       every parser under atheris (the extra `fuzz`)
+    fuzzer       every parser under atheris (the extra `fuzz`), on python3.14, because atheris has no build for 3.15
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
     contest      six programs contend for a lock of the library, suffer faults and end, on our and Apache's servers
     mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and two Quorate voters, and static
@@ -78,7 +78,7 @@ def matrix(
 ) -> tuple[Run, ...]:
     """The commands, in order."""
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
-    fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
+    fuzzer = Run(("env", "python3.14", "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     simulator = (sys.executable, "-m", "tests.sim", "--seed", str(first_seed))
     model = (sys.executable, "-m", "tests.controller.model", "--seed", str(first_seed))
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))

@@ -1,5 +1,6 @@
 """The stages of `.ci/run`, and the checks before a release is built or recorded."""
 
+import os
 import re
 import subprocess
 import tomllib
@@ -29,6 +30,20 @@ def test_a_misspelt_stage_fails_before_anything_runs(tmp_path):
     assert (result.returncode, result.stderr) == (2, "error: there is no stage 'test'\n")
     assert "mypy and pyright" in result.stdout
     assert list(tmp_path.iterdir()) == [copy.parent]
+
+
+def test_an_older_python_fails_before_anything_runs(tmp_path):
+    older = tmp_path / "python3"
+    older.write_text('#!/bin/sh\n[ "$1" = --version ] && echo Python 3.11.2\n')
+    older.chmod(0o755)
+    copy = tmp_path / ".ci/run"
+    copy.parent.mkdir()
+    copy.write_text(SCRIPT.read_text())
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    result = subprocess.run(["bash", copy], env=environment, capture_output=True, text=True, check=False)
+
+    assert (result.returncode, result.stdout) == (1, "")
+    assert result.stderr == "error: python3 must be Python 3.15 or newer, but it is Python 3.11.2\n"
 
 
 def test_pyright_includes_each_linked_source_folder():

@@ -41,7 +41,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert bootstrap.words == (*mixed.words[:-1], "bootstrap")
     assert failover.words == (*mixed.words[:-1], "failover")
     assert model.words[2:] == ("tests.controller.model", "--seed", "3", "--count", "1000")
-    assert fuzzer.words == (sys.executable, "-m", "tests.fuzz", "--seconds", "300")
+    assert fuzzer.words == ("env", "python3.14", "-m", "tests.fuzz", "--seconds", "300")
     assert faults.words[2:] == ("tests.e2e.ensemble_faults", "--minutes", "10", "--seed", "3")
     assert overload.words == (*faults.words, "--overload")
     assert contest.words[2:4] == ("tests.e2e.contest", "--heavy")

@@ -9,7 +9,6 @@ import os
 import pathlib
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Final
@@ -43,10 +42,7 @@ def golden_tests() -> Iterator[str]:
 
 
 def _golden_texts() -> None:
-    with tempfile.TemporaryDirectory() as typer:  # the help texts depend on its release
-        _run("pip", "install", "-q", "--no-compile", "--target", typer, "-r", "tests/cli/golden/typer.pin")
-        search_path = os.pathsep.join([typer, str(ROOT)])
-        _run("pytest", "-q", *golden_tests(), PYTHONPATH=search_path, REWRITE_GOLDEN="1", TESTS_NO_SKIP="1")
+    _run("pytest", "-q", *golden_tests(), REWRITE_GOLDEN="1", TESTS_NO_SKIP="1")
 
 
 GENERATORS: Final[Mapping[str, Callable[[], None]]] = {

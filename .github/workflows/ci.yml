@@ -23,7 +23,7 @@ jobs:
         stage: [lint, types, docs, package, simulator, tests, slow]
     container:
       # .ci/run installs Debian's packages. Some tests create network namespaces, which needs the privileges.
-      image: python:3.11-bookworm
+      image: python:3.15-trixie
       options: --init --privileged --shm-size=2g
     steps:
       - uses: actions/checkout@v5
@@ -34,4 +34,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-java@v5
+        with: {distribution: temurin, java-version: "25"}
+      - uses: stCarolas/setup-maven@v5
+        with: {maven-version: "3.10.3"}
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.27", cache: false}
+      - uses: actions/setup-node@v6
+        with: {node-version: "26"}
       - run: .ci/run ${{ matrix.stage }}

@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 60
     container:
       # Building the image needs mount namespaces, and so the privileges.
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5

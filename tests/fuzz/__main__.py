@@ -51,7 +51,11 @@ def main(words: Sequence[str] | None = None) -> int:
     if unknown := [name for name in arguments.targets if name not in NAMES]:
         parser.error(f"there is no target {unknown[0]}; there are {', '.join(NAMES)}")
     if importlib.util.find_spec("atheris") is None:
-        print("Fuzzing needs atheris. Install it with: pip install -e '.[test,fuzz]'", file=sys.stderr)
+        install = "pip install --ignore-requires-python -e '.[test,fuzz]'"
+        print(
+            f"Fuzzing needs atheris, and so Python 3.14. In such an environment, run: {install}",
+            file=sys.stderr,
+        )
         return 2
     directory = (arguments.directory or Path(tempfile.mkdtemp(prefix="quorate-fuzz-"))).absolute()
     passed = [fuzz(name, arguments.seconds, directory / name) for name in arguments.targets or NAMES]

@@ -4,21 +4,10 @@ import os
 import re
 
 import pytest
-import typer
-from packaging.requirements import Requirement
 
 from quorate.cli import app
-from tests import ROOT
 from tests.cli.command import check_golden
 from tests.rigs.commands import environment
-
-_PINNED_TYPER = Requirement((ROOT / "tests/cli/golden/typer.pin").read_text().strip())
-
-
-def _on_the_pinned_typer(test):
-    """Another typer may lay out the help differently. The gate runs these tests in a step that installs the pin."""
-    test.__test__ = typer.__version__ in _PINNED_TYPER.specifier
-    return test
 
 
 def _root_context():
@@ -49,7 +38,6 @@ def eighty_columns(monkeypatch):
 
 
 @pytest.mark.parametrize("group", app.GROUPS, ids=lambda group: group.name)
-@_on_the_pinned_typer
 def test_help_of_each_group_matches_its_golden_text(group):
     texts = list(_texts(group.name, group.load(), _root_context()))
 
@@ -66,7 +54,6 @@ def test_every_summary_in_a_list_of_subcommands_begins_like_shows(group):
         assert [verb for verb in verbs if not verb.endswith("s")] == [], path
 
 
-@_on_the_pinned_typer
 def test_top_level_help_matches_its_golden_text():
     context = _root_context()
     text = context.command.get_help(context)
