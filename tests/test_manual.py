@@ -48,7 +48,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
 
 _SEARCHES: Final = {
     "system requirements memory": "limits.html#sizing",
-    "uninstall go back to kafka": "mixed-quorum.html#roll-back",
+    "uninstall go back to kafka": "mixed-quorum.html#go-back-to-kafka",
     "consumer lag": "troubleshooting.html#consumer-lag",
     "port already in use": "troubleshooting.html#port-already-in-use",
     "rack awareness": "moving-replicas.html#missing-racks",
@@ -57,7 +57,7 @@ _SEARCHES: Final = {
     "change retention": "daily-tasks.html#.*retention",
     "under replicated partitions": "#.*under-?replicated",
     "protect topic": "guardrails.html#protect",
-    "static quorum": "static-quorum.html#static-quorum",
+    "static quorum": "mixed-quorum-reference.html#static-quorum",
     "how do I remove a broker?": "#.*decommission.*broker",
     "increase partitions": "daily-tasks.html#.*partitions",
     "rotating certificates": "#.*certificate",

@@ -102,7 +102,8 @@ def running_report(meta: MetaProperties, history: VoterHistory, listener: str) -
     )
     if history.is_static:
         reason = (
-            "is in a static quorum, which an empty voter rejoins once it has a leader (docs/static-quorum.md)"
+            "is in a static quorum, which an empty voter rejoins once it has a leader "
+            "(docs/mixed-quorum-reference.md)"
         )
         return attrs.evolve(report, state=State.VETO, reason=reason)
     if not history.sets:

@@ -192,7 +192,7 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
             origin=texts["process.roles"].origin,
             key="process.roles",
             why="It must be controller. This image stores no messages: run the brokers from Kafka's image. "
-            "For an existing node with both roles, see docs/mixed-quorum.md#nodes-in-combined-mode.",
+            "For an existing node with both roles, see docs/replace-controllers.md#nodes-in-combined-mode.",
         )
     known_keys = ControllerConfig.known_keys()
     for name, value in kafka_variables(environment).items():

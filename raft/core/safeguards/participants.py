@@ -120,7 +120,8 @@ def poll_lost_log(core: CoreState) -> None:
         core.warn_once(
             "is a static voter with a new directory, and does not vote until it has caught up with a leader. Start "
             "all other voters. For a new cluster, or one with kraft.version 1, replace controller.quorum.voters by "
-            "controller.quorum.bootstrap.servers and format the directory again (docs/static-quorum.md#a-lost-disk)"
+            "controller.quorum.bootstrap.servers and format the directory again "
+            "(docs/mixed-quorum-reference.md#a-static-voter-that-lost-its-disk)"
         )
     elif not core.log.voters.static:
         core.warn_once(

@@ -1,4 +1,4 @@
-"""Quorate voters in a static quorum of Apache Kafka, by the commands of docs/static-quorum.md."""
+"""Quorate voters in a static quorum of Apache Kafka, by docs/mixed-quorum-reference.md."""
 
 import pathlib
 import shutil
