@@ -2,6 +2,10 @@
 
 No other module of the controller imports `migration/`. What depends only on the migration's state in the log is in
 `handlers.migration_guard`, because it also binds a controller that was started without the migration.
+
+The interface has a check of changes during dual write, a task, a request handler, metrics and findings. The migration
+is imported only with `zookeeper.metadata.migration.enable`. Without that, a controller loads no ZooKeeper code, except
+the validation of any connection keys that remain in its configuration.
 """
 
 import random

@@ -51,6 +51,11 @@ _JSON_FIELDS: Final = {("Lesson", "words"), ("Notice", "words"), ("Step", "words
 
 _TREE_LINE: Final = re.compile(r"^    ( *)(\w+)/  +\S", re.MULTILINE)
 """A folder and what it holds, in an indented block. Each level adds two spaces."""
+_TOP: Final = (".", "quorate")
+"""ARCHITECTURE.md lists the source folders that are directly in these."""
+_NAMED_FOLDER: Final = re.compile(r"(?<![\w/])(\w+)/(?!\w)")
+_LISTED_FOLDER: Final = re.compile(r"^ *(\w+)/  +\S", re.MULTILINE)
+"""A line of a docstring with a folder and what it holds."""
 _ARROW: Final = re.compile(r"^ *(\w+) --> (\w+)$", re.MULTILINE)
 _PART_LABEL: Final = re.compile(r"""(?:["']|\\n) +(where|why|what to do): """)
 
@@ -416,13 +421,9 @@ def no_file_names_a_local_path_or_a_package_index(repository: Repository) -> Ite
 
 
 @rule
-def the_architectures_tree_has_exactly_the_source_folders(repository: Repository) -> Iterator[str]:
-    """The groups of commands are left out."""
-    real = {
-        folder
-        for folder in repository.source_folders
-        if not folder.parent.is_relative_to("quorate/cli/commands")
-    }
+def the_architectures_tree_has_exactly_the_top_folders(repository: Repository) -> Iterator[str]:
+    """These are the source folders in the root and in `quorate/`."""
+    real = {folder for folder in repository.source_folders if str(folder.parent) in _TOP}
     shown = set()
     parts: list[str] = []
     for indent, name in _TREE_LINE.findall(repository.text_of("ARCHITECTURE.md")):
@@ -431,7 +432,23 @@ def the_architectures_tree_has_exactly_the_source_folders(repository: Repository
     for folder in sorted(real - shown):
         yield f"the tree in ARCHITECTURE.md lacks {folder}/"
     for folder in sorted(shown - real):
-        yield f"the tree in ARCHITECTURE.md has {folder}/, which is no source folder"
+        yield f"the tree in ARCHITECTURE.md has {folder}/, which is no top source folder"
+
+
+@rule
+def a_packages_docstring_names_its_subfolders(repository: Repository) -> Iterator[str]:
+    """ARCHITECTURE.md has the top folders, and the groups of commands are left out."""
+    for module in repository.source:
+        package = module.path.parent
+        if module.path.name != "__init__.py" or str(package) in _TOP:
+            continue
+        if package.is_relative_to("quorate/cli/commands"):
+            continue
+        real = {folder.name for folder in repository.source_folders if folder.parent == package}
+        for name in sorted(real - set(_NAMED_FOLDER.findall(module.docstring))):
+            yield f"the docstring of {module.path} does not name {name}/"
+        for name in sorted(set(_LISTED_FOLDER.findall(module.docstring)) - real):
+            yield f"the docstring of {module.path} lists {name}/, which is no subfolder"
 
 
 @rule

@@ -24,14 +24,8 @@ ARCHITECTURE: Final = """
 See docs/work/notes.md and https://kafka.apache.org/protocol
 
     controller/    decides
-      engine/      queues
-      handlers/    make records
     metadata/      is shared
-      image/       the state
-      protocol/    requests
-      records/     changes
     raft/          the log
-      core/        the algorithm
     quorate/       the package
       network/     sockets
 
@@ -55,7 +49,10 @@ CLEAN: Final = {
     "ARCHITECTURE.md": ARCHITECTURE,
     **{file_of(package, "/__init__.py"): PURE for package in rules.ALWAYS_PURE},
     **{file_of(module): SHELL + "import time\nasync def wait(): pass\n" for module in rules.SHELL_MODULES},
-    **{f"{folder}/__init__.py": SHELL for folder in (*LINKED, "quorate", "quorate/network")},
+    **{f"{folder}/__init__.py": SHELL for folder in ("quorate", "quorate/network")},
+    "controller/__init__.py": '"""The controller, with `engine/` and `handlers/`."""',
+    "metadata/__init__.py": '"""Metadata.\n\nimage/  the state\nprotocol/  requests\nrecords/  changes\n"""',
+    "raft/__init__.py": '"""Raft, with its algorithm in core/."""',
     **{f"metadata/image/part{number}.py": SHELL for number in range(10)},
     "raft/core/elections.py": SHELL,
     "metadata/protocol/topics.py": SHELL + "from quorate.metadata import image, records",
@@ -209,12 +206,23 @@ VIOLATIONS: Final = [
         [f"notes.md names {LOCAL_PATH}", f"notes.md names {INDEX}", f"notes.md names {INDEX_OPTION}"],
     ),
     Violation(
-        rules.the_architectures_tree_has_exactly_the_source_folders,
-        {"controller/work/__init__.py": SHELL, "ARCHITECTURE.md": ARCHITECTURE.replace("  core/", "core/")},
+        rules.the_architectures_tree_has_exactly_the_top_folders,
+        {
+            "quorate/work/__init__.py": SHELL,
+            "ARCHITECTURE.md": ARCHITECTURE.replace("  network/", "network/"),
+        },
         [
-            "the tree in ARCHITECTURE.md lacks controller/work/",
-            "the tree in ARCHITECTURE.md lacks raft/core/",
-            "the tree in ARCHITECTURE.md has core/, which is no source folder",
+            "the tree in ARCHITECTURE.md lacks quorate/network/",
+            "the tree in ARCHITECTURE.md lacks quorate/work/",
+            "the tree in ARCHITECTURE.md has network/, which is no top source folder",
+        ],
+    ),
+    Violation(
+        rules.a_packages_docstring_names_its_subfolders,
+        {"raft/__init__.py": '"""Raft, unlike other/core/ and core/x.py.\n\nlog/  the segments\n"""'},
+        [
+            "the docstring of raft/__init__.py does not name core/",
+            "the docstring of raft/__init__.py lists log/, which is no subfolder",
         ],
     ),
     Violation(

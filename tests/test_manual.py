@@ -145,9 +145,7 @@ def test_a_phone_shows_every_column_of_a_wide_table(site: pathlib.Path, page: Pa
     assert 0 < max(edges) <= _PHONE_WIDTH
 
 
-@pytest.mark.parametrize(
-    "name", ["ARCHITECTURE", "docs/configuration", "docs/python-api", "docs/transitions"]
-)
+@pytest.mark.parametrize("name", ["ARCHITECTURE", "docs/configuration", "docs/python-api"])
 def test_a_page_fits_a_phone_and_shows_its_diagrams_offline(
     site: pathlib.Path, page: Page, name: str
 ) -> None:

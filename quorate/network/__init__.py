@@ -1,1 +1,4 @@
-"""Listeners, connections and clients for the Kafka protocol."""
+"""Listeners, connections and clients for the Kafka protocol.
+
+security/  TLS and SASL
+"""

@@ -16,4 +16,8 @@ replica.py, disk.py, machine.py, schedule.py
                  what a process is made of
 
 Only ensemble/ imports ZooKeeper code, and only a world with ZooKeeper clients loads it.
+
+ensemble/  simulates ZooKeeper ensembles
+failover/  simulates clusters with early fencing
+mixed/     simulates quorums with nodes that behave like Kafka's
 """

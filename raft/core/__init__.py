@@ -21,4 +21,7 @@ Differences from KRaft, each explained in its module:
   the timeout of a change. A voter whose removal is not committed may still be elected (`CoreState.is_electable`).
 - `joining`, `addresses`, `duplicates`, `recovery_ids`, `read_index`, `snapshots`, `static_quorum`: see their
   docstrings.
+
+safeguards/    the rules for lost, copied and reverted disks, wrong addresses and sick leaders
+flow_control/  how often and how much a replica gets
 """

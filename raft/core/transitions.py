@@ -1,7 +1,7 @@
 """Lists the allowed changes of a replica's Raft role, by current role and reason. Any other change raises an error.
 
 The roles are KRaft's (KIP-595, KIP-996). `invariants` has the rules of epochs (never decreasing, one leader and one
-vote per epoch). The diagram in the docs is generated from this table.
+vote per epoch). The diagram in ARCHITECTURE.md is generated from this table.
 """
 
 import enum

@@ -1,40 +1,24 @@
-"""Generates docs/transitions.md from the table of a replica's roles."""
+"""Generates the diagram of a replica's roles in ARCHITECTURE.md from the table of transitions."""
 
-from quorate.raft.core.transitions import TRANSITIONS, RoleName, Why
+import re
+
+from quorate.raft.core.transitions import TRANSITIONS, Why
 from tools.pages import ROOT
 
-PAGE = ROOT / "docs" / "transitions.md"
-
-_HEAD = """# Raft state transitions
-
-The diagram shows the roles of a Raft replica. It is generated from `raft/core/transitions.py` (`python -m
-tools.pages transitions`); a test compares them. Any other transition raises an error. The diagram omits two
-transitions that are possible from every role: to Unattached on a higher epoch without a known leader, and to Follower
-on learning the leader of this or a higher epoch.
-
-"""
+PAGE = ROOT / "ARCHITECTURE.md"
 
 
 def page() -> str:
-    lines = [
-        "```mermaid",
-        "stateDiagram-v2",
-        "    [*] --> Unattached",
-        "    [*] --> Follower",
-        "    [*] --> Resigned",
-    ]
-    everywhere = {Why.HIGHER_EPOCH, Why.LEADER_FOUND}
-    shown = [
-        (_name(role), _name(target), why.value)
+    """Returns the page with its diagram up to date."""
+    lines = ["stateDiagram-v2", "    [*] --> Unattached", "    [*] --> Follower", "    [*] --> Resigned"]
+    from_every_role = {Why.HIGHER_EPOCH, Why.LEADER_FOUND}
+    # The reasons are left out, because they would overlap as labels.
+    lines += dict.fromkeys(
+        f"    {role.value.capitalize()} --> {target.value.capitalize()}"
         for (role, why), target in TRANSITIONS.items()
-        if why not in everywhere
-    ]
-    # The reasons are in a table, because they would overlap as labels.
-    lines += dict.fromkeys(f"    {role} --> {target}" for role, target, _ in shown)
-    lines += ["```", "", "| from | to | reason |", "|---|---|---|"]
-    lines += [f"| {role} | {target} | {reason} |" for role, target, reason in sorted(shown)]
-    return _HEAD + "\n".join(lines) + "\n"
-
-
-def _name(role: RoleName) -> str:
-    return role.value.capitalize()
+        if why not in from_every_role
+    )
+    text, diagrams = re.subn(r"stateDiagram-v2\n[^`]*", "\n".join(lines) + "\n", PAGE.read_text())
+    if diagrams != 1:
+        raise LookupError(f"{PAGE} must have one state diagram, but has {diagrams}")
+    return text

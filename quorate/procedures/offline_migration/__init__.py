@@ -8,6 +8,6 @@
     repair    each broker host   after an early start       -> the replicas that it has emptied
     revert    the rollback
 
-`formats` has the manifest, and `disks/kafka_disks/` reads the disks.
+`formats` has the manifest, `repairs/` restores messages after a mistake, and `disks/kafka_disks/` reads the disks.
 No step writes to a segment, and every step can be repeated.
 """
