@@ -56,7 +56,8 @@ _TOP: Final = (".", "quorate")
 _NAMED_FOLDER: Final = re.compile(r"(?<![\w/])(\w+)/(?!\w)")
 _LISTED_FOLDER: Final = re.compile(r"^ *(\w+)/  +\S", re.MULTILINE)
 """A line of a docstring with a folder and what it holds."""
-_ARROW: Final = re.compile(r"^ *(\w+) --> (\w+)$", re.MULTILINE)
+_ARROW: Final = re.compile(r"^ *([a-z_]+) --> ([a-z_]+)$", re.MULTILINE)
+"""An arrow between two folders. Those between the roles of a replica have capital letters."""
 _PART_LABEL: Final = re.compile(r"""(?:["']|\\n) +(where|why|what to do): """)
 
 _MACHINE: Final = (

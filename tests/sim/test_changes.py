@@ -63,7 +63,7 @@ def followers_of(world: World) -> tuple[SimNode, SimNode, SimNode]:
 
 
 def test_restoring_a_voters_old_disk_loses_committed_records() -> None:
-    """No Raft can know it: what it acknowledged is gone, and it does not say so. See tests/README.md."""
+    """No Raft can know it: what it acknowledged is gone, and it does not say so."""
     world = World(1, WorldOptions(propose_every_ms=None))
     keep_writing(world)
     world.run_until(1500)
