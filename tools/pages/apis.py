@@ -41,8 +41,6 @@ DESCRIBE_CONFIGS.
   connection and fail a request with `_DESTROY_BROKER`. Bootstrap it at brokers.
 - In ApiVersions 5 a client names the cluster and node that it expects. A different broker returns REBOOTSTRAP_REQUIRED.
   Controllers do not check this, as in Kafka.
-- New since Kafka 4.1: AddRaftVoter 1 (4.2), BrokerHeartbeat 2 (4.3), and ApiVersions 5, UnregisterController and
-  StreamsGroupTopologyDescriptionUpdate (4.4).
 
 The table is generated from the code (`python -m tools.pages apis`); a test compares them.
 

@@ -182,6 +182,8 @@ async def add_acls(
 
     Adds an ACL for each operation, principal and host, on each resource. Default operation: All.
     --topic a,b names two topics.
+
+    As in Kafka's tools, spaces around principals, hosts and resource names are removed, except from a transactional id.
     """
     pattern = _pattern(resources.resource_pattern_type)
     if pattern not in (Pattern.LITERAL, Pattern.PREFIXED):
@@ -262,6 +264,7 @@ async def remove_acls(
     """Removes the ACLs that `add` creates with the same options.
 
     Without a principal, removes all ACLs of the given resources. Names are literal, so repeat --topic for several.
+    If a stored ACL has exactly the untrimmed or blank name that you give, it is removed instead of the trimmed one.
     """
     pattern = _pattern(resources.resource_pattern_type)
     targets = _required(targets_of(resources))

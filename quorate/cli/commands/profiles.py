@@ -58,6 +58,10 @@ def create_profile(
 
     Other commands use them with --profile NAME or QUORATE_PROFILE. Only you can read the file. Certificates are not
     copied: the profile has their absolute paths. See docs/command-line.md#profiles-for-several-clusters.
+
+    The profile records what the settings mean to Kafka in your current shell: the JAAS file of KAFKA_OPTS, the key of a
+    keystore, the user of KRB5CCNAME and the servers' Kerberos realm. It never reads the KAFKA_OPTS of the shell that
+    uses it. Placeholders stay unresolved, so the values of `${env:…}` are not saved, nor is KRB5_CONFIG.
     """
     if not all(
         pair.strip().find("=") > 0 for pair in pairs or ()

@@ -10,9 +10,9 @@ from tests import ROOT
 from tests.controller.cluster_state import directory
 from tests.e2e.differential import outcomes
 from tests.e2e.differential.comparison import EXPIRY, Difference, Event
-from tests.e2e.differential.documented import RULES, rows_of
+from tests.e2e.differential.documented import BOOKKEEPING, RULES, rows_of
 from tests.e2e.differential.effects import Effect, effects_of
-from tests.e2e.differential.rules.rule import Rules
+from tests.e2e.differential.rules.rule import LISTS, Rules
 from tests.e2e.differential.side import Key
 
 MANUAL = (ROOT / "docs/differences.md").read_text()
@@ -50,8 +50,14 @@ def after_fence(ours: PartitionRegistration, theirs: PartitionRegistration) -> D
     )
 
 
-def test_every_rule_has_its_row_in_the_manual():
-    assert {rule.row for rule in RULES} - ROWS.keys() == set()
+def test_every_rule_has_its_row_in_the_manual_or_is_bookkeeping():
+    assert {rule.row for rule in RULES} - ROWS.keys() == BOOKKEEPING.keys()
+
+
+def test_bookkeeping_excuses_no_other_leader_replica_set_or_response():
+    effects = {effect for rule in RULES if rule.row in BOOKKEEPING for effect in rule.effects}
+
+    assert effects <= {Effect.EPOCHS, Effect.DIRECTORIES, *LISTS}
 
 
 def test_every_effect_in_which_kafka_does_better_has_its_own_sentence_in_its_row():

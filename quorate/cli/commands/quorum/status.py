@@ -94,6 +94,9 @@ async def watch(
 
     With --output json, each line is the document of `quorum status`. Ends at Ctrl-C, --count or --until-healthy. The
     exit code is that of the last status. If --timeout is given, --until-healthy gives up after it.
+
+    In a line of text, `hw` is the high watermark, `*` marks the leader, `?` is unknown, and `1:-3` means that node 1 is
+    three records behind.
     """
     limit_s = session.given_timeout_s if until_healthy else None
     deadline = math.inf if limit_s is None else trio.current_time() + limit_s
