@@ -27,7 +27,7 @@ _MAX_CLUSTERS_SHOWN: Final = 3
 _MAX_ID_CHARACTERS: Final = 64
 _KAFKA_IMAGE_ID: Final = "5L6g3nShT-eMCtK--X86sw"
 """The cluster id that Apache Kafka's container image uses if CLUSTER_ID is not set."""
-_RUNBOOK: Final = 'follow "If all controllers lose their disks" in docs/bootstrap.md'
+_RUNBOOK: Final = 'follow "If all controllers lose their disks" in docs/recovery-reference.md'
 
 
 class BootstrapWarnings:
@@ -74,7 +74,7 @@ class BootstrapWarnings:
                 "outdated bootstrap voters",
                 f"{VOTERS_KEY} of controller {config.node_id} lacks voter {listed(unlisted_ids)}. If the listed "
                 "controllers lose their disks, they create a second cluster beside this one. List all voters or "
-                "remove the setting, and restart the controller (docs/bootstrap.md).",
+                "remove the setting, and restart the controller (docs/deploy.md).",
             )
 
     def findings(self, now_ms: int, *, log_age_ms: int, has_brokers: bool) -> Iterator[HealthProblem]:
@@ -84,7 +84,7 @@ class BootstrapWarnings:
                 f"Controller {self._config.node_id} can still bootstrap a quorum with a configured cluster id. If all "
                 "controllers lose their disks, brokers may follow a new, empty quorum and lose their topics. Once the "
                 f"quorum has formed, remove {CLUSTER_ID_KEY} or {VOTERS_KEY}, and restart the controllers in turn "
-                "(docs/bootstrap.md).",
+                "(docs/deploy.md).",
             )
         if has_brokers and log_age_ms >= NEW_QUORUM_MS:
             return

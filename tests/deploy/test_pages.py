@@ -26,6 +26,8 @@ from tests.rigs.sizes import FULL
 
 _PROMPT: Final = re.compile(r"^    \$ (.*)\n((?:    (?!\$ ).*\n)*)", re.MULTILINE)
 """A command, and the output below it."""
+_SHOWN: Final = re.compile(r"```text\n(.*?)```", re.DOTALL)
+"""The output that docs/deploy.md shows below a command."""
 _CLIENTS: Final = re.compile(r"clients +([\d.:]+)")
 _CONFIGURED_PORTS: Final = ("9092", "9093", "9094", "9095", "9192")
 _NETWORK: Final = "127.0.46."
@@ -134,13 +136,17 @@ def test_getting_started_leads_to_a_topic_a_failover_and_a_message(
     second.run("quorate topics create --topic later --replication-factor 2")
 
 
+def _deploy_section(title: str) -> str:
+    return (ROOT / "docs/deploy.md").read_text().split(f"\n## {title}\n")[1].partition("\n## ")[0]
+
+
 @pytest.fixture
 def workstation(tmp_path: pathlib.Path, stack: contextlib.ExitStack) -> Terminal:
     """The administrator's terminal after the steps for three hosts in docs/deploy.md."""
     needs("openssl")
     ports = stack.enter_context(HeldPorts())
     port, metrics_port = (ports.reserve(random.Random()) for _ in range(2))
-    page = (ROOT / "docs/deploy.md").read_text().split("\n## ")[1]
+    page = _deploy_section("Three hosts with TLS")
     page = page.replace("10.0.0.", _NETWORK).replace(":9093", f":{port}").replace(":9464", f":{metrics_port}")
     name, certify, _as_root, start, check = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
     (without_root,) = re.findall(r"`(N=1; .*?)`", page)
@@ -159,6 +165,8 @@ def workstation(tmp_path: pathlib.Path, stack: contextlib.ExitStack) -> Terminal
     wait_for_site(lambda: all(ask(probe, path="/readyz")[0] == 200 for probe in probes))
     workstation.run(check)
 
+    (healthy,) = _SHOWN.findall(page)
+    assert shows(workstation.output, healthy)
     assert re.findall(r"in sync +(\S+)", workstation.output) == [f"{probe.host}:{port}" for probe in probes]
     return workstation
 
@@ -178,10 +186,11 @@ def test_a_production_broker_applies_the_dynamic_defaults_and_stores_a_message(
     workstation: Terminal, tmp_path: pathlib.Path, stack: contextlib.ExitStack
 ) -> None:
     port = stack.enter_context(HeldPorts()).reserve(random.Random())
-    page = (ROOT / "docs/kafka-brokers.md").read_text()
+    page = _deploy_section("Add Kafka brokers")
     page = page.replace("10.0.0.", _NETWORK).replace(":9092", f":{port}")
     page = page.replace("/etc/kafka", f"{tmp_path}/etc").replace("/var/lib/kafka", f"{tmp_path}/kafka")
     write, describe, start, check = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    started, in_sync = _SHOWN.findall(page)
     admin = "--command-config admin.properties --timeout 60"
     # Kafka rejects this thread count unless the broker's file has it too.
     workstation.run(f"quorate configs alter --broker-defaults --add-config num.io.threads=2 {admin}")
@@ -195,8 +204,9 @@ def test_a_production_broker_applies_the_dynamic_defaults_and_stores_a_message(
     host = Terminal("broker", tmp_path, stack)
     java = f"java -Xmx512m -XX:TieredStopAtLevel=1 -cp {_kafka_class_path()} -Dlog4j2.level=INFO kafka.Kafka"
     host.type(start.replace("CLUSTER_ID", cluster_id).replace("kafka-server-start.sh", java) + "exit")
-    host.wait_for("Kafka Server started")
+    host.wait_for(started)
     workstation.run(check)
+    assert shows(workstation.output, in_sync)
 
     workstation.run(f"quorate quorum status {admin}; quorate topics create --topic greetings {admin}")
     kcat = f"kcat -b $HOST:{port} -t greetings -X security.protocol=ssl -X ssl.ca.location=ca.pem"

@@ -15,7 +15,7 @@ _HEAD: Final = """# Alert runbooks
 
 This page gives the cause and fix for each Prometheus alert in [alerts.yml](../configs/deploy/prometheus/alerts.yml).
 The alerts on scrape targets, voters, elections, disks, certificates and backups also apply to ZooKeeper ensembles.
-To set up monitoring, see the [deployment guide](deploy.md).
+To set up monitoring, see [Monitoring](monitoring.md).
 """
 _TAIL: Final = r"""## Link notifications to this page
 

@@ -48,10 +48,13 @@ names and meanings as in Kafka. Quorate-specific keys begin with `quorate.`.
 | two listeners with one port | each has only the address family that it names |
 | a host name to listen on | those of its addresses that the machine has |
 | no host in `advertised.listeners` | the machine's host name, as `hostname` prints it |
-| a controller's listener that is not advertised | its own address; for a wildcard, see [bootstrap](bootstrap.md) |
+| a controller's listener that is not advertised | its own address; for a wildcard, its host in the voter list |
 | port 0 in `advertised.listeners` | the port that the listener is bound to |
 | `PLAINTEXT://a:9092` as a bootstrap server | `a:9092`; the prefix does not choose the protocol |
 | a wildcard as a bootstrap server | this machine |
+
+The machine's host name can replace a controller's host from the voter list, with a warning, if that is a loopback
+address or the controller has moved.
 
 Listener names and security protocols may have any letter case. An IPv4 client has its IPv4 address in ACLs, quotas
 and limits.

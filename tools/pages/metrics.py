@@ -32,7 +32,7 @@ Kafka metrics with the same meaning are in brackets, and a controller can also s
 The metrics named `process_…` exist only on Linux.
 Values may be half a second old, because a node reuses its page for that long.
 
-[deploy.md](deploy.md) has health probes, a scrape configuration, alert rules and a dashboard.
+[Monitoring](monitoring.md) has health probes, a scrape configuration, alert rules and a dashboard.
 A member of a [ZooKeeper ensemble](ensemble.md) serves its metrics at `metricsProvider.httpPort`, except for those in
 the Metadata section.
 
@@ -41,8 +41,9 @@ The tables below are written from the declarations by `python -m tools.pages met
 _MBEANS: Final = """
 ## Kafka's MBeans
 
-With [a JMX exporter's rule file](kafka-monitoring.md), a controller also serves these attributes, under the names that
-the rules give them. Followers and standbys have all but those marked "while active". Other MBeans are absent.
+With [a JMX exporter's rule file](monitoring.md#keep-kafkas-dashboards-and-alerts), a controller also serves these
+attributes, under the names that the rules give them. Followers and standbys have all but those marked "while active".
+Other MBeans are absent.
 Raft's rates and latencies cover the last 30 to 60 seconds.
 """
 

@@ -19,7 +19,7 @@ tests:
               cause: All pods are gone, service discovery is broken, or no job name starts with `quorate`.
               fix: Check the pods and the scrape configuration. If you deleted one of several clusters on purpose, the alert
                 clears after a day.
-              guide: docs/deploy.md#prometheus-and-grafana
+              guide: docs/monitoring.md#prometheus-and-grafana
               runbook_url: docs/alerts.md#quoratenotargets
 
   # From minute 10, one migration is stalled, and another one only lags.

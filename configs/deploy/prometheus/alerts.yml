@@ -28,7 +28,7 @@ groups:
           cause: All pods are gone, service discovery is broken, or no job name starts with `quorate`.
           fix: Check the pods and the scrape configuration. If you deleted one of several clusters on purpose, the alert
             clears after a day.
-          guide: docs/deploy.md#prometheus-and-grafana
+          guide: docs/monitoring.md#prometheus-and-grafana
           runbook_url: docs/alerts.md#quoratenotargets
 
       # A target that does not respond may be a voter, and raises QuorateNodeDown. Kafka's voters are no targets.
@@ -478,7 +478,7 @@ groups:
           runbook_url: docs/alerts.md#quorateensembletreealmostfull
 
       # Every cluster needs a recent backup, so this also fires if there never was one, or if nothing reports it.
-      # The times come from the node exporter's textfile collector, or from kube-state-metrics. See docs/deploy.md.
+      # The times come from the node exporter's textfile collector, or from kube-state-metrics. See docs/monitoring.md.
       # A CronJob counts for the targets of its namespace. Targets without that label need every CronJob of their name.
       - alert: QuorateBackupTooOld
         expr: |

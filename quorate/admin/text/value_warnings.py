@@ -52,7 +52,8 @@ def for_principal(option: str, text: str) -> Iterable[str]:
     elif _FOREIGN_SUBJECT.search(name):
         yield (
             f"{shown} matches no certificate, unless a mapping rule produces it. A subject has the form "
-            "User:CN=alice,O=Example,C=DE (RFC 2253), which reverses OpenSSL's default order; see docs/security.md"
+            "User:CN=alice,O=Example,C=DE (RFC 2253), which reverses OpenSSL's default order; "
+            "see docs/security-reference.md"
         )
     elif _SPACED.search(name):
         unspaced = in_quotes(_SPACED.sub(",", text))

@@ -37,7 +37,7 @@ _TASKS: Final = {
     "controller run, broker run, broker start, zookeeper run, serve, server": "use "
     "`quorate controller start CONFIG`, `quorate broker start CONFIG` or `quorate zookeeper start ZOO_CFG`",
     "kafka start": "for a local development cluster, use `quorate kafka up`;\n"
-    "for any other, see docs/kafka-brokers.md#production",
+    "for any other, see docs/deploy.md#add-kafka-brokers",
     "passwd, password": "use `quorate users alter`",
     "role, auth, grant, revoke": "use `quorate users` for credentials, and `quorate acls` for permissions",
     "defrag, compact, compaction": "nodes take snapshots and delete old log segments automatically;\n"

@@ -25,7 +25,7 @@ _EXPORTER_JAR: Final = re.compile(r"jmx.?(prometheus|exporter)[^/]*$")
 _ISOLATED: Final = re.compile(r"(?:-javaagent:[^=]+=|,)(?=[^=,:]+\.jar=)")
 """What precedes each `JAR=PORT:FILE` in the flag of the exporter's isolator agent."""
 _MANIFEST_BYTES: Final = 65_536
-_GUIDE: Final = "docs/kafka-monitoring.md"
+_GUIDE: Final = "docs/monitoring.md"
 _RENAMED: Final = (
     "some metric names will change, because the JMX exporter is older than 1.0, and Quorate gives the names of 1.x: "
     "every counter ends in _total, and other series lose _total, _info, _created and _bucket. "
