@@ -105,6 +105,9 @@ def test_the_browser_ranks_as_the_command_does(site: pathlib.Path, page: Page) -
         "won't roll back",
         "NotControllerException",
         "kuber",
+        "dataLogDir",
+        "restore an ensemble",
+        "recover lightweight brokers",
         "constructor",
         "<zzz>",
     ):

@@ -46,6 +46,7 @@ def _write_index(app: Sphinx, error: Exception | None) -> None:
         "entries": [{**entry._asdict(), "link": link} for entry, link in linked],
         "weights": index.weights,
         "synonyms": index.synonyms,
+        "optionalParts": index.optional_parts,
         # Sphinx's stemmer for the browser may be another release of Snowball, so it gets only the unknown words.
         "stems": {token: manual_search.stem(token) for token in vocabulary},
         "stopWords": sorted(manual_search.STOP_WORDS),
@@ -54,6 +55,7 @@ def _write_index(app: Sphinx, error: Exception | None) -> None:
         "wordPattern": manual_search.WORD.pattern,
         "inexactWeight": manual_search.INEXACT_WEIGHT,
         "phraseWeight": manual_search.PHRASE_WEIGHT,
+        "unnamedPartWeight": manual_search.UNNAMED_PART_WEIGHT,
     }
     script = f"const INDEX = {json.dumps(data, separators=(',', ':'), sort_keys=True)};\n"
     (app.outdir / "sections.js").write_text(script)

@@ -53,11 +53,24 @@ PHRASE_WEIGHT: Final = 1.25
 """The factor for an entry that has the query's words in their order, such as a pasted error message."""
 
 _PAGE_WEIGHTS: Final = (
-    (r"changelog|contributing|tests/.*|testing|benchmarks|architecture|json|readme", 0.5),
+    (r"changelog|contributing|tests/.*|testing|benchmarks|architecture|readme", 0.5),
     (r"commands.*|configuration|zoo-cfg|metrics|apis|python-api|differences|storage-format|glossary", 0.75),
-    (r"ensemble.*|migration|getting-started|alerts|.*-reference", 0.85),
+    (r"getting-started|alerts|.*-reference", 0.85),
 )
-"""Pages that rank below the guides for Kafka, whose weight is 1."""
+"""Pages that rank below the guides, whose weight is 1."""
+_OPTIONAL_PARTS: Final = {
+    "zookeeper zk zoo ensemble member znode zxid ephemeral lock coordinator kazoo curator": (
+        r"(?!offline-migration |migration )"
+        r"(?:zoo-cfg |lock-command |coordination |.*(?:zookeeper|ensemble|\ba lock\b|\blocks and\b))"
+    ),
+    "lightweight rehearse finalize": (
+        r"migration |commands/broker |commands/migrate .*migrate (?!plan|offline)\w"
+        r"|.*(?:lightweight|quorate_?migration|migration flag)"
+    ),
+}
+"""The parts that a Kafka operator does not use: the words that name each, and a pattern for its "PAGE HEADING…"."""
+UNNAMED_PART_WEIGHT: Final = 0.25
+"""The factor for an entry of an optional part that the query does not name."""
 NAME: Final = re.compile(r"[A-Za-z0-9]+(?:[._-][A-Za-z0-9]+)*")
 WORD: Final = re.compile(r"[A-Z]{2,}s(?![a-z])|[A-Z]?[a-z][a-z0-9]*|[A-Z0-9]+(?![a-z])|[0-9]+")
 _DEFINING_ROW: Final = re.compile(r"^\| (`[^-].*?) \| (.*)", re.MULTILINE)
@@ -134,12 +147,17 @@ class Index:
         for group in map(stems, _SYNONYMS.split(",")):
             for key in group:
                 self.synonyms.setdefault(key, []).extend(group)
+        self.optional_parts = [
+            (stems(words), [number for number, entry in enumerate(all_entries) if _is_in(pattern, entry)])
+            for words, pattern in _OPTIONAL_PARTS.items()
+        ]
 
     def search(self, query: str) -> list[Entry]:
         """Returns the matching entries, best first, and at most one for each section."""
         scores: dict[int, float] = collections.defaultdict(float)
         matched: dict[int, float] = collections.defaultdict(float)
-        for key in dict.fromkeys(stems(query)):
+        keys = dict.fromkeys(stems(query))
+        for key in keys:
             matches = self._matches(key)
             rarity = math.log(1 + len(self.entries) / (1 + len(matches)))
             for number, weight in matches.items():
@@ -151,6 +169,11 @@ class Index:
             is_quoted = " " in phrase and phrase in _phrase(f"{entry.title} {entry.text}")
             # `matched` favours the entries that have all of the query's words.
             scores[number] *= matched[number] * (PHRASE_WEIGHT if is_quoted else 1)
+        for names, numbers in self.optional_parts:
+            if keys.keys().isdisjoint(names):
+                for number in scores.keys() & numbers:
+                    if query.strip() not in self.entries[number].title.split(", "):  # a key or a command
+                        scores[number] *= UNNAMED_PART_WEIGHT
         best: dict[tuple[str, str], Entry] = {}
         for number in sorted(scores, key=lambda number: (-scores[number], number)):
             entry = self.entries[number]
@@ -167,6 +190,10 @@ class Index:
             for number, weight in self.weights.get(other, {}).items():
                 matches[number] = max(matches.get(number, 0), INEXACT_WEIGHT * weight)
         return matches
+
+
+def _is_in(part_pattern: str, entry: Entry) -> bool:
+    return bool(re.match(part_pattern, " ".join((entry.page, *entry.parents, entry.title)).lower()))
 
 
 def _weights(entry: Entry) -> dict[str, float]:

@@ -197,6 +197,37 @@ def test_guides_rank_above_the_reference_and_the_benchmarks():
     assert pages == ["guide", "commands/topics", "benchmarks"]
 
 
+@pytest.fixture(scope="module")
+def index():
+    texts = {page: path.read_text() for page, path in manual.pages().items()}
+    return manual_search.Index(
+        [entry for page in texts for entry in manual_search.entries(page, texts[page])]
+    )
+
+
+@pytest.mark.parametrize(
+    "query", ["restore a backup", "leader election", "migration rollback", "recover brokers"]
+)
+def test_search_keeps_zookeeper_and_lightweight_brokers_off_a_kafka_operators_path(query, index):
+    optional = re.compile(r"ensemble|zoo-cfg|commands/zookeeper|coordination|lightweight|^migration")
+    first = [f"{entry.page}#{entry.anchor}" for entry in index.search(query)[:8]]
+
+    assert list(filter(optional.search, first)) == []
+
+
+@pytest.mark.parametrize(
+    ("query", "page"),
+    [
+        ("restore a zookeeper backup", "ensemble-recovery"),
+        ("live migration of lightweight brokers", "migration"),
+        ("migrate from zookeeper to kraft", "offline-migration"),
+        ("dataLogDir", "zoo-cfg"),
+    ],
+)
+def test_search_finds_an_optional_part_that_the_query_names(query, page, index):
+    assert index.search(query)[0].page == page
+
+
 def test_several_words_start_a_search(capsys):
     assert main(["docs", "change", "retention"]) == 0
     assert "quorate docs 'daily-tasks#change-retention'" in capsys.readouterr().out

@@ -36,7 +36,8 @@ const phraseOf = (text) => text.toLowerCase().replace(/[^a-z0-9]+/g, " ").trim()
 function search(query) {
   const scores = {};
   const matched = {};
-  for (const key of new Set(stems(query))) {
+  const keys = new Set(stems(query));
+  for (const key of keys) {
     const matches = matchesOf(key);
     const rarity = Math.log(1 + INDEX.entries.length / (1 + matches.length));
     for (const [number, weight] of matches) {
@@ -49,6 +50,12 @@ function search(query) {
     const entry = INDEX.entries[number];
     const isQuoted = phrase.includes(" ") && phraseOf(`${entry.title} ${entry.text}`).includes(phrase);
     scores[number] *= matched[number] * (isQuoted ? INDEX.phraseWeight : 1);
+  }
+  for (const [names, numbers] of INDEX.optionalParts) {
+    if (names.some((name) => keys.has(name))) continue;
+    for (const number of numbers.filter((number) => number in scores)) {
+      if (!INDEX.entries[number].title.split(", ").includes(query.trim())) scores[number] *= INDEX.unnamedPartWeight;
+    }
   }
   const best = new Map();
   for (const number of Object.keys(scores).sort((a, b) => scores[b] - scores[a] || a - b)) {
