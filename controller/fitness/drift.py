@@ -32,7 +32,7 @@ class Drift:
 def find_drift(
     own: ComparedSettings, others: Mapping[int, ComparedSettings], majority: int, *, has_acls: bool
 ) -> Drift:
-    """Applies the rule of docs/unfit-voters.md to the last known configuration of each other voter."""
+    """Applies the rule of docs/differences.md#configuration-drift to each other voter's last known configuration."""
     conflicting = [other for other in others.values() if conflicts(own, other)]
     capable_voters = [other for other in others.values() if not (has_acls and _lacks_authorizer(other, own))]
     voters = [own, *others.values()]

@@ -93,7 +93,7 @@ tests:
               fix: Run `quorate quorum status` for the reason. For drift, correct the configuration and restart the voter,
                 or finish the rolling change. If brokers could not reach the voter, check its firewall, TLS, SASL and
                 `super.users` settings, and then restart it.
-              guide: docs/unfit-voters.md
+              guide: docs/troubleshooting.md#a-voter-declines-the-leadership
               runbook_url: docs/alerts.md#quoratevoterunfit
 
   # There never was a target.
@@ -148,7 +148,7 @@ tests:
               cause: The process has exited or hangs, or its metrics port is unreachable.
               fix: Check the process and the network. If the node stopped itself, its last log message names the cause. Correct
                 that and restart the node.
-              guide: docs/operations.md#a-node-has-exited
+              guide: docs/troubleshooting.md#a-node-has-exited
               runbook_url: docs/alerts.md#quoratenodedown
 
   - interval: 1m
@@ -314,7 +314,7 @@ tests:
               cause: This is a bug in Quorate.
               fix: Check the cluster with `quorate quorum status`. Report the error in the controller's log, with the output of
                 `quorate --version`. The alert clears when the controller restarts.
-              guide: docs/operations.md#a-node-has-exited
+              guide: docs/troubleshooting.md#a-node-has-exited
               runbook_url: docs/alerts.md#quoratecontrollerfault
 
   - interval: 1m
@@ -482,7 +482,7 @@ tests:
                 `unclean.leader.election.enable` or an operator's request.
               fix: Search the controllers' logs for `Unclean leader election` to find the partitions, and tell the topics' owners.
                 The alert clears after an hour.
-              guide: docs/operations.md#unclean-elections
+              guide: docs/troubleshooting.md#unclean-elections
               runbook_url: docs/alerts.md#quorateuncleanelection
       - {alertname: QuorateUncleanElection, eval_time: 150m, exp_alerts: []}
       - {alertname: QuorateUncleanElection, eval_time: 210m, exp_alerts: *unclean-elections}

@@ -1,7 +1,12 @@
 """`history restore` repairs a cluster of Kafka brokers while they run, under Kafka's controllers and Quorate's."""
 
+import contextlib
+import datetime
+import re
+
 import pytest
 
+from tests.deploy.terminal import Terminal, steps_of
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.kafka.kraft import kraft_cluster
 from tests.e2e.kafka.messages import NotDelivered, produce
@@ -11,6 +16,7 @@ from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
+_TIME = re.compile(r"\d{4}-\d\d-\d\d \S+")
 _GUEST = {
     "security.protocol": "SASL_PLAINTEXT",
     "sasl.mechanism": "PLAIN",
@@ -81,3 +87,32 @@ def test_a_producer_gets_its_acls_back_and_a_topic_its_retention(tmp_path, kind,
         wait_until(lambda: retentions() == ["86400000", "259200000"], "audit has its retention")
         run(f"history diff --at {offset} --check")
         assert run(f"history show --since {offset + 1} --kind broker --json").json()["changes"] == []
+
+
+def test_the_commands_of_the_page_bring_back_an_acl_and_a_retention(tmp_path):
+    """Only the address and the times are replaced. Kafka's controller leads."""
+    with kraft_cluster(tmp_path, VERSIONS[-1]) as cluster, contextlib.ExitStack() as stack:
+
+        def run(line):
+            return quorate(*line.split(), "--bootstrap", cluster.bootstrap).noted_in(tmp_path).checked()
+
+        def state():
+            return run("acls list --json").json(), run("configs describe --topic orders --json").json()
+
+        def now():
+            return f"'{datetime.datetime.now().astimezone().isoformat()}'"
+
+        run("topics create --topic orders --config retention.ms=604800000")
+        began = now()
+        run("acls add --topic orders --allow-principal User:app --operation Write")
+        wait_until(lambda: state()[0]["acls"], "the broker has the ACL")
+        before, intact = state(), now()
+        run("acls remove --topic orders --yes")
+        run("configs alter --topic orders --add-config retention.ms=60000")
+        wait_until(lambda: "60000" in str(state()), "the retention is short")
+
+        terminal = Terminal("operator", tmp_path, stack)
+        names = {"broker-1:9092": cluster.bootstrap, "09:45": began, "09:55": intact}
+        for step in steps_of("undo.md", "Undo a change"):
+            terminal.follow(step.replace(names)._replace(shown=_TIME.sub("…", step.shown)))
+        wait_until(lambda: state() == before, "the ACL and the retention are back")

@@ -29,13 +29,18 @@ def _section(title: str) -> str:
 
 def printed(section: str, command: str) -> list[str]:
     """Returns the words after `quorate` of the section's line with this command."""
-    (line,) = re.findall(rf"^    quorate ({command}\b.*)", _section(section), re.MULTILINE)
+    (line,) = re.findall(rf"^    \$ quorate ({command}\b.*)", _section(section), re.MULTILINE)
     return shlex.split(line, comments=True)
 
 
+def printed_blocks() -> list[str]:
+    """Returns the rolling restart's settings and its loop."""
+    return re.findall(r"```sh\n(.*?)```", _section("Rolling restart"), re.DOTALL)
+
+
 def printed_loop() -> str:
-    _, loop = re.findall(r"```sh\n(.*?)```", _section("Rolling restart"), re.DOTALL)
-    return str(loop)
+    _, loop = printed_blocks()
+    return loop
 
 
 class Operator:

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.maintenance.runbook import printed_loop
+from tests.e2e.maintenance.runbook import printed_blocks, printed_loop
 
 
 def steps(settings, problem="brokers"):
@@ -40,3 +40,14 @@ def test_only_lost_users_end_the_loop_whatever_the_shells_options(options):
 
     assert steps(settings, problem="users") == ("101", 1)
     assert steps(settings, problem="brokers") == ("101 102", 0)
+
+
+def test_the_printed_settings_restart_each_node_on_its_own_host():
+    script = "\n".join(['ssh() { echo "$*"; }', "quorate() { :; }", *printed_blocks()])
+
+    ran = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True, timeout=60)
+
+    assert ran.stdout.splitlines() == [
+        *(f"controller-{id} sudo systemctl restart quorate@controller" for id in (1, 2, 3)),
+        *(f"broker-{id} sudo systemctl restart kafka" for id in (101, 102, 103)),
+    ]

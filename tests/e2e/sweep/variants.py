@@ -15,7 +15,7 @@ UNSEEN: Final = {
     Kind.KAFKA: {"one-more-authority", "one-more-super-user", "allows-everyone"},
     Kind.QUORATE: {"one-more-authority"},
 }
-"""The mistakes that a running voter cannot see, by the kind of the other voters. docs/unfit-voters.md lists them."""
+"""The mistakes that a running voter cannot see, by the kind of the other voters. docs/differences.md lists them."""
 
 
 def variants(cluster: SweptCluster, right: Mapping[str, str]) -> dict[str, Mistake]:

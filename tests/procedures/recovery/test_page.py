@@ -1,6 +1,7 @@
 """The commands of docs/recovery.md, run as printed, with real controllers. Only paths and addresses are replaced.
 
-The brokers are generated disks, so the check ends by waiting for them. tests/e2e/disasters has Kafka's own brokers.
+The brokers are generated disks, so the check ends by waiting for them.
+tests/e2e/kafka/test_recovery_page.py has Kafka brokers.
 """
 
 import contextlib
@@ -12,16 +13,10 @@ import pytest
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.records import RegisterBrokerRecord, VotersRecord
 from quorate.procedures.backups.backup import write_backup
-from tests import ROOT
-from tests.deploy.terminal import Terminal
+from tests.deploy.terminal import Terminal, steps_of
 from tests.procedures.offline_migration.hosts import CLUSTER
 from tests.raft.log.building import voters
 from tests.rigs.ports import free_port
-
-
-def commands_of(heading):
-    section = (ROOT / "docs/recovery.md").read_text().split(f"## {heading}\n")[1].partition("\n#")[0]
-    return re.findall(r"^    (\S.*)", section, re.MULTILINE)
 
 
 def lose_two_controllers(site):
@@ -47,50 +42,56 @@ def lose_two_controllers(site):
     return servers[0]
 
 
-def test_the_recovery_without_a_stop_takes_seven_commands_for_three_controllers(site, monkeypatch):
-    _copy, recover, start, *for_each_other, check = commands_of("Recover while the brokers serve")
+@pytest.mark.e2e
+def test_the_report_with_serving_brokers_and_its_next_steps_are_those_of_the_page(site):
+    _copy, recover, start, _join, _start_other, check, _backup = steps_of(
+        "recovery.md", "Recover while the brokers serve"
+    )
     address = lose_two_controllers(site)
     for broker in (1, 2, 3):
         site.keep_log(broker)
-    monkeypatch.chdir(site.root)
-    done = site.run(*recover.split()[1:], "--yes")
-    printed = [one for step in done["next_steps"] for one in step["commands"]]
 
-    assert done["running_brokers"] == [1, 2, 3]
-    assert printed == [start.removesuffix(" &"), check.replace("host1:9093", address)]
-    assert len([recover, start, *for_each_other, *for_each_other, check]) == 7
+    with contextlib.ExitStack() as stack:
+        terminal = Terminal("host", site.root, stack)
+        terminal.follow(recover)
+
+    assert re.findall(r"^ +(quorate .*)", terminal.output, re.MULTILINE) == [
+        start.command.removesuffix(" &"),
+        check.command.replace("host1:9093", address),
+    ]
 
 
 @pytest.mark.e2e
 @pytest.mark.slow
-def test_the_steps_with_stopped_brokers_lead_to_a_quorum_that_waits_only_for_them(site, monkeypatch):
+def test_the_steps_with_stopped_brokers_lead_to_a_quorum_that_waits_only_for_them(site):
     address = lose_two_controllers(site)
-    inspect, recover, set_aside, alter, check = (
-        one.replace("host1:9093", address).replace(" --wait", "")
-        for one in commands_of("Recover with stopped brokers")
+    inspect, _copy, recover, set_aside, start, join, start_other, alter, verify, backup = (
+        step.replace({"host1:9093": address, " --wait": ""})
+        for step in steps_of("recovery.md", "Recover with stopped brokers")
     )
-    start, join, start_other = commands_of("Recover while the brokers serve")[2:5]
+    check = verify.command
     files = {one: site.broker_config(one).rename(site.root / f"server-{one}") for one in (1, 2, 3)}
-    monkeypatch.chdir(site.root)
 
-    def on_each_broker(command):
+    def on_each_broker(step):
         for broker, file in files.items():
-            own = command.replace("broker-1", f"broker-{broker}").replace(
-                "/etc/kafka/server.properties", str(file)
+            terminal.follow(
+                step.replace({"broker-1": f"broker-{broker}", "/etc/kafka/server.properties": file})
             )
-            site.run(*own.split()[1:])
 
     with contextlib.ExitStack() as stack:
         terminal = Terminal("host", site.root, stack)
         on_each_broker(inspect)
-        terminal.run(f"{recover} --yes")
-        on_each_broker(set_aside.replace("EPOCH", re.findall(r"--epoch (\d+)", terminal.output)[0]))
-        terminal.run(f"{start}\nuntil {alter}; do :; done")
+        terminal.follow(recover)
+        on_each_broker(set_aside.replace({"EPOCH": re.findall(r"--epoch (\d+)", terminal.output)[0]}))
+        terminal.run(f"{start.command}\nuntil {alter.command}; do :; done")
         terminal.run(check, exit_code=10)
         assert "1 of 2 voters" in terminal.output
         assert "warning: Old voter 3002" in terminal.output
-        terminal.run(join)
-        terminal.run(f"{start_other}\nwhile {check} 2>&1 | tee said | grep '1 of 2 voters'; do :; done")
+        terminal.follow(join)
+        terminal.run(
+            f"{start_other.command}\nwhile {check} 2>&1 | tee said | grep '1 of 2 voters'; do :; done"
+        )
+        terminal.follow(backup)
 
     said = (site.root / "said").read_text()
     assert "Broker 1, 2, 3 does not serve" in said
@@ -107,7 +108,7 @@ def test_the_rehearsal_recovers_a_dev_cluster_with_its_topic(tmp_path):
         first.type(f"quorate dev --dir {directory}; exit")
         first.wait_for("Ctrl-C stops it.")
         second.run(re.findall(r"export .*", first.output)[0])
-        for command in commands_of("Rehearse a recovery"):
-            second.run(command.replace("/tmp/rehearsal", directory))
+        for step in steps_of("recovery.md", "Rehearse a recovery"):
+            second.follow(step.replace({"/tmp/rehearsal": directory}))
 
         assert "orders" in second.output
