@@ -53,9 +53,8 @@ def _check_no_timeout(directory: pathlib.Path, command: str) -> None:
 
 @pytest.mark.e2e
 @pytest.mark.slow
-@pytest.mark.parametrize("with_kafka", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_the_readme_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
-    with_kafka: bool, tmp_path: pathlib.Path, stack: contextlib.ExitStack
+    tmp_path: pathlib.Path, stack: contextlib.ExitStack
 ) -> None:
     held = stack.enter_context(HeldPorts())
     free_ports = {port: str(held.reserve(random.Random())) for port in _CONFIGURED_PORTS}
@@ -69,15 +68,11 @@ def test_the_readme_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
             config.write_text(with_free_ports(config.read_text()))
     terminal = Terminal("clone", tmp_path, stack)
     steps = _PROMPT.findall((ROOT / "README.md").read_text())
-    if with_kafka:
-        _kafka_class_path()
-    else:
-        steps = [step for step in steps if not re.search("kafka up|greetings", step[0])]
 
     for command, shown in steps:
         if command.startswith("kill $BROKERS"):
             terminal.run("jobs -r | wc -l")
-            assert terminal.output.split() == ["6" if with_kafka else "5"], "a node has exited"
+            assert terminal.output.split() == ["5"], "a node has exited"
             # Only a broker that serves needs the controllers to shut down, and a reader is slower than this test.
             wait_for_site(lambda: (tmp_path / "data/brokers.log").read_text().count("] serving ") == 2)
         if command == "quorate migrate demo" and not FULL:
@@ -85,8 +80,6 @@ def test_the_readme_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
             output = quorate(*command.split()[1:], cwd=tmp_path, within_s=3 * WITHIN_S).checked().output
         else:
             terminal.run(with_free_ports(command))
-            if command.endswith("&") and shown:
-                terminal.wait_for(shown)
             output = terminal.output
         assert shows(output, shown), command
         _check_no_timeout(tmp_path, command)

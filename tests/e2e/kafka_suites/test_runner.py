@@ -1,10 +1,13 @@
 """The verdicts and the continuing of a run, with a script in place of the JVM."""
 
+import collections
 import pathlib
+import re
 import sys
 
 import pytest
 
+from tests import ROOT
 from tests.e2e.junit import runner
 from tests.e2e.junit.verdicts import Expectation, Result
 from tests.e2e.kafka_suites import __main__ as command
@@ -130,3 +133,18 @@ def test_every_expectation_has_a_reason_and_a_class_that_runs() -> None:
         assert method.rpartition(".")[0] in classes
         assert one.reason, method
         assert one.says or one.kind == "wording", method
+
+
+def test_the_readme_counts_the_methods_that_apply_and_those_that_fail() -> None:
+    kinds = collections.Counter(expectation.kind for expectation in suite.expectations().values())
+    failing = kinds.total() - kinds["not-applicable"]
+    section = (ROOT / "docs/testing.md").read_text().partition("## Kafka's own tests\n")[2]
+    passing = int(re.findall(r"^\| (\d+) \| pass \|$", section, re.MULTILINE)[0])
+    readme = (ROOT / "README.md").read_text()
+
+    assert f"Of {passing + failing} Kafka integration tests that apply" in readme
+    assert f"{passing} pass and {failing} fail." in readme
+    assert f"{kinds['wording']} expect Kafka's wording" in readme
+    assert f"{kinds['differs']} meet a documented difference" in readme
+    assert f"{kinds['fails-in-control']} fails under Kafka's controller too" in readme
+    assert f"Another {kinds['not-applicable']} of that selection do not apply" in readme

@@ -76,10 +76,9 @@ def test_the_manual_has_each_reason_with_the_number_of_its_methods() -> None:
     rows = {text: int(count) for count, text in re.findall(r"^\| (\d+) \| (.*) \|$", section, re.MULTILINE)}
     reasons = [expectation.reason for expectation in suite.expectations().values()]
     total = sum(rows.values())
-    passing = rows.pop("They pass.")
+    del rows["They pass."]
 
     assert f"| of {total} methods |" in section
-    assert re.search(rf"Of {total} selected tests of .*, {passing} pass\.", (ROOT / "README.md").read_text())
     assert rows == {reason: reasons.count(reason) for reason in reasons}
 
 
