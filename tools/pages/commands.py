@@ -134,8 +134,10 @@ def _json_blocks() -> dict[str, list[str]]:
     sections = _JSON_SECTION.findall(_JSON_SOURCE.read_text())
     for title, text in sections:
         included = map(_json_link, re.findall(r'"…": "(.+?)"', text))
-        blocks[_command_of(title)] += [
-            f"### JSON of {title}",
+        name = re.split(r",| --| [A-Z]", title)[0]
+        level = "###" if " " in name else "##"  # a command without a group has no heading of its own
+        blocks[name] += [
+            f"{level} JSON of {title}",
             text.strip().replace("](../../docs/", "](../"),
             *(f'The member `"…"` stands for all fields of {link}.' for link in included),
         ]
@@ -144,10 +146,6 @@ def _json_blocks() -> dict[str, list[str]]:
             for name in re.findall(r"`(.+?)`", "".join(re.findall(sentence, text, re.MULTILINE))):
                 blocks[name].append(f"{opening} is the same as that of {_json_link(title)}.")
     return blocks
-
-
-def _command_of(title: str) -> str:
-    return re.split(r",| --| [A-Z]", title)[0]
 
 
 def _json_link(title: str) -> str:
