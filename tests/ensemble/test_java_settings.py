@@ -21,7 +21,7 @@ BY_JAVA = {
     r"\044{k}": "K",
     "$k": "$k",
 }
-"""What JDK 17 makes of a value in a JAAS file."""
+"""What Java makes of a value in a JAAS file."""
 REFUSED_BY_JAVA = ["${sesame}", "${empty}", "${}", "${sesame:-d}", "${env.HOME}", "${ k }", "${k${k}}"]
 
 

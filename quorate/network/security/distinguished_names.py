@@ -1,4 +1,4 @@
-"""The subject of a certificate as text, exactly as Java's X500Principal writes it (pure; RFC 2253).
+"""The subject of a certificate as text, as Java's X500Principal writes it (pure; RFC 2253).
 
 The most specific part comes first: `CN=alice,OU=Ops,O=Example`. An attribute without a keyword is written as its object
 identifier and its encoded value, `2.5.4.17=#0c0431323334`. That depends on the value's ASN.1 type, which neither `ssl`
@@ -22,7 +22,11 @@ _KEYWORDS: Final = {
     "0.9.2342.19200300.100.1.25": "DC",
 }
 _STRINGS: Final = frozenset({0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E})
-"""UTF8String, PrintableString, TeletexString, IA5String, GeneralString and BMPString. JDK 17 reads all as UTF-8."""
+"""UTF8String, PrintableString, TeletexString, IA5String, GeneralString and BMPString.
+
+All are read as UTF-8, as in JDK 17. JDK 25 reads the last as UTF-16 and the four before it as Latin-1, but following
+it would change the principals of existing clients.
+"""
 _SPECIAL: Final = re.compile(r'[,=+<>#;"\\]')
 _BLANKS: Final = " \r"
 

@@ -73,15 +73,13 @@ def _address(text: str) -> bytes | None:
 def _matches(host: str, name: str) -> bool:
     """Matches a host to a certificate's name by Java's rules.
 
-    A `*` stands for any part of one label, but not for a part of its Punycode. The last label may have none.
+    A `*` stands for any part of the first of several labels, but not for a part of its Punycode.
     """
     labels, patterns = _labels(host), _labels(name)
-    if not labels or len(labels) != len(patterns) or "*" in patterns[-1] or "*" in host:
+    if not labels or not patterns or labels[1:] != patterns[1:] or "*" in patterns[-1] or "*" in host:
         return False
-    return all(
-        pattern in ("*", label) if label.startswith("xn--") else fnmatch.fnmatchcase(label, pattern)
-        for label, pattern in zip(labels, patterns, strict=True)
-    )
+    label, pattern = labels[0], patterns[0]
+    return pattern in ("*", label) if label.startswith("xn--") else fnmatch.fnmatchcase(label, pattern)
 
 
 def _labels(name: str) -> list[str]:

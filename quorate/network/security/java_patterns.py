@@ -4,8 +4,8 @@ The two differ in syntax: named groups, properties, quoting, nested and intersec
 of a pattern. They also differ in meaning: in Java, the shorthand classes and `(?i)` cover only ASCII by default.
 Each character or class is translated under the flags in force, so the result needs no flags of its own.
 
-The reference is JDK 17. `JavaPattern` reports the inputs for which Python's Unicode tables cannot reproduce Java's
-result.
+The reference is JDK 25, except for word boundaries. `JavaPattern` reports the inputs for which Python's Unicode tables
+cannot reproduce Java's result.
 """
 
 import itertools
@@ -192,7 +192,10 @@ class _Translator:
         self._flags = self._flags.union(on).difference(off)
 
     def _boundary(self, *, is_negated: bool) -> str:
-        """Translates a word boundary. Letters and digits of all scripts are word characters, even without `(?U)`."""
+        """Translates a word boundary. Letters and digits of all scripts are word characters, even without `(?U)`.
+
+        That is JDK 17's rule. JDK 25 counts only ASCII, but following it would change clients' principals.
+        """
         self.unsure_characters |= {_is_mark, _has_other_case}
         letter = f"[{self._shorthand('w')}]" if "U" in self._flags else f"[_{_in_categories('L Nd')}]"
         after_word, elsewhere = ("=", "!") if is_negated else ("!", "=")

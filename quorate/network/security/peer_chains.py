@@ -1,6 +1,6 @@
 """Applies the checks that Java makes of a peer's certificates beyond OpenSSL's verification (pure; RFC 5280).
 
-The rules are those of JDK 17 with its default providers. `tests/e2e/java/security` runs both.
+The rules are those of JDK 25 with its default providers. `tests/e2e/java/security` runs both.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -114,13 +114,23 @@ RULES = [  # the rules, a name, the user; None: no rule matches
     (r"RULE:^(?=.*\bOU=Ops\b)(?>CN=)(?<![,;])(\w{2,3}?)(?!i).*$/$1/", ALICE, "ali"),
     ("RULE:^CN=([^,]++),.*$/$1/", ALICE, "alice"),
     ("RULE:^CN=([^,]*+)e,.*$/$1/", ALICE, None),
-    (r"RULE:^CN=(admin)\b.*$/$1/", "CN=adminü", None),
-    (r"RULE:^CN=(ü)\b.*$/$1/", "CN=ü-x", "ü"),
+    (r"RULE:(?U)^CN=(admin)\b.*$/$1/", "CN=adminü", None),
+    (r"RULE:(?U)^CN=(ü)\b.*$/$1/", "CN=ü-x", "ü"),
     (r"RULE:(?U)^CN=(\w+)$/$1/", "CN=a²", None),
     (r"RULE:(?iu)^CN=(\p{Alpha}+)$/$1/", "CN=\u212a", None),
     (r"RULE:^(?=.*OU=(Ops|Dev))CN=(\w+).*$/$2@$1/", ALICE, "alice@Ops"),
     (",", ALICE, None),
     ("RULE:^CN=(.*)$/$1/", "CN=a\u2028b", None),
+]
+
+# Where JDK 25 gives another principal than JDK 17, Quorate keeps the one that its clients already have.
+KEPT_SUBJECTS = [  # the subject, Quorate's spelling, that of JDK 25
+    (subject((CN, "jo", Type.BMPString)), r"CN=\00j\00o", "CN=jo"),
+    (subject((CN, "ü", Type.T61String)), "CN=ü", "CN=Ã¼"),
+]
+KEPT_RULES = [  # the rules, the name, Quorate's user, that of JDK 25
+    (r"RULE:^CN=(admin)\b.*$/$1/", "CN=adminü", None, "admin"),
+    (r"RULE:^CN=(ü)\b.*$/$1/", "CN=ü-x", "ü", None),
 ]
 
 HOSTS = [  # the common name, the alternative names, the host, whether they match
@@ -137,6 +147,8 @@ HOSTS = [  # the common name, the alternative names, the host, whether they matc
     ("x", ["*.kafka.test"], "kafka.test", False),
     ("x", ["*.kafka.test"], "a.b.kafka.test", False),
     ("x", ["*.kafka"], "a.kafka", True),
+    ("x", ["*.*.svc.test"], "kafka-0.ns.svc.test", False),
+    ("x", ["kafka-0.*.svc.test"], "kafka-0.ns.svc.test", False),
     ("x", ["kafka-*.svc.test"], "kafka-0.svc.test", True),
     ("x", ["k*a-*.svc.test"], "kafka-0.svc.test", True),
     ("x", ["kafka-*.svc.test"], "other-0.svc.test", False),

@@ -29,11 +29,6 @@ def test_handshake_accepts_the_hosts_that_java_accepts(common_name, names, host,
             handshake(client, server, host)
 
 
-def test_handshake_accepts_wildcards_in_several_labels():
-    """Java 17 does. Java 25 takes one in the first label only."""
-    assert handshake(*contexts("x", ["*.*.svc.test"]), "kafka-0.ns.svc.test")[0].version() == "TLSv1.3"
-
-
 def test_handshake_without_a_host_fails_unless_the_check_is_off():
     assert handshake(*contexts("x", ["a.test"], check_host=False), None)[0].version() == "TLSv1.3"
     with pytest.raises(ssl.SSLCertVerificationError):

@@ -162,7 +162,7 @@ def certificate(*common_names, **alternatives):
         (certificate("a.test", ip="10.0.0.1"), "a.test", True, False),
         (certificate("\u212a.test"), "k.test", False, False),
         (certificate(dns="a_b.test"), "a_b.test", False, True),
-        (certificate(dns="*.*.test"), "a.b.test", True, False),
+        (certificate(dns="*.*.test"), "a.b.test", False, False),
         (certificate(dns="xn--*.test"), "xn--bcher-kva.test", False, True),
         (certificate(dns="127.1"), "127.1", False, False),
     ],

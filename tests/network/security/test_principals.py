@@ -9,7 +9,16 @@ from quorate.network.security.principals import ClientName, parse_rules
 from quorate.network.security.settings import StoreSource, TlsSettings
 from quorate.network.security.tls import make_context, read_stores
 from quorate.network.security.tls_stream import client_name
-from tests.network.security.java_cases import CA, CN, RULES, SUBJECTS, Type, subject
+from tests.network.security.java_cases import (
+    CA,
+    CN,
+    KEPT_RULES,
+    KEPT_SUBJECTS,
+    RULES,
+    SUBJECTS,
+    Type,
+    subject,
+)
 from tests.rigs.pki import handshake, issue
 
 
@@ -28,8 +37,12 @@ def test_certificate_gives_javas_principal_and_keeps_its_former_spelling(name, j
     assert principal == f"User:{java}"
 
 
-def test_bmp_string_does_not_give_the_principal_of_its_text():
-    """JDK 17 takes its bytes for UTF-8. The former spelling is the text."""
+@pytest.mark.parametrize(("name", "kept"), [one[:2] for one in KEPT_SUBJECTS])
+def test_strings_of_every_type_are_read_as_utf_8(name, kept):
+    assert parse_rules("DEFAULT").principal(name_at_server(name)) == f"User:{kept}"
+
+
+def test_former_spelling_of_a_bmp_string_is_its_text():
     principal = parse_rules("DEFAULT").principal(name_at_server(subject((CN, "jo", Type.BMPString))))
 
     assert all_spellings(principal) == (r"User:CN=\00j\00o", "User:CN=jo")
@@ -51,7 +64,7 @@ def test_certificate_that_is_cut_off_raises_value_error():
             distinguished_name(der[:length])
 
 
-@pytest.mark.parametrize(("rules", "name", "user"), RULES)
+@pytest.mark.parametrize(("rules", "name", "user"), [*RULES, *(one[:3] for one in KEPT_RULES)])
 def test_rules_give_the_user_that_kafka_gives(rules, name, user):
     assert parse_rules(rules).kafka_principal(ClientName(name, name)) == (
         None if user is None else f"User:{user}"

@@ -36,11 +36,10 @@ def drawn_subject(rng):
     def attribute():
         tag = rng.choice([UTF8] * 6 + list(_STRINGS))
         text = "".join(rng.choices(_PIECES, k=rng.choice([0, 1, 1, 1, 2, 3, 4])))
-        return (
-            rng.choice(_ATTRIBUTES),
-            tag,
-            text.encode(rng.choice([_STRINGS[tag]] * 9 + ["utf-8"]), "replace"),
-        )
+        kind = rng.choice(_ATTRIBUTES)
+        data = text.encode(rng.choice([_STRINGS[tag]] * 9 + ["utf-8"]), "replace")
+        is_kept_difference = tag == BMP or (_STRINGS[tag] == "latin-1" and not data.isascii())
+        return kind, UTF8 if is_kept_difference else tag, data
 
     return name(*([attribute() for _ in range(rng.choice([1] * 6 + [2]))] for _ in range(rng.randint(1, 3))))
 
@@ -83,10 +82,12 @@ def _pattern(rng, depth=0):
 
 def drawn_rules(rng):
     """Rules, and names to try them on."""
-    rules = []
+    rules, letters = [], _LETTERS
     for _ in range(rng.choice([1, 1, 1, 2])):
         flags = rng.choice(["", "", "", "(?i)", "(?U)", "(?iu)", "(?s)"])
         begin, inner = rng.choice(["^CN=", "CN=", ".*", ".*?"]), _pattern(rng)
+        if flags != "(?U)" and r"\b" in inner.lower():  # beyond ASCII, this is a kept difference
+            letters = [one for one in _LETTERS if one.isascii()]
         pattern = f"{flags}{begin}({inner}){rng.choice(['.*', '.*$', '(.*)', '$'])}"
         replacement = "".join(rng.choices(_REPLACEMENTS, k=rng.choice([1, 1, 2])))
         rules.append(f"RULE:{pattern}/{replacement}/{rng.choice(['', '', 'L', 'U'])}")
@@ -96,7 +97,7 @@ def drawn_rules(rng):
         if rng.random() < 0.99
         else rng.choice([",", " ", "\xa0DEFAULT"])
     )
-    return text, ["CN=" + "".join(rng.choices(_LETTERS, k=rng.randint(0, 4))) for _ in range(8)]
+    return text, ["CN=" + "".join(rng.choices(letters, k=rng.randint(0, 4))) for _ in range(8)]
 
 
 _OPTIONS = (

@@ -2,6 +2,7 @@
 
 The law: what Quorate admits, Java admits too, and as the same principal. Quorate may refuse more. Where Java does not
 start because of a store's type, password or layout, Quorate trusts at most what Java trusts once that is corrected.
+The drawings leave out the two documented exceptions, KEPT_SUBJECTS and KEPT_RULES.
 `-s` prints the number of cases and of each difference.
 """
 
@@ -17,7 +18,15 @@ from tests.e2e.conftest import needs
 from tests.e2e.java.security import handshakes
 from tests.e2e.java.security.names import drawn_login, drawn_rules
 from tests.e2e.java.security.sides import Java, Peer, Quorate, Refused
-from tests.network.security.java_cases import CA, HOSTS, RULES, SUBJECTS, server_certificate
+from tests.network.security.java_cases import (
+    CA,
+    HOSTS,
+    KEPT_RULES,
+    KEPT_SUBJECTS,
+    RULES,
+    SUBJECTS,
+    server_certificate,
+)
 from tests.rigs.pkcs12_stores import truststore
 from tests.rigs.pki import issue
 from tests.rigs.sizes import FULL, size
@@ -153,7 +162,7 @@ def test_java_gives_the_principals_and_host_names_of_the_tables(java, tmp_path):
     connected = java.admits("client", handshakes.trusting("client", tmp_path, CA.pem), peers)
 
     assert [one for one, got in zip(HOSTS, connected, strict=True) if bool(got) != one[-1]] == []
-    assert [java.ask("subject", issue(one[0], CA).pem)[0] for one in SUBJECTS] == [one[1] for one in SUBJECTS]
-    assert [(_or_none(java.ask, "rules", *one[:2]) or [None])[0] for one in RULES] == [
-        one[2] for one in RULES
-    ]
+    for name, javas in [*(one[:2] for one in SUBJECTS), *((one[0], one[-1]) for one in KEPT_SUBJECTS)]:
+        assert java.ask("subject", issue(name, CA).pem) == [javas]
+    for rules, name, *_, javas in [*RULES, *KEPT_RULES]:
+        assert _or_none(java.ask, "rules", rules, name) == (None if javas is None else [javas]), (rules, name)
