@@ -1,4 +1,4 @@
-"""Producing and consuming need Apache Kafka brokers, and so Java 17 and Maven."""
+"""Producing and consuming need Apache Kafka brokers, and so Java and Maven."""
 
 from contextlib import closing
 

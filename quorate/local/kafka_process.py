@@ -6,6 +6,7 @@ from typing import Final
 
 from quorate.disks.kafka_disks.kafka_broker_files import KafkaBrokerFiles, ensure_logging
 from quorate.local.child_process import ChildProcess
+from quorate.metadata.command_errors import Refused
 
 MAIN_CLASS: Final = "kafka.Kafka"
 _HEAP: Final = "KAFKA_HEAP_OPTS"
@@ -19,6 +20,7 @@ _FLAGS: Final = (
 )
 _LAST_LINES: Final = 12
 _ERROR_MARKERS: Final = ("ERROR", "FATAL", "Exception")
+_NO_SUBJECT: Final = "UnsupportedOperationException: getSubject is"
 
 
 class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
@@ -47,6 +49,16 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
 
     def _command(self) -> list[str]:
         return [*self._java, MAIN_CLASS, str(self.files.config)]
+
+    def check_login(self) -> None:
+        """Raises Refused if the broker's Java is too new for its SASL client. It would retry for ever."""
+        if any(_NO_SUBJECT in line for line in self.lines()[self._earlier_lines :]):
+            raise Refused(
+                f"Broker {self.files.id} cannot authenticate with SASL on this Java.",
+                where=str(self.files.log),
+                why="Kafka before 3.9.1 calls Subject.getSubject, which fails on Java 23 and newer",
+                remedy="use Kafka 3.9.1 or newer, or set JAVA_HOME to Java 17 or 21",
+            )
 
     def last_output(self) -> str:
         """Returns the last error messages since the latest start, or else the last lines of output."""

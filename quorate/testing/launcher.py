@@ -99,6 +99,8 @@ class Nodes:
         for node in self.by_id.values():
             if node.exited_unexpectedly:
                 raise Refused(f"{node.name} has exited.", why=node.last_output())
+            if self.files.security and isinstance(node, KafkaProcess):
+                node.check_login()
         if not has_majority:
             raise Refused(
                 "The cluster has no leader.",

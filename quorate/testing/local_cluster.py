@@ -179,8 +179,8 @@ def cluster(
         brokers: The number of brokers. The default is 3, or 1 with `kafka`.
         processes: Run each node as a process, which takes seconds to start. By default, nodes share a thread.
         secure: Enable TLS, SASL and ACLs, with the super user "admin" and the ordinary user "app".
-        kafka: Run Apache Kafka brokers, which store messages and need Java 17. Pass a release such as "4.4.0", which
-            Maven downloads once, or the path of an unpacked distribution. The cluster gets its feature levels.
+        kafka: Run Apache Kafka brokers, which store messages and need Java 17 or newer. Pass a release such as "4.4.0",
+            which Maven downloads once, or the path of an unpacked distribution. The cluster gets its feature levels.
         controller_config: Additional controller settings; see docs/configuration.md.
         broker_config: Additional broker settings.
         directory: A new or empty directory in which to keep data and logs. The default is a temporary directory, which

@@ -6,6 +6,7 @@ import pytest
 
 from quorate.disks.kafka_disks.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.local.kafka_process import KafkaProcess
+from quorate.metadata.command_errors import Refused
 
 
 @pytest.fixture
@@ -46,6 +47,20 @@ async def test_start_keeps_an_existing_logging_configuration(broker, files):
     await broker.start()
     await broker.wait()
     assert files.log4j_2.read_text() == "rootLogger.level=DEBUG\n"
+
+
+async def test_a_java_that_is_too_new_for_the_sasl_client_is_named(broker, tmp_path):
+    said = "Caused by: java.lang.UnsupportedOperationException: getSubject is not supported\n"
+    (tmp_path / "says").write_text(said)
+    await broker.start()
+    await broker.wait()
+    with pytest.raises(Refused, match="cannot authenticate with SASL on this Java"):
+        broker.check_login()
+
+    (tmp_path / "says").write_text("INFO Starting\n")
+    await broker.start()
+    await broker.wait()
+    broker.check_login()
 
 
 async def test_errors_of_an_earlier_start_are_not_reported_again(broker, tmp_path):

@@ -245,6 +245,7 @@ async def _ready(session: CommandSession, processes: Sequence[KafkaProcess]) -> 
             for process in processes:
                 if process.exited_unexpectedly:
                     raise _exit_error(process, await process.wait())
+                process.check_login()
             missing -= await _unfenced(session)
             if not missing:
                 return
