@@ -13,7 +13,7 @@
     brokers      Kafka brokers under overlapping faults, on each release and in a mixed quorum
     sweep        each line of one voter's file is wrong in turn, beside Kafka's voters and beside our own
     differential fresh histories beside the controller of each Kafka release, and a million steps in lock-step
-    offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
+    offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 25, java17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers, and are recovered in spite of mishaps
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
     zookeeper    Apache ZooKeeper's own tests on our members

@@ -74,7 +74,7 @@ Rounds = Mapping[str, Sequence[Measurement]]
 def build_generator(directory: pathlib.Path) -> pathlib.Path:
     """Returns the program, which it builds in the directory."""
     if shutil.which("go") is None:
-        raise SystemExit("The loads need Go 1.19 or newer: install it (on Debian: golang-go).")
+        raise SystemExit("The loads need Go 1.27 or newer: install it.")
     program = directory.absolute() / "load-generator"
     command = ["go", "build", "-buildvcs=false", "-o", str(program), "."]
     subprocess.run(command, cwd=_SOURCE, env=os.environ | {"CGO_ENABLED": "0"}, check=True)

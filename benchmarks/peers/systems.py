@@ -334,5 +334,5 @@ def _java() -> str:
     try:
         return java()
     except Refused as error:
-        remedy = "install Java 17 or newer and Maven (on Debian: default-jre-headless, maven)"
+        remedy = "install Java 25 and Maven 3.10"
         raise Refused("Java was not found.", why=error.why, remedy=remedy) from error

@@ -47,7 +47,7 @@ _POM: Final = """<?xml version="1.0" encoding="UTF-8"?>
     <dependency>
       <groupId>ch.qos.reload4j</groupId>
       <artifactId>reload4j</artifactId>
-      <version>1.2.26</version>
+      <version>1.2.27</version>
     </dependency>
   </dependencies>
 </project>

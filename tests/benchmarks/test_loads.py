@@ -51,7 +51,7 @@ def test_the_table_has_medians_and_ratios_and_leaves_out_the_time_of_compilers()
 def test_without_go_the_message_says_what_to_install(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
 
-    with pytest.raises(SystemExit, match="golang-go"):
+    with pytest.raises(SystemExit, match="The loads need Go"):
         loads.build_generator(tmp_path)
 
 

@@ -104,7 +104,9 @@ class FaultyFsync:
             raise Impossible("gcc is not installed")
         library, told = directory / "faulty_fsync.so", directory / "faulty"
         source = pathlib.Path(__file__).parent / "faulty_fsync.c"
-        subprocess.run(["gcc", "-shared", "-fPIC", "-O1", "-o", library, source, "-ldl"], check=True)
+        subprocess.run(
+            ["gcc", "-std=c23", "-shared", "-fPIC", "-O1", "-o", library, source, "-ldl"], check=True
+        )
         told.mkdir()
         return cls(library=library, told=told)
 

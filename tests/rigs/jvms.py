@@ -5,6 +5,7 @@ import functools
 import hashlib
 import os
 import pathlib
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Sequence
@@ -19,6 +20,7 @@ from tests.e2e.java import artifacts
 
 FLAGS: Final = (*artifacts.QUICK_START, "-Xmx256m", "-Xss512k")
 _FLAGS: Final = (*FLAGS, "-Xms256m", "-XX:-UsePerfData", "-XX:MetaspaceSize=128m", "-Xlog:disable")
+JAVA_17: Final = "java17"
 _CLASS_LIST: Final = "loaded-classes.txt"
 
 
@@ -30,6 +32,21 @@ def release(version: str) -> Release:
     jars = artifacts.class_path(version).split(os.pathsep)
     # With that binding a server would log nothing.
     return Release(version, os.pathsep.join(jar for jar in jars if "slf4j-log4j12" not in jar))
+
+
+class _OnJava17(Release):
+    def command(self, *args: str | pathlib.Path) -> list[str]:
+        return [JAVA_17, *super().command(*args)[1:]]
+
+
+def release_with_sasl(version: str) -> Release:
+    """Like `release`, for brokers that log in to each other. Before 3.9.1 they cannot do that on Java 25."""
+    found = release(version)
+    if tuple(map(int, version.split("."))) >= (3, 9, 1):
+        return found
+    if shutil.which(JAVA_17) is None:
+        raise RuntimeError(f"Kafka {version} with SASL needs Java 17: link its `java` into PATH as {JAVA_17}")
+    return _OnJava17(version, found.class_path)
 
 
 def _cached(name: str, made_from: str) -> pathlib.Path:

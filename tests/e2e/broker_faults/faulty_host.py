@@ -14,7 +14,7 @@ _HEALTHY, _HANGS, _FAILS = b"-", b"h", b"f"
 
 def build_library(directory: pathlib.Path) -> pathlib.Path:
     library = directory / "faulty_host.so"
-    subprocess.run(["gcc", "-shared", "-fPIC", "-O1", "-o", library, _SOURCE, "-ldl"], check=True)
+    subprocess.run(["gcc", "-std=c23", "-shared", "-fPIC", "-O1", "-o", library, _SOURCE, "-ldl"], check=True)
     return library
 
 

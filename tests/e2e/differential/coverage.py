@@ -17,7 +17,7 @@ import attrs
 
 from tests.e2e.java.artifacts import QUICK_START, class_path
 
-_JACOCO: Final = "0.8.12"
+_JACOCO: Final = "0.8.16"
 _POM: Final = pathlib.Path(__file__).with_name("jacoco.xml")
 _REASONS: Final = pathlib.Path(__file__).with_name("unreached.txt")
 _PACKAGES: Final = ("org/apache/kafka/controller", "org/apache/kafka/metadata/placement")

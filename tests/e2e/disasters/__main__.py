@@ -3,7 +3,7 @@
 Each is brought back by the commands of the manual, most of them while its brokers serve. Meanwhile the operator
 slips, and hosts fail or return. No acknowledged message may be lost unless the operator has accepted that very risk.
 A seed fixes the cluster and the steps, but not the timing. On a fault the exit code is 1, and that cluster's directory
-is kept. It needs JDK 17 and Maven. Silent hosts also need `unshare`, `ip` and `nft`.
+is kept. It needs JDK 25 and Maven. Silent hosts also need `unshare`, `ip` and `nft`.
 """
 
 import functools

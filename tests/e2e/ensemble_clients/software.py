@@ -22,7 +22,7 @@ from tests.e2e.java.artifacts import QUICK_START, cache, class_path
 PROGRAMS: Final = pathlib.Path(__file__).with_name("programs")
 
 JAVA_SYSTEMS: Final = {
-    "Bookies": ("org.apache.bookkeeper:bookkeeper-server:4.17.2", "org.slf4j:slf4j-simple:2.0.12"),
+    "Bookies": ("org.apache.bookkeeper:bookkeeper-server:4.17.2", "org.slf4j:slf4j-simple:2.0.20"),
     "Flink": (
         "org.apache.flink:flink-clients:1.20.3",
         "org.apache.flink:flink-streaming-java:1.20.3",
@@ -31,7 +31,7 @@ JAVA_SYSTEMS: Final = {
     "Hadoop": ("org.apache.hadoop:hadoop-common:3.4.1",),
     "HBase": ("org.apache.hbase:hbase-server:2.6.4-hadoop3", "org.slf4j:slf4j-simple:1.7.36"),
     "Helix": ("org.apache.helix:helix-core:1.4.3",),
-    "Pulsar": ("org.apache.pulsar:pulsar-metadata:4.0.7", "org.slf4j:slf4j-simple:2.0.12"),
+    "Pulsar": ("org.apache.pulsar:pulsar-metadata:4.0.7", "org.slf4j:slf4j-simple:2.0.20"),
     "SolrNodes": ("org.apache.solr:solr-test-framework:9.10.1",),
 }
 """The archives that each program in `programs/java` needs."""
@@ -51,7 +51,9 @@ def go() -> list[str]:
 
 
 def node() -> list[str]:
-    folder = _build_copy("node", "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund")
+    folder = _build_copy(
+        "node", "npm", "install", "--engine-strict", "--ignore-scripts", "--no-audit", "--no-fund"
+    )
     return ["node", str(folder / "client.js")]
 
 
@@ -64,7 +66,7 @@ def rust(crate: str) -> list[str]:
 def c() -> list[str]:
     root = debian("libzookeeper-mt-dev")
     options = ["-DTHREADED", f"-I{root}/usr/include", *(f"-L{one}" for one in _libraries(root))]
-    folder = _build_copy("c", "gcc", *options, "-o", "client", "client.c", "-lzookeeper_mt")
+    folder = _build_copy("c", "gcc", "-std=gnu23", *options, "-o", "client", "client.c", "-lzookeeper_mt")
     return unpacked(root, folder / "client")
 
 

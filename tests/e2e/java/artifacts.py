@@ -10,7 +10,7 @@ import subprocess
 from typing import Final
 
 VERSIONS: Final = ("3.9.2", "4.4.0")
-"""The last of the 3.9 line, and the newest that is served; both run on Java 17."""
+"""The last of the 3.9 line, and the newest that is served."""
 ON_ZOOKEEPER: Final = "2.8.2"
 """The release that leaves ZooKeeper in the gate."""
 
@@ -62,7 +62,7 @@ def class_path(version: str, pom: pathlib.Path = _POM) -> str:
     kept.parent.mkdir(parents=True, exist_ok=True)
     unfinished = kept.with_suffix(f".{os.getpid()}")
     command = ["mvn", "-q", "-B", "-f", str(pom), f"-Dkafka={version}"]
-    command += ["dependency:build-classpath", f"-Dmdep.outputFile={unfinished}"]
+    command += ["validate", "dependency:build-classpath", f"-Dmdep.outputFile={unfinished}"]
     for _ in range(_TRIES):
         done = subprocess.run(command, capture_output=True, text=True, timeout=_WITHIN_S, check=False)
         if done.returncode == 0:

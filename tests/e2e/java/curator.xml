@@ -8,7 +8,7 @@
   <packaging>pom</packaging>
   <dependencies>
     <!-- First, so that it hides the older JUnit that curator-test names. -->
-    <dependency><groupId>org.junit.platform</groupId><artifactId>junit-platform-console-standalone</artifactId><version>1.10.2</version></dependency>
+    <dependency><groupId>org.junit.platform</groupId><artifactId>junit-platform-console-standalone</artifactId><version>6.1.3</version></dependency>
     <dependency>
       <groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>3.9.3</version>
       <exclusions><exclusion><groupId>io.netty</groupId><artifactId>netty-tcnative-boringssl-static</artifactId></exclusion></exclusions>
@@ -18,8 +18,8 @@
     <dependency><groupId>org.apache.curator</groupId><artifactId>curator-recipes</artifactId><version>${kafka}</version><type>test-jar</type></dependency>
     <dependency><groupId>org.apache.curator</groupId><artifactId>curator-framework</artifactId><version>${kafka}</version><type>test-jar</type></dependency>
     <dependency><groupId>org.apache.curator</groupId><artifactId>curator-test</artifactId><version>${kafka}</version></dependency>
-    <dependency><groupId>org.assertj</groupId><artifactId>assertj-core</artifactId><version>3.23.1</version></dependency>
-    <dependency><groupId>org.awaitility</groupId><artifactId>awaitility</artifactId><version>4.1.1</version></dependency>
+    <dependency><groupId>org.assertj</groupId><artifactId>assertj-core</artifactId><version>3.27.7</version></dependency>
+    <dependency><groupId>org.awaitility</groupId><artifactId>awaitility</artifactId><version>4.4.1</version></dependency>
     <dependency><groupId>org.apache.commons</groupId><artifactId>commons-math</artifactId><version>2.2</version></dependency>
   </dependencies>
 </project>

@@ -58,7 +58,7 @@ def shim_command(shim: pathlib.Path, release: str, pom: pathlib.Path, options: S
     """Fetches the jars and compiles the shim, once. Relative paths are in a worker's directory."""
     isolated = namespace()
     if not all(map(shutil.which, ("javac", "mvn"))):
-        raise CannotRunError("these tests need JDK 17 or newer and Maven: install them")
+        raise CannotRunError("these tests need JDK 25 or newer and Maven: install them")
     jars = artifacts.class_path(release, pom)
     return [
         *(*isolated, "java", *artifacts.QUICK_START, "-ea", "-Djdk.net.hosts.file=hosts", *options),

@@ -2,7 +2,7 @@
 
 Kafka's Java client must see the same before and after, two minutes after the first retention check, and after the way
 back. A seed fixes the cluster and the steps, but not the timing. On a fault the exit code is 1, and that cluster's
-directory is kept. It needs JDK 17 and Maven.
+directory is kept. It needs JDK 25, Maven, and Java 17 as `java17` for the old releases.
 """
 
 import logging

@@ -16,7 +16,7 @@ from tests.e2e.offline.drawing import Mishap, WayBack
 from tests.e2e.offline.drawn_site import DrawnSite
 from tests.e2e.offline.judge import View
 from tests.e2e.offline.steps import MANIFEST
-from tests.rigs.jvms import release
+from tests.rigs.jvms import release, release_with_sasl
 
 _AFTER_RETENTION_S: Final = 120.0
 _OPEN_DELETION: Final = "deletes-all-topics"
@@ -63,7 +63,7 @@ class Move:
         between = await self._go_on(before)
         if self._drawn.way_back is WayBack.AFTER_START:
             await self._go_back()
-            await cluster.start_kafka(release(self._drawn.returns_to), cluster.brokers)
+            await cluster.start_kafka(release_with_sasl(self._drawn.returns_to), cluster.brokers)
             await site.ask("brokers", len(cluster.brokers))
             await site.ask("expired")
             expected, is_same = (
@@ -217,7 +217,7 @@ class Move:
 
     async def _go_back(self) -> None:
         site, cluster = self._site, self._cluster
-        returns_to = release(self._drawn.returns_to)
+        returns_to = release_with_sasl(self._drawn.returns_to)
         to = f"--release {returns_to.version}"
         await cluster.stop(cluster.brokers)
         await site.quorate(

@@ -30,7 +30,7 @@ from tests.e2e.offline import drawing, judge
 from tests.e2e.offline.drawing import FIRST_PASSWORD, PLAIN, SCRAM, USERS, Drawn, Security
 from tests.e2e.offline.judge import View
 from tests.e2e.offline.site import PASSWORD, QUIET, Site, java_clients, write_stores
-from tests.rigs.jvms import release
+from tests.rigs.jvms import release, release_with_sasl
 
 _SCRAM_MODULE: Final = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 _PLAIN_MODULE: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -41,10 +41,12 @@ _WITHIN_S: Final = 600.0
 
 
 def compile_programs(classes: pathlib.Path) -> None:
-    """Once for all clusters."""
+    """Once for all clusters. Configs.java runs on the Java of the old release."""
     sources = map(str, pathlib.Path(__file__).parent.glob("*.java"))
     options = ("-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", release(drawing.KAFKA_3).class_path)
-    subprocess.run(["javac", *options, "-d", str(classes), *sources], check=True, timeout=_WITHIN_S)
+    subprocess.run(
+        ["javac", "--release=17", *options, "-d", str(classes), *sources], check=True, timeout=_WITHIN_S
+    )
 
 
 class DrawnSite(Site):
@@ -59,7 +61,7 @@ class DrawnSite(Site):
         classes: pathlib.Path,
     ) -> None:
         own_ports = [next(ports) for _ in cluster.brokers]
-        super().__init__(cluster, release(drawn.release), own_ports, clients, drawn.has_tls)
+        super().__init__(cluster, release_with_sasl(drawn.release), own_ports, clients, drawn.has_tls)
         self.drawn, self._classes = drawn, classes
         self._extra_ports = {one: next(ports) for one in cluster.brokers}
         self._dynamic: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)

@@ -26,7 +26,7 @@ from quorate.local.server_process import ServerFiles
 from quorate.metadata.command_errors import Refused
 from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.rigs.commands import quorate_async
-from tests.rigs.jvms import release
+from tests.rigs.jvms import release, release_with_sasl
 
 PASSWORD: Final = "a-password"
 TOKEN_SECRET: Final = "a-token-secret"
@@ -249,12 +249,13 @@ async def new_site(
     command = release("3.9.2").command(
         QUIET, source, directory / "admin.properties", directory / "user.properties"
     )
+    old = release_with_sasl(version) if tls else release(version)
     with HeldPorts() as ports:
         async with (
             open_migrating_cluster(directory, ports, rng) as cluster,
             java_clients(command, directory) as clients,
         ):
-            yield Site(cluster, release(version), [ports.reserve(rng) for _ in cluster.brokers], clients, tls)
+            yield Site(cluster, old, [ports.reserve(rng) for _ in cluster.brokers], clients, tls)
 
 
 @contextlib.asynccontextmanager

@@ -13,7 +13,7 @@ from quorate.network.ports import LOOPBACK, HeldPorts
 from tests.e2e.conftest import needs
 from tests.e2e.offline import steps
 from tests.e2e.offline.site import PASSWORD, Site, new_site
-from tests.rigs.jvms import release
+from tests.rigs.jvms import JAVA_17, release
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -100,6 +100,8 @@ async def check_clients_go_on(site: Site, read: list[str], orders: int = _ORDERS
 async def test_move_to_4_4_keeps_what_clients_see(
     tmp_path: pathlib.Path, version: str, stop: str, variant: str
 ) -> None:
+    if variant == "tls":
+        needs(JAVA_17)
     controllers_of = "kafka" if variant == "kafkas-controllers" else "quorate"
     async with new_site(tmp_path, version, random.Random(), tls=variant == "tls") as site:
         before, read = await stopped(site, kill=stop == "killed")
