@@ -51,7 +51,7 @@ def demo(
             "--kafka",
             metavar="RELEASE",
             help="Instead, replace the controllers of this release of Apache Kafka (3.9.1 to 4.4) while a client "
-            "writes, and roll back. Needs Java 17 with its compiler, and Maven.",
+            "writes, and roll back. Needs JDK 17 or newer, and Maven.",
         ),
     ] = None,
 ) -> None:
