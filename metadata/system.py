@@ -468,10 +468,18 @@ def callers_environment() -> dict[bytes, bytes]:
         ]
         if original_values:
             return environment | {b"LC_CTYPE": original_values[0]}
-    elif not sys.flags.utf8_mode or environment.keys() & {b"PYTHONUTF8", b"LC_ALL"}:
-        return environment  # the C locale also turns on the UTF-8 mode
+    elif not _has_coerced_locale():
+        return environment
     del environment[b"LC_CTYPE"]
     return environment
+
+
+def _has_coerced_locale() -> bool:
+    import ctypes
+
+    value = ctypes.c_int()
+    ctypes.pythonapi.PyConfig_GetInt(b"coerce_c_locale", ctypes.byref(value))
+    return bool(value.value)
 
 
 def signal_name(number: int) -> str:

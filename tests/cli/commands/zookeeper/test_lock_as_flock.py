@@ -93,6 +93,12 @@ def test_the_environment_on_macos_gains_no_locale(lock):
     assert names == {*variables, "QUORATE_FENCING_TOKEN", "QUORATE_LOCK_ZNODE"}
 
 
+def test_the_environment_on_macos_keeps_the_callers_locale(lock):
+    variables = {"PATH": os.environ["PATH"], "LC_CTYPE": "C.UTF-8", **AS_MACOS}
+    with started([*lock, "env"], env=variables) as process:
+        assert "LC_CTYPE=C.UTF-8" in process.communicate()[0].splitlines()
+
+
 def test_a_script_without_an_interpreter_runs_and_options_may_follow_it(server, path, tmp_path):
     for folder, mode in (("a", 0o644), ("b", 0o755)):
         (tmp_path / folder).mkdir()
